@@ -13,14 +13,13 @@ from benchmarks.plan import CommandError
 from benchmarks.sizes.cluster import IDLE_APP, STEADY_HOST, DataCluster, Operations, cluster_with
 from benchmarks.sizes.dumps import Checksum, Orders
 from benchmarks.sizes.results import Result
-from holdfast.components.pgbackrest.build import PACKAGE
-from holdfast.model.programs import LIBRARY
+from holdfast.model.programs import CURRENT_VERSION
 
 AS_POSTGRES = "runuser -u postgres --"
 MARIADB_BACKUP = "mariadb-backup --backup --user=root --socket=/run/mysqld/mysqld.sock"
 PLAIN_COPY = "/var/tmp/plain-copy"
 # No command takes one, and the timer only once a day.
-INCREMENTAL_BACKUP = f"""from {PACKAGE} import backups
+INCREMENTAL_BACKUP = """from holdfast.components.pgbackrest.service import backups
 for stanza, number in backups.backup_targets().values():
     backups.back_up(stanza, number, 'incr')"""
 
@@ -62,7 +61,7 @@ POSTGRES = Engine(
     Tool("pg_dump", f"{AS_POSTGRES} pg_dump --format=custom --compress=1 app"),
     Tool("pg_restore", f"{AS_POSTGRES} pg_restore --exit-on-error --no-owner --no-acl --dbname=plain"),
     Tool("pg_basebackup", f"{AS_POSTGRES} pg_basebackup -U replicator -X none -c fast -D {PLAIN_COPY}"),
-    f'{AS_POSTGRES} env PYTHONPATH={LIBRARY} python3 -P -B -c "{INCREMENTAL_BACKUP}"',
+    f'{AS_POSTGRES} env PYTHONPATH={CURRENT_VERSION} python3 -P -B -c "{INCREMENTAL_BACKUP}"',
 )
 MARIADB = Engine(
     "galera",

@@ -20,7 +20,7 @@ SAMPLE_S, CUSTOMER_TIMEOUT_S = 0.2, 30
 SAMPLES_UNTIL_IGNORED = 3
 OPERATOR_COMMAND = "\0".join(HOLDFAST).encode()
 # Installed programs, and the code that the operator's command sends along.
-SERVER_PROGRAM = re.compile(rb"(/usr/bin/)?python3\0(-P\0-B\0|-I\0|-m\0(?!http\.server))")
+SERVER_PROGRAM = re.compile(rb"(/usr/bin/)?python3\0(-BIS\0|-I\0)")
 
 
 @contextmanager

@@ -12,8 +12,9 @@ import pytest
 from holdfast.components import registry
 from holdfast.design.render import describe_part
 from holdfast.model.member import Member
-from holdfast.model.parts import File
+from holdfast.model.parts import File, Program
 from holdfast.model.probes import Output, State, reading_of
+from holdfast.model.programs import DIGESTS_FOLDER, is_launcher
 from holdfast.model.templates import program_source
 from tests.support import project
 from tests.support.layouts import (
@@ -25,8 +26,6 @@ from tests.support.layouts import (
 )
 
 UPDATE = os.environ.get("UPDATE_GOLDEN") == "1"
-# The golden files must not change with every line of a program that services share.
-PROGRAM_DIGEST = re.compile('(?<="program": ")[0-9a-f]{12}')
 
 
 def test_no_command_of_root_keeps_the_environment_of_a_service() -> None:
@@ -102,30 +101,33 @@ def test_a_probe_has_no_time_limit_of_its_own(component: str, name: str) -> None
 
 
 def rendered(component: str) -> dict[str, str]:
-    """The files of a component on host a, and its other parts in words."""
+    """The files of a component on host a, and its other parts in words.
+
+    Digests of code are left out, so that the golden files do not change with every edit of a program.
+    """
     parts = home(component).parts[Member(component, "a")]
     own = programs(component)
-    files = [part for part in parts if isinstance(part, File)]
-    words = [line for part in parts if (line := describe_part(part))]
-    words += [f"{each.path} is {own[each.content]} as it is" for each in files if each.content in own]
-    texts = {
-        each.path.lstrip("/"): PROGRAM_DIGEST.sub("…", each.content) for each in files if each.content not in own
-    }
-    return texts | {"PARTS.txt": "".join(f"{line}\n" for line in words)}
+    words = [describe_part(replace(part, digest="…") if isinstance(part, Program) else part) for part in parts]
+    texts = {}
+    for file in (part for part in parts if isinstance(part, File)):
+        if file.content in own:
+            words.append(f"{file.path} is {own[file.content]} as it is")
+        elif is_launcher(file):
+            words.append(f"{file.path} runs {file.content.splitlines()[-1]}")
+        elif not file.path.startswith(DIGESTS_FOLDER):
+            texts[file.path.lstrip("/")] = file.content
+    return texts | {"PARTS.txt": "".join(f"{line}\n" for line in words if line)}
 
 
 def programs(component: str) -> dict[str, str]:
     """Text → name of what a component ships as it is: a golden copy would show nothing that the file does not."""
-    folder, every = project.COMPONENTS / component, project.COMPONENTS.glob("*/readings.py")
-    readers = {path.read_text(): f"readings.py of {path.parent.name}" for path in every}
-    modules = (path for floor in ("host", "model") for path in (project.SRC / floor).glob("*.py"))
-    shared = {path.read_text(): f"{path.parent.name}/{path.name}" for path in modules}
+    folder = project.COMPONENTS / component
     # A template that takes no values is a program like any other.
     kinds = ("service/*.py", *(f"templates/*.{kind}.j2" for kind in ("sh", "js", "html", "css")))
     own = (path for kind in kinds for path in sorted(folder.glob(kind)))
     package = f"holdfast.components.{component}"
     shipped = {path: program_source(package, path.stem) if path.suffix == ".py" else path.read_text() for path in own}
-    return {text: path.relative_to(folder).as_posix() for path, text in shipped.items()} | readers | shared
+    return {text: path.relative_to(folder).as_posix() for path, text in shipped.items()}
 
 
 def golden(component: str) -> dict[str, str]:

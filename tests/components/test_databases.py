@@ -30,10 +30,8 @@ def own(made: Design, *members: str) -> list[dict[str, str]]:
     """What each of two members is, but for the programs that both share."""
     first, second = (written(made, member) for member in members)
     shared = first.keys() & second.keys()
-    assert shared
     assert all(path.startswith("/usr/local/lib/holdfast/") for path in shared)
     assert {path: first[path] for path in shared} == {path: second[path] for path in shared}
-    assert not [path for path in second.keys() - shared if path.endswith(".py")], "a program that it has for itself"
     return [{path: text for path, text in each.items() if path not in shared} for each in (first, second)]
 
 

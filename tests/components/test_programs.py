@@ -1,144 +1,121 @@
-"""Programs for servers start where they lie: beside each other, with Python's standard library and nothing else."""
+"""The program for servers is complete, and a daemon restarts only when its own code changes."""
 
 import ast
-import os
+import io
+import json
 import re
 import subprocess
 import sys
-from functools import cache
+import tokenize
 from pathlib import Path
 
 import pytest
 
-from holdfast.model.parts import Directory, File
-from holdfast.model.programs import LIBRARY, host_library, with_imports
-from tests.support.cluster_files import build_design
+from holdfast.components import registry
+from holdfast.host import node
+from holdfast.model import programs
+from holdfast.model.member import Member
+from holdfast.model.parts import File, Program
+from holdfast.model.programs import NODE, is_launcher, program_sources, strip_comments, with_imports
+from tests.support import project
+from tests.support.layouts import design, home
 
-TEXT = """\
-name: shop
-hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}
-layers:
-  edge: {vip: 10.5.0.100, acme: ops@example.org}
-  shop:
-    {kind: app, domains: [shop.example.org], source: shop, command: python3 -m shop, database: database, files: [up],
-     cache: cache, workers: {mail: {command: python3 mail.py, single: true}}}
-  database: {}
-  newsdb: {kind: database}
-  cache: {}
-  backup: {}
-  logs: {}
-  metrics: {}
-"""
-# Loads each module and each script without running it; the first argument is the folder of all.
-LOAD = """
-import importlib, pathlib, runpy, sys
-library = pathlib.Path(sys.argv[1])
-sys.path[:0] = [str(library)]
+IMPORT_ALL = """
+import importlib, sys, unittest.mock
+sys.path.insert(0, sys.argv[1])
+sys.modules["pymysql"] = unittest.mock.MagicMock()
 for name in sys.argv[2:]:
-    if name.endswith(".py"):
-        importlib.import_module(name.removesuffix(".py").replace("/", "."))
-    else:
-        runpy.run_path(str(library / name), run_name="loaded")
+    importlib.import_module(name)
 """
+LAYOUT_TOKENS = (tokenize.NL, tokenize.NEWLINE, tokenize.INDENT, tokenize.DEDENT, tokenize.ENDMARKER)
 
 
-def programs(host: str) -> dict[str, str]:
-    """Return the text of each program in Python on a host, by its path below the library."""
-    files = [
-        part
-        for member, parts in build_design(TEXT).parts.items()
-        for part in parts
-        if isinstance(part, File) and member.host == host
-    ]
-    texts = {part.path.removeprefix(f"{LIBRARY}/"): part.content for part in files if part.path.startswith(LIBRARY)}
-    # Patroni's prologue wants Patroni.
-    return {
-        path: text
-        for path, text in texts.items()
-        if (path.endswith(".py") and "sitecustomize" not in path) or text.startswith("#!/usr/bin/python3")
-    }
+def module_names() -> list[str]:
+    paths = (path for path in program_sources() if not path.endswith("__init__.py"))
+    return [path.removesuffix(".py").replace("/", ".") for path in paths]
 
 
 @pytest.mark.slow
-def test_every_program_finds_what_it_imports(tmp_path: Path) -> None:
-    found = programs("a")
-    assert {
-        "postgres_tool/restore.py",
-        "cache_tool/server.py",
-        "holdfast_watch/dcs.py",
-        "etcd-start",
-    } <= found.keys()
-    for path, text in found.items():
+def test_the_program_needs_only_the_standard_library_and_pymysql(tmp_path: Path) -> None:
+    for path, source in program_sources().items():
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / path).write_text(text)
-    # What readers of `members` import lies in a folder of their own.
-    names = [path for path in found if not path.startswith("members/")]
-    # -S: none of the packages that are installed here.
-    argv = [sys.executable, "-S", "-W", "error", "-c", LOAD, str(tmp_path), *names]
-    done = subprocess.run(argv, capture_output=True, text=True, env={"PATH": os.environ["PATH"]}, cwd=tmp_path)
-    assert done.returncode == 0, done.stderr
+        (tmp_path / path).write_text(source)
+    argv = [sys.executable, "-BIS", "-W", "error", "-c", IMPORT_ALL, str(tmp_path), *module_names()]
+    result = subprocess.run(argv, capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr
 
 
-SITES = """\
-name: shop
-sites: {north: {}, south: {standby: true}}
-hosts:
-  a: {address: 10.5.0.1, site: north}
-  z: {address: 10.6.0.1, site: south}
-layers:
-  edge: {}
-  app: {source: app, command: python3 main.py}
-  database: {}
-"""
-# The fewest programs beside each other, and those that `TEXT` has not.
-OTHERS = {
-    "small": "name: s\nhosts: {a: 10.5.0.1}\nlayers: {edge: {}, app: {source: app, command: python3 main.py}}",
-    "sites": SITES,
-    "mariadb": TEXT.replace("database: {}", "database: {engine: galera}", 1).replace("  newsdb", "  # newsdb"),
-}
+@pytest.mark.slow
+def test_no_import_escapes_the_regular_expression() -> None:
+    modules = project.modules()
+    for name in module_names():
+        imported_names = {entry.target for entry in project.imports(modules[name])} & modules.keys()
+        plain_modules = {imported for imported in imported_names if modules[imported].stem != "__init__"}
+        assert plain_modules <= set(with_imports(name)), name
 
 
-@cache
-def imported(text: str) -> list[set[str]]:
-    """Return for each import of a module of Holdfast the files of which one must be there."""
-    nodes = [node for node in ast.walk(ast.parse(text)) if isinstance(node, ast.ImportFrom)]
-    ours = [(str(node.module).replace(".", "/"), each.name) for node in nodes for each in node.names]
-    return [{f"{module}.py", f"{module}/{name}.py"} for module, name in ours if module.startswith("holdfast/")]
+def test_every_host_gets_the_program_once() -> None:
+    cluster = design("nine")
+    owners = [member.host for member, parts in cluster.parts.items() for part in parts if isinstance(part, Program)]
+    assert sorted(owners) == sorted(host.name for host in cluster.spec.hosts)
 
 
-@pytest.mark.parametrize("text", [TEXT, *OTHERS.values()], ids=["all", *OTHERS])
-def test_what_a_program_imports_is_on_its_host_and_in_its_path(text: str) -> None:
-    whole = build_design(text)
-    for host in whole.spec.hosts:
-        there = {
-            p.path: p for member in whole.members_on(host.name) for p in whole.parts[member] if isinstance(p, File)
-        }
-        assert there[f"{LIBRARY}/holdfast/host/files.py"].early, "a timer may start a program as soon as it is there"
-        everything = "\n".join(each.content for each in there.values())
-        for path, file in there.items():
-            is_script = file.content.startswith("#!/usr/bin/python3")
-            needed = imported(file.content) if is_script or path.endswith(".py") else []
-            assert all(any(f"{LIBRARY}/{each}" in there for each in one) for one in needed), path
-            if needed and is_script:
-                # It finds them beside itself, unless Python is told not to look there.
-                assert str(Path(path).parent) == LIBRARY
-                assert not re.match(r"#!\S+ -\w*[IP]", file.content), path
-                assert not re.search(rf"python3 (-\w+ )*-\w*[IP]\w* (-\w+ )*{path}\s", everything), path
+@pytest.mark.parametrize("component", list(registry()))
+def test_launchers_and_units_name_subcommands_that_exist(component: str) -> None:
+    files = [part for part in home(component).parts[Member(component, "a")] if isinstance(part, File)]
+    commands = [line.split() for file in files for line in re.findall(rf"{NODE} (.*)", file.content)]
+    for launcher in (file for file in files if is_launcher(file) and file.path != NODE):
+        commands.append(json.loads(re.findall(r"main\((.*) \+", launcher.content)[0]))
+    for name, *arguments in commands:
+        if arguments:
+            assert node.find_module(name, arguments[0]) or node.find_module(name, "__main__"), (name, arguments)
+        else:
+            assert re.search(rf"^  {name}\b", node.format_subcommands(), re.MULTILINE)
 
 
-def test_the_cache_has_its_new_programs_before_an_upgrade_switches_it_over() -> None:
-    whole = build_design(TEXT)
-    early = {
-        part.path for part in whole.parts[whole.members_of("cache.shop")[0]] if isinstance(part, File) and part.early
-    }
-    assert {f"{LIBRARY}/cache_tool/{name}.py" for name in ("handover", "cache")} <= early
+def list_tokens(source: str) -> list[tokenize.TokenInfo]:
+    tokens = tokenize.generate_tokens(io.StringIO(source).readline)
+    return [token for token in tokens if token.type not in LAYOUT_TOKENS]
 
 
-def test_the_library_has_its_folders_and_each_module_follows_its_imports() -> None:
-    folders = {part.path for part in host_library() if isinstance(part, Directory)}
-    written: set[str] = set()
-    for path in (Path(part.path) for part in host_library() if isinstance(part, File)):
-        name = ".".join(path.relative_to(LIBRARY).with_suffix("").parts)
-        written.add(name)
-        assert str(path.parent) in folders
-        assert set(with_imports(name)) <= written
+def find_docstring_lines(source: str) -> set[int]:
+    kinds = (ast.Module, ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)
+    definitions = [definition for definition in ast.walk(ast.parse(source)) if isinstance(definition, kinds)]
+    docstrings = [definition.body[0] for definition in definitions if ast.get_docstring(definition) is not None]
+    return {line for docstring in docstrings for line in range(docstring.lineno, (docstring.end_lineno or 0) + 1)}
+
+
+@pytest.mark.slow
+def test_stripping_removes_exactly_what_python_takes_for_comments_and_docstrings() -> None:
+    for path, source in program_sources().items():
+        docstring_lines = find_docstring_lines(source)
+        expected = [
+            (token.string, token.start[1])
+            for token in list_tokens(source)
+            if token.type != tokenize.COMMENT and token.start[0] not in docstring_lines
+        ]
+        assert [(token.string, token.start[1]) for token in list_tokens(strip_comments(source))] == expected, path
+
+
+@pytest.mark.parametrize(
+    ("module", "old", "new", "restarts"),
+    [
+        ("components.postgres.service.guard", '"""', '"""Another word. ', False),
+        ("components.postgres.service.guard", "\ndef ", "\n# Isn't this a comment?\n\ndef ", False),
+        ("components.postgres.service.guard", "\ndef ", '\nSCRIPT = """\n# Text.\n"""\ndef ', True),
+        ("components.postgres.service.patroni_api", "\ndef ", "\nLIMIT = 1\ndef ", True),
+        ("host.errors", "\nclass ", "\nLIMIT = 1\nclass ", True),
+        ("components.postgres.service.restore", "\ndef ", "\nLIMIT = 1\ndef ", False),
+    ],
+)
+def test_a_daemon_restarts_only_for_the_code_that_it_imports(
+    monkeypatch: pytest.MonkeyPatch, module: str, old: str, new: str, restarts: bool
+) -> None:
+    before, read_source = programs.code_digest_file("guard.service", "postgres guard"), programs.module_source
+    assert old in read_source(f"holdfast.{module}")
+
+    def read_edited_source(name: str) -> str:
+        return read_source(name).replace(old, new, 1) if name == f"holdfast.{module}" else read_source(name)
+
+    monkeypatch.setattr(programs, "module_source", read_edited_source)
+    assert (programs.code_digest_file("guard.service", "postgres guard") != before) is restarts

@@ -9,7 +9,7 @@ from holdfast.components.firewall.readings import RELOADED_MARKER
 from holdfast.host.waiting import holds_within
 from holdfast.lab.computer import run
 from holdfast.lab.plan import table_name
-from holdfast.model.programs import LIBRARY
+from holdfast.model.programs import CURRENT_VERSION
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 
@@ -25,7 +25,7 @@ DAMAGE = (
     "chain inet holdfast input { policy accept; }",
 )
 ASK_PEERS = """
-from patch_tool import __main__, queries
+from holdfast.components.patcher.service import __main__, queries
 health = queries.query_health(__main__._read_settings())
 print(*health.host_errors, *sorted(member.host for member in health.members if member.component == "postgres"))
 """
@@ -59,7 +59,7 @@ def test_a_flushed_firewall_is_reloaded_and_reported(cluster: LabCluster, measur
 
 
 def test_hosts_tell_each_other_their_health_from_a_sandbox(cluster: LabCluster) -> None:
-    assert cluster.inside("a", "env", "-C", LIBRARY, "python3", "-Bc", ASK_PEERS).split() == cluster.hosts
+    assert cluster.inside("a", "env", "-C", CURRENT_VERSION, "python3", "-Bc", ASK_PEERS).split() == cluster.hosts
 
 
 @pytest.fixture

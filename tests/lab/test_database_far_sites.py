@@ -13,7 +13,7 @@ import pytest
 from holdfast.components.valkey.names import names_of
 from holdfast.lab.router import ROUND_TRIP_VARIABLE
 from holdfast.lab.topology import OUTSIDE_ADDRESS
-from holdfast.model.programs import LIBRARY
+from holdfast.model.programs import CURRENT_VERSION
 from holdfast.wire.http import HttpClient
 from scripts.soak.receipts import CREATE_TABLES, describe_order_errors, place_order
 from tests.support.lab.checkout import requests
@@ -33,7 +33,7 @@ SETUPS = {POSTGRES: "python3-psycopg", GALERA: "python3-pymysql"}
 ROUND_TRIP_S, DOMAIN = 0.15, "till.example.org"
 ASK_CACHE = """
 import sys
-from cache_tool.cache import read_cache
+from holdfast.components.valkey.service.cache import read_cache
 cache = read_cache(sys.argv[1])
 print(cache.ask(cache.find_primary()[0].primary, cache.settings.port, "operator", *sys.argv[2:], timeout_s=10))
 """
@@ -105,7 +105,9 @@ def no_order_lost(database: Database) -> Iterator[None]:
 
 def ask_cache(cluster: LabCluster, host: str, *words: str) -> str:
     facts = names_of(cluster.design.spec.of_kind("cache")[0]).settings_file
-    return cluster.inside(host, "env", f"--chdir={LIBRARY}", "python3", "-Bc", ASK_CACHE, facts, *words).strip()
+    return cluster.inside(
+        host, "env", f"--chdir={CURRENT_VERSION}", "python3", "-Bc", ASK_CACHE, facts, *words
+    ).strip()
 
 
 def repositories(cluster: LabCluster, verb: str) -> dict[str, Any]:

@@ -7,7 +7,7 @@ import pytest
 
 from holdfast.host.waiting import wait_until
 from holdfast.model.errors import Exit
-from holdfast.model.programs import LIBRARY
+from holdfast.model.programs import CURRENT_VERSION, LIBRARY
 from holdfast.model.warnings import Code
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.engines import GALERA, POSTGRES, Database, machines_for
@@ -27,8 +27,8 @@ TOOL, UPLOADS = f"{LIBRARY}/pgbackrest-tool", "/var/lib/app/uploads"
 # Imitates the end of the retention period.
 EXPIRE = f"""
 import math, sys
-sys.path.insert(0, "{LIBRARY}")
-from pgbackrest_tool import backups
+sys.path.insert(0, "{CURRENT_VERSION}")
+from holdfast.components.pgbackrest.service import backups
 backups.retention_start = lambda *_: math.inf
 backups.expire("postgres", 1)
 infos = backups.query_info(backups.REPOSITORY_CONFIG, "postgres", 1)

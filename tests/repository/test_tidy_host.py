@@ -6,7 +6,6 @@ import sys
 from pathlib import Path
 
 from holdfast.model.programs import with_imports
-from holdfast.model.templates import submodules
 from tests.support import project
 from tests.support.rules import core_files, must_be_empty, texts_of
 
@@ -29,7 +28,8 @@ MOVES_UNFLUSHED = {
 
 
 def test_the_library_and_what_it_takes_of_the_model_need_the_standard_library_only() -> None:
-    shipped = {each for name in submodules("holdfast.host") for each in with_imports(name)}
+    library = [name for name in project.modules() if name.startswith("holdfast.host.")]
+    shipped = {module for name in library for module in with_imports(name)}
     must_be_empty(
         (
             f"{each.source}:{each.line} imports {each.target}"

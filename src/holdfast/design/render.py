@@ -11,6 +11,7 @@ from holdfast.model.parts import (
     Once,
     Package,
     Part,
+    Program,
     Step,
     Unit,
     User,
@@ -49,6 +50,8 @@ def describe_part(part: Part) -> str:
             return f"file {part.path} ({part.owner}:{part.group} {part.mode:04o}){_on_change_suffix(part)}"
         case Archive():
             return f"archive {part.path} from {part.source} {part.digest[:12]}"
+        case Program():
+            return f"program holdfast-node, version {part.digest}"
         case Link():
             return f"link {part.path} -> {part.target}{_on_change_suffix(part)}"
         case Certificate():

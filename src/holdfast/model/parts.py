@@ -132,6 +132,17 @@ class Archive:
 
 
 @dataclass(frozen=True, slots=True)
+class Program:
+    """Holdfast's own program in the version ``digest``, behind the link ``path``. See `model/programs.py`.
+
+    It is installed before all files, and its change interrupts nothing.
+    """
+
+    path: str
+    digest: str
+
+
+@dataclass(frozen=True, slots=True)
 class Link:
     """A symbolic link. When its target changes, ``effect`` is applied to ``unit``."""
 
@@ -273,7 +284,9 @@ class KeyPair:
     show_argv: tuple[str, ...]
 
 
-Part = Package | User | Directory | File | Archive | Link | Unit | Step | Once | Secret | Certificate | KeyPair
+Part = (
+    Package | User | Directory | File | Archive | Program | Link | Unit | Step | Once | Secret | Certificate | KeyPair
+)
 
 
 def systemd_unit(name: str, text: str) -> File:

@@ -1,96 +1,154 @@
-"""Holdfast's programs for servers: Python packages that are copied there verbatim, and their launchers.
+"""Holdfast's program for servers: its sources, the launchers that start it, and the digests that restart daemons.
 
-Several members of a host may include the same package; it is installed once.
+All servers get the same program, with the code of every component. An apply switches to it before anything else, and
+a member that the apply is about to remove must still find its code until it has stopped.
+
+A *subcommand* is the name of a component, followed by the name of a module in its ``service/`` unless that is
+``__main__``: ``"postgres guard"``. `host/node.py` runs it, and `runner/onhost/program.py` installs the program.
 """
 
 import json
 import re
-from collections.abc import Iterable
-from dataclasses import replace
+from collections.abc import Iterable, Mapping
 from functools import cache, partial
 from hashlib import sha256
+from pathlib import Path
 from typing import Any
 
 from holdfast.model.component import Neighbour
-from holdfast.model.parts import Directory, Effect, File, Part, escape_marks
+from holdfast.model.parts import Effect, File, Part, Program, escape_marks
 from holdfast.model.probes import Probe
-from holdfast.model.templates import module_source, program_source, submodules
+from holdfast.model.templates import MANAGED_HEADER
 
 LIBRARY = "/usr/local/lib/holdfast"
+CURRENT_VERSION = f"{LIBRARY}/current"
+NODE = "/usr/local/sbin/holdfast-node"
+DIGESTS_FOLDER = f"{LIBRARY}/digests"
 PROBES_FILE = "/etc/holdfast/probes.json"
-_IMPORT = re.compile(r"^from (holdfast[\w.]*) import (\([^)]*\)|.*)", re.MULTILINE)
+
+_SOURCE_ROOT = Path(__file__).parents[2]
+# The program consists of these modules and of their imports.
+_SERVER_MODULES = ("holdfast/host/*.py", "holdfast/components/*/service/*.py", "holdfast/components/*/readings.py")
+_IMPORT = re.compile(r"\nfrom (holdfast[\w.]*|\.\w*) import (\([^)]*\)|.*)")
+_LONG_STRING = r'"""(?:[^"\\]++|\\[\s\S]|"(?!""))*+"""'
+_SHORT_STRING = r""""(?:[^"\\\n]++|\\.)*+"|'(?:[^'\\\n]++|\\.)*+'"""
+# Text that a match does not capture is no code. Strings are captured, so that nothing in them counts as a comment.
+# This is much faster than `tokenize`, but it relies on the layout that ruff enforces.
+_NOT_CODE = re.compile(
+    rf"(:)(?:  \#.*)?\n *r?{_LONG_STRING}"  # a docstring
+    rf"|({_LONG_STRING}|{_SHORT_STRING})"
+    r"|\n *+(?:\#.*)?(?=\n)"  # a blank line, or a line with only a comment
+    r"|  \#.*"
+)
 # Python is configured by options instead of environment variables. An engine that the program starts would inherit
-# PYTHONSAFEPATH, which would break the engine's own Python scripts.
-_LAUNCHER = """#!/bin/sh
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-# shellcheck disable=SC2145  # The first argument completes the name of the module.
-PYTHONPATH={library} exec /usr/bin/python3 -P -B -s -m {start}"$@"
+# PYTHONPATH and PYTHONSAFEPATH, which would break the engine's own Python scripts.
+_LAUNCHER_HEAD = f"""#!/usr/bin/python3 -BIS
+{MANAGED_HEADER}import os, sys
+# The link is resolved only once, so that a process never mixes two versions.
+sys.path.insert(0, os.path.realpath("{CURRENT_VERSION}"))
+from holdfast.host.node import main
 """
 
 
-def program_parts(
-    component: str, name: str, modules: Iterable[str] = (), unit: str = "", effect: Effect = Effect.NONE
-) -> tuple[Part, ...]:
-    """Return the modules of a component's ``service/`` as a package that Python finds below `LIBRARY`.
+@cache
+def program_part() -> Program:
+    """Return the part that installs the program. One member of each host has it."""
+    digest = sha256()
+    for path, source in program_sources().items():
+        digest.update(f"{path}\0{source}\0".encode())
+    return Program(CURRENT_VERSION, digest.hexdigest()[:12])
 
-    ``modules`` selects the modules; by default all are included. ``unit`` and ``effect`` are as in a `File`.
+
+@cache
+def program_sources() -> Mapping[str, str]:
+    """Return the text of each file of the program, by its relative path.
+
+    No ``__init__.py`` has any code, because that of a component imports the operator's side.
     """
-    folder = f"{LIBRARY}/{name}"
-    modules = modules or (
-        "__init__",
-        *(submodule.rpartition(".")[2] for submodule in submodules(f"{component}.service")),
-    )
-    files = (
-        File(f"{folder}/{stem}.py", program_source(component, stem), unit=unit, effect=effect) for stem in modules
-    )
-    return (Directory(folder), *files)
-
-
-def launcher_file(name: str, start: str) -> File:
-    """Return the command ``name`` that starts a package.
-
-    ``start`` is the package's name followed by a space. If a dot follows instead, the command's first argument names
-    the module of the package to run.
-    """
-    return File(f"{LIBRARY}/{name}", _LAUNCHER.format(library=LIBRARY, start=start), mode=0o755)
-
-
-def host_library() -> tuple[Part, ...]:
-    """Return `host/`, and the few modules of `model/` that it imports, for the programs of all members of a host.
-
-    A timer may start a program at any moment. The files are therefore written before all others, and each module is
-    written after the modules that it imports.
-    """
-    folders = (LIBRARY, f"{LIBRARY}/holdfast", f"{LIBRARY}/holdfast/host", f"{LIBRARY}/holdfast/model")
-    return (*map(Directory, folders), *(replace(_module_file(name), early=True) for name in _library_modules()))
-
-
-def _library_modules() -> tuple[str, ...]:
-    return _in_dependency_order(submodules("holdfast.host"))
+    paths = (path for pattern in _SERVER_MODULES for path in _SOURCE_ROOT.glob(pattern) if path.stem != "__init__")
+    names = _in_dependency_order(".".join((*path.parts[len(_SOURCE_ROOT.parts) : -1], path.stem)) for path in paths)
+    sources = {_relative_path(name): module_source(name) for name in names}
+    for folder in map(Path, {path.rpartition("/")[0] for path in sources}):
+        sources |= {f"{package}/__init__.py": MANAGED_HEADER for package in (folder, *folder.parents[:-1])}
+    return dict(sorted(sources.items()))
 
 
 def shared_modules(*names: str) -> tuple[File, ...]:
-    """Return the files of the named modules and of their imports, except those in `host_library`."""
-    return tuple(map(_module_file, sorted({*_in_dependency_order(names)} - {*_library_modules()})))
+    """Check that those of the named modules which Holdfast itself has are in the program. Raises ValueError.
+
+    They need no parts of their own, so the result is empty.
+    """
+    own_names = (name for name in set(names) if (_SOURCE_ROOT / _relative_path(name)).exists())
+    if missing_names := [name for name in own_names if _relative_path(name) not in program_sources()]:
+        raise ValueError(f"servers lack {', '.join(sorted(missing_names))}; they get {', '.join(_SERVER_MODULES)}")
+    return ()
 
 
-def _module_file(name: str) -> File:
-    return File(f"{LIBRARY}/{name.replace('.', '/')}.py", module_source(name))
+def launcher_file(path: str, subcommand: str = "", *arguments: str, unit: str = "") -> File:
+    """Return an executable that runs ``holdfast-node`` with a subcommand, ``arguments``, and its own arguments.
+
+    Running engines and other hosts know launchers by their paths, so those must not change. With ``unit``, the
+    launcher replaces a program of version 1.0 only together with that unit's settings, and restarts the unit.
+    """
+    leading_argv = json.dumps([*subcommand.split(), *arguments])
+    content = f"{_LAUNCHER_HEAD}main({leading_argv} + sys.argv[1:])\n"
+    return File(path, content, mode=0o755, unit=unit, effect=Effect.RESTART if unit else Effect.NONE)
+
+
+def is_launcher(file: File) -> bool:
+    """Return whether a file was made by `launcher_file`."""
+    return file.content.startswith(_LAUNCHER_HEAD)
+
+
+def code_digest_file(unit: str, subcommand: str, effect: Effect = Effect.RESTART, settings: str = "") -> File:
+    """Return a file that restarts a daemon's unit whenever the code that its subcommand imports changes.
+
+    ``settings`` is any further text whose change must restart the daemon.
+    """
+    component, _, module_name = subcommand.partition(" ")
+    digest = code_digest(f"holdfast.components.{component}.service.{module_name or '__main__'}", settings)
+    return File(f"{DIGESTS_FOLDER}/{unit}", f"{digest}\n", unit=unit, effect=effect)
+
+
+def code_digest(name: str, settings: str = "") -> str:
+    """Return a digest of ``settings``, of a module and of its imports. Comments and docstrings do not count."""
+    codes = (strip_comments(module_source(imported_name)) for imported_name in sorted(with_imports(name)))
+    return sha256("\0".join((*codes, settings)).encode()).hexdigest()[:12]
+
+
+@cache
+def strip_comments(source: str) -> str:
+    """Return Python source without its comments, docstrings and blank lines."""
+    # The colon makes the docstring of the module look like that of a function.
+    return "".join(filter(None, _NOT_CODE.split(f":\n{source}"))).removeprefix(":")
+
+
+@cache
+def module_source(name: str) -> str:
+    """Return the source of one of Holdfast's modules. Raises OSError if there is none."""
+    return (_SOURCE_ROOT / _relative_path(name)).read_bytes().decode()
+
+
+def _relative_path(name: str) -> str:
+    return f"{name.replace('.', '/')}.py"
 
 
 @cache
 def with_imports(name: str) -> tuple[str, ...]:
     """Return the names of a module and of all Holdfast modules that it imports, in dependency order."""
-    return (*_imported_modules(module_source(name)), name)
+    imported_names: list[str] = []
+    for origin, targets in _IMPORT.findall(module_source(name)):
+        full_origin = f"{name.rpartition('.')[0]}{origin}".rstrip(".") if origin.startswith(".") else origin
+        if _is_package(full_origin):
+            imported_names += [f"{full_origin}.{target}" for target in re.findall(r"(\w+)(?: as \w+)?", targets)]
+        else:
+            imported_names.append(full_origin)
+    return (*_in_dependency_order(imported_names), name)
 
 
 @cache
-def _imported_modules(text: str) -> tuple[str, ...]:
-    needed: list[str] = []
-    for source, names in _IMPORT.findall(text):
-        is_package = bool(submodules(source))
-        needed += [f"{source}.{name}" for name in re.findall(r"(\w+)(?: as \w+)?", names)] if is_package else [source]
-    return _in_dependency_order(needed)
+def _is_package(name: str) -> bool:
+    return (_SOURCE_ROOT / _relative_path(f"{name}.__init__")).exists()
 
 
 def _in_dependency_order(names: Iterable[str]) -> tuple[str, ...]:
@@ -119,14 +177,3 @@ def _serialize_probe(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
         "read": read.__name__,
         "options": options,
     }
-
-
-def program_digest(parts: Iterable[Part]) -> str:
-    """Return a digest of the files among ``parts`` and of the Holdfast modules that they import.
-
-    A changed file can restart only one unit. If several services share a program, each includes this digest in its
-    own settings file, so that a change of the program restarts them all.
-    """
-    texts = [part.content for part in parts if isinstance(part, File)]
-    texts += map(module_source, sorted({name for text in texts for name in _imported_modules(text)}))
-    return sha256("".join(texts).encode()).hexdigest()[:12]

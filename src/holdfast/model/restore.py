@@ -64,7 +64,7 @@ class TargetSearch:
 
     def targets(self, output: Output) -> tuple[RecoveryTarget, ...]:
         """Parse the output. Raises NoRecoveryTargetError, also if the server's programs are of another version."""
-        version_errors = ("No module named", "ImportError", "main() takes")
+        version_errors = ("No module named", "There is no subcommand", "ImportError", "main() takes")
         if output.exit_code and any(message in output.stderr for message in version_errors):
             raise NoRecoveryTargetError(
                 "its programs are from another version of Holdfast; nothing was changed. Run holdfast apply first. "

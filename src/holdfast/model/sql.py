@@ -51,9 +51,9 @@ class SqlLogin:
 
 @dataclass(frozen=True, slots=True)
 class Migrations:
-    """The ``program`` that runs migrations safely and records their release, and the Debian package that it needs."""
+    """The ``subcommand`` that runs migrations safely and records their release, and the Debian package it needs."""
 
-    program: str
+    subcommand: str
     client_package: str
 
 
@@ -101,7 +101,7 @@ class SqlTerms(Terms):
       applications, each of which has its own database and user.
     - ``secret_prefix``: the prefix of the names of the secrets that hold the users' passwords.
     - ``dialect``: the SQL for drills.
-    - ``relay``: the program that adds TLS to the connections of clients that lack it; see `host/relay.py`.
+    - ``relay``: the subcommand that adds TLS to the connections of clients that lack it; see `host/relay.py`.
     - ``dumps``: support for `holdfast app import`; None if there is none.
     - ``dump_command``: run by root on the leader's host with a database name; prints that database as SQL.
     - ``import_account``: a command run by root on a member's host. ``create NAME`` makes a temporary account that is

@@ -4,9 +4,7 @@ import sys
 from contextlib import suppress
 from functools import cache
 from importlib.resources import files
-from importlib.util import find_spec
 from pathlib import Path
-from pkgutil import iter_modules
 
 from jinja2 import BytecodeCache, Environment, PackageLoader, StrictUndefined
 from jinja2.bccache import Bucket
@@ -67,26 +65,11 @@ def render(package: str, template: str, **values: object) -> str:
 
 @cache
 def program_source(package: str, name: str) -> str:
-    """Return ``service/NAME.py`` of a component's package, with `MANAGED_HEADER`. Raises OSError if there is none."""
-    text = (files(package) / "service" / f"{name}.py").read_text()
-    return text.replace("\n", f"\n{MANAGED_HEADER}", 1) if text.startswith("#!") else MANAGED_HEADER + text
+    """Return ``service/NAME.py`` of a package, with `MANAGED_HEADER`. Raises OSError if there is none.
 
-
-@cache
-def module_source(name: str) -> str:
-    """Return the source of a module, to copy to servers verbatim. Raises OSError when there is none."""
-    spec = find_spec(name)
-    if spec is None or spec.origin is None:
-        raise FileNotFoundError(f"there is no module {name}")
-    return Path(spec.origin).read_text()
-
-
-@cache
-def submodules(name: str) -> tuple[str, ...]:
-    """Return the full names of the modules in a package; none if ``name`` is a plain module."""
-    spec = find_spec(name)
-    folders = spec.submodule_search_locations if spec else None
-    return tuple(f"{name}.{submodule.name}" for submodule in iter_modules(folders or ()))
+    This is for the few modules that run outside the program of `model/programs.py`.
+    """
+    return MANAGED_HEADER + (files(package) / "service" / f"{name}.py").read_text()
 
 
 @cache

@@ -1,5 +1,4 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""Package updates: the values that the operator's side and the servers share. Servers get this file verbatim."""
+"""Package updates: the values that the operator's side and the servers share."""
 
 import re
 from collections.abc import Iterable, Mapping

@@ -1,18 +1,18 @@
 """Apply parts on several hosts concurrently. `converge.py` decides which parts, and when."""
 
 import asyncio
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable, Iterable, Mapping
 from types import MappingProxyType
 from typing import Any
 
 from holdfast import __version__
 from holdfast.model.member import Member
-from holdfast.model.parts import Archive, Part
+from holdfast.model.parts import Archive, Part, Program, key_of
 from holdfast.runner import agent, gate, send_archive
 from holdfast.runner.agent import HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
-from holdfast.runner.manifest import serialize_for_act
+from holdfast.runner.manifest import serialize_for_act, serialize_for_look
 from holdfast.runner.releases import pieces_of
 from holdfast.wire.base import Wire, WireError
 
@@ -45,6 +45,32 @@ async def act_on_hosts(
             await act(ctx, host, ctx.fleet.wires[host], {"members": member_requests})
 
     await run_concurrently({host: act_on_host(host, members) for host, members in requests.items()})
+
+
+async def install_program(ctx: RunContext, hosts: Iterable[str]) -> None:
+    """Install this version of Holdfast's program on those of the reachable ``hosts`` that lack it. Raises RunError.
+
+    The hosts are asked first, because a plan for a single component does not cover the program.
+    """
+
+    async def install_on_host(member: Member, program: Program) -> None:
+        request = {"parts": [serialize_for_look(program, {})], "partial": True}
+        try:
+            answer = await agent.ask(ctx.fleet.wires[member.host], "look", request)
+        except (HelperError, WireError) as error:
+            raise RunError(f"{member.host}: {error}") from error
+        if answer["states"][key_of(program)]["state"] != "same":
+            await act_on_hosts(ctx, {member.host: [(member, [program])]})
+
+    reachable_hosts = ctx.fleet.wires.keys() & hosts
+    await run_concurrently(
+        {
+            member.host: install_on_host(member, part)
+            for member, parts in ctx.design.parts.items()
+            for part in parts
+            if isinstance(part, Program) and member.host in reachable_hosts
+        }
+    )
 
 
 async def run_concurrently(work: Mapping[str, Awaitable[None]]) -> None:

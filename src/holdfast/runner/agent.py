@@ -11,8 +11,7 @@ from typing import Any
 
 from holdfast.model.errors import KnownError
 from holdfast.model.probes import Output
-from holdfast.model.programs import with_imports
-from holdfast.model.templates import module_source
+from holdfast.model.programs import module_source, with_imports
 from holdfast.wire.base import Wire, WireError
 
 _PACKAGE = "holdfast.runner.onhost"

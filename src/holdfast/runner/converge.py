@@ -11,7 +11,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Directory, Effect, File, Once, Package, Part, Step, Unit, User, key_of
 from holdfast.model.probes import Reading, State
 from holdfast.runner import gate
-from holdfast.runner.acting import Requests, act, act_on_hosts, run_concurrently
+from holdfast.runner.acting import Requests, act, act_on_hosts, install_program, run_concurrently
 from holdfast.runner.context import RunContext
 from holdfast.runner.drain import drained, undrain_member
 from holdfast.runner.errors import GateError, RunError
@@ -67,7 +67,8 @@ async def apply_component(ctx: RunContext, *stage: str) -> None:
 
 
 async def install_prerequisites(ctx: RunContext, plan: Plan) -> None:
-    """Write the files marked ``early`` and install all packages, before any engine is configured."""
+    """Install Holdfast's program, the files marked ``early`` and all packages, before any engine is configured."""
+    await install_program(ctx, {change.member.host for change in plan.changes})
     requests = _select_changed_parts(
         ctx, plan, lambda part: isinstance(part, Package) or (isinstance(part, File) and part.early)
     )

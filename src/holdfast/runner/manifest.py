@@ -11,12 +11,14 @@ from holdfast.model.parts import (
     File,
     KeyPair,
     Part,
+    Program,
     Secret,
     fill_values,
     key_of,
     value_mark,
     values_in,
 )
+from holdfast.model.programs import program_sources
 from holdfast.runner.agent import Data
 
 
@@ -47,6 +49,8 @@ def serialize_for_act(part: Part, values: Mapping[str, str]) -> Data:
         data |= {"content": render_content(part, values), "certificates": server_side_values(part, values)}
     if isinstance(part, Certificate):
         data |= {"issuer": values[f"{part.issuer}.pem"], "pem": values[f"{part.name}.pem"]}
+    if isinstance(part, Program):
+        data["sources"] = program_sources()
     return data
 
 

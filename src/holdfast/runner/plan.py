@@ -16,6 +16,7 @@ from holdfast.model.parts import (
     File,
     Link,
     Part,
+    Program,
     Step,
     Unit,
     key_of,
@@ -272,7 +273,7 @@ def _has_drifted(part: Part, host_state: HostState) -> bool:
     """Return whether a differing part was changed since Holdfast last wrote it."""
     if not host_state.ledger["design"]:
         return False
-    if isinstance(part, File):
+    if isinstance(part, File | Program):
         written_sha256 = host_state.ledger["files"].get(part.path, {}).get("sha256")
         return bool(written_sha256) and host_state.states[key_of(part)].get("sha256", "") != written_sha256
     return isinstance(part, Unit) and part.name in host_state.ledger["units"]

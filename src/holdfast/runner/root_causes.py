@@ -9,7 +9,7 @@ from holdfast.design.cluster_status import with_warning
 from holdfast.design.design import Design
 from holdfast.model.finding import Finding
 from holdfast.model.member import Member
-from holdfast.model.parts import Directory, File, Package, Unit, User, key_of
+from holdfast.model.parts import Directory, File, Package, Program, Unit, User, key_of
 from holdfast.model.probes import Reading, State
 from holdfast.model.warnings import Code
 from holdfast.runner import agent
@@ -214,9 +214,9 @@ def find_logged_reason(design: Design, member: Member, evidence: Data, state: St
     )
 
 
-def _diagnostic_parts(design: Design, member: Member) -> list[Directory | File | Package | User]:
+def _diagnostic_parts(design: Design, member: Member) -> list[Directory | File | Package | Program | User]:
     """Return the parts of a member whose modification outside Holdfast could explain a failure."""
-    return [part for part in design.parts[member] if isinstance(part, (Directory, File, Package, User))]
+    return [part for part in design.parts[member] if isinstance(part, (Directory, File, Package, Program, User))]
 
 
 def _find_drift_causes(design: Design, member: Member, look_answer: Data) -> Iterable[Finding]:
@@ -229,7 +229,7 @@ def _find_drift_causes(design: Design, member: Member, look_answer: Data) -> Ite
         state = states[key_of(part)]
         if state["state"] == "same":
             continue
-        if isinstance(part, File):
+        if isinstance(part, File | Program):
             written_sha256 = ledger["files"].get(part.path, {}).get("sha256")
             if written_sha256 and state["state"] == "absent":
                 yield Finding(f"{part.path} is missing", remedy=f"{_APPLY} writes it again")

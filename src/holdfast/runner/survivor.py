@@ -20,14 +20,14 @@ from holdfast.design.layout import Layout, layout_of
 from holdfast.design.transition import Phase, plan_phases
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.member import Member
-from holdfast.model.parts import Directory, File
-from holdfast.model.programs import LIBRARY
+from holdfast.model.parts import File
+from holdfast.model.programs import is_launcher
 from holdfast.model.spec import Host
 from holdfast.model.storage import offsite_folder_of
 from holdfast.model.survivor import Survival
 from holdfast.model.task import Task
 from holdfast.runner import converge, membership, remote_tasks, removal, state
-from holdfast.runner.acting import Requests, act_on_hosts
+from holdfast.runner.acting import Requests, act_on_hosts, install_program
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
@@ -136,12 +136,13 @@ async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host)
 
 
 async def _update_programs(ctx: RunContext, survivor: str) -> None:
-    """Install this version's Python modules, because no apply can upgrade a cluster that has no quorum."""
+    """Install this version's program and its launchers, because no apply can upgrade a cluster without a quorum."""
+    await install_program(ctx, (survivor,))
     requests: Requests = {survivor: []}
     for member in ctx.design.members_on(survivor):
-        parts = [part for part in ctx.design.parts[member] if isinstance(part, File | Directory)]
-        modules = [part for part in parts if isinstance(part, Directory) or part.path.endswith(".py")]
-        requests[survivor].append((member, [part for part in modules if part.path.startswith(LIBRARY)]))
+        # A file that is tied to a unit waits for the apply, which also writes the settings of that unit.
+        files = [part for part in ctx.design.parts[member] if isinstance(part, File) and not part.unit]
+        requests[survivor].append((member, [file for file in files if is_launcher(file)]))
     await act_on_hosts(ctx, requests)
 
 

@@ -23,7 +23,7 @@ _MAX_LISTED_ADDITIONS = 2
 _RESTART_NOTICE = (
     "Whenever their peers change, the remaining members may restart one at a time; a leader switches over first."
 )
-_KINDS = ("package", "user", "directory", "archive", "file", "link", "unit", "step")
+_KINDS = ("program", "package", "user", "directory", "archive", "file", "link", "unit", "step")
 
 
 def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> RenderableType:

@@ -130,8 +130,8 @@ def test_a_relay_runs_only_for_those_who_ask_and_they_may_reach_it() -> None:
 
 
 def test_the_example_has_a_relay_for_each_engine() -> None:
-    for layer, mark in (("mariadb", "CLIENT_SSL"), ("database", "SCRAM")):
-        assert mark in file(example(), "haproxy@a", f"/usr/local/lib/holdfast/sql-relay-{layer}")
+    for layer, engine in (("mariadb", "galera"), ("database", "postgres")):
+        assert f'["{engine}", "relay"]' in file(example(), "haproxy@a", f"/usr/local/lib/holdfast/sql-relay-{layer}")
 
 
 @pytest.mark.parametrize(("said", "state"), [("active\n", "ok"), ("activating\n", "degraded"), ("", "unknown")])

@@ -60,4 +60,4 @@ def test_an_upgrade_that_brings_it_moves_nothing_and_leaves_the_engines_alone() 
     changed = {(new.path, new.unit) if isinstance(new, File) else new for old, new in pairs if old != new}
     # The facts tell the guard to leave a hung postmaster to the watcher. Only Holdfast's own site daemon restarts.
     site = "patroni-site.service"
-    assert changed == {("/etc/patroni/facts.json", ""), (f"/etc/systemd/system/{site}", site)}
+    assert changed == {("/etc/patroni/facts.json", ""), (f"/usr/local/lib/holdfast/digests/{site}", site)}

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from holdfast.components import registry, watcher
-from holdfast.components.watcher.build import PACKAGE, watcher_settings
+from holdfast.components.watcher.build import watcher_settings
 from holdfast.components.watcher.service import fencing, heartbeats
 from holdfast.components.watcher.service.dcs import Dcs
 from holdfast.components.watcher.service.dcs_json import format_metrics, parse_snapshot, snapshot_request, txn_request
@@ -32,7 +32,7 @@ from holdfast.design.load import load
 from holdfast.host import records
 from holdfast.model.member import Member
 from tests.support.databases import placed
-from tests.support.project import COMPONENTS, ROOT
+from tests.support.project import ROOT
 from tests.support.watcher import settings_of
 
 ME = HostIdentity("b", ("a", "b", "c"))
@@ -305,13 +305,6 @@ def test_it_runs_where_it_is_wanted_and_can_be_outvoted() -> None:
     assert placed(watcher.component, replace(spec, layers={**spec.layers, "database": two})) == ()
 
 
-def test_all_of_the_service_is_shipped() -> None:
-    present = {path.stem for path in (COMPONENTS / "watcher" / "service").glob("*.py")}
-    design = make_design(load(ROOT / "cluster.yaml"), registry())
-    paths = {getattr(part, "path", "") for part in design.parts[Member("watcher", "a")]}
-    assert {f"/usr/local/lib/holdfast/{PACKAGE}/{name}.py" for name in present} <= paths
-
-
 def test_the_service_knows_its_own_dcs_member_and_the_others() -> None:
     design = make_design(load(ROOT / "cluster.yaml"), registry())
     found = json.loads(json.dumps(watcher_settings(design.contexts[Member("watcher", "b")])))
@@ -320,7 +313,7 @@ def test_the_service_knows_its_own_dcs_member_and_the_others() -> None:
     assert sorted(found["store"]["far"]) == ["https://10.77.0.11:2379", "https://10.77.0.13:2379"]
     assert found["synchronous"] is True
     assert found["database"]["prefix"] == "/holdfast/shop/"
-    assert records.dump(records.load(WatcherSettings, found)) | {"program": found["program"]} == found
+    assert records.dump(records.load(WatcherSettings, found)) == found
 
 
 def test_after_a_sleep_another_member_of_the_dcs_is_asked_than_the_one_that_slept_too() -> None:

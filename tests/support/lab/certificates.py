@@ -13,9 +13,8 @@ RENEW = ("systemctl", "start", "holdfast-certificates.service")
 # Everything the daily renewal does, but for the renewal.
 USE = """
 import sys
-from importlib.machinery import SourceFileLoader
-sys.path.insert(0, "/usr/local/lib/holdfast")
-renew = SourceFileLoader("renew", "/usr/local/lib/holdfast/pki-renew").load_module()
+sys.path.insert(0, "/usr/local/lib/holdfast/current")
+from holdfast.components.pki.service import renew
 print(*renew.renew_all([]), sep="\\n")
 """
 

@@ -5,12 +5,12 @@ import json
 from holdfast.model.announce import ALONE_FILE, HOLDER_FILE, Announce
 from holdfast.model.component import Context, Declaration, Need
 from holdfast.model.parts import Effect, File, Package, Part, Secret, escape_marks, running_unit, value_mark
-from holdfast.model.programs import LIBRARY, launcher_file, program_parts
+from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 
-PACKAGE, LAUNCHER = "announcer", "announce"
+PROGRAM = f"{LIBRARY}/announce"
 SETTINGS_FILE, KEY_FILE = "/etc/holdfast/announce.json", "/etc/holdfast/announce.key"
 STATE_DIR = "/run/holdfast-announce"
 ANNOUNCE_UNIT, DRY_RUN_UNIT = "holdfast-announce", "holdfast-announce-dry-run"
@@ -42,8 +42,7 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         *map(Package, dict.fromkeys(packages)),
         *((Secret(SECRET, file=announce.key),) if announce.key else ()),
-        *program_parts(__package__, PACKAGE),
-        launcher_file(LAUNCHER, f"{PACKAGE}.announce "),
+        launcher_file(PROGRAM, "announcer announce"),
         _config_file(KEY_FILE, value_mark(SECRET) if announce.key else "", sensitive=True),
         _config_file(SETTINGS_FILE, escape_marks(json.dumps(make_settings(context, announce), indent=2) + "\n")),
         _service_file(ANNOUNCE_UNIT, "announce"),
@@ -96,7 +95,5 @@ def _config_file(path: str, content: str, sensitive: bool = False) -> File:
 
 
 def _service_file(name: str, verb: str) -> File:
-    text = render(
-        __package__, "announce.service.j2", program=f"{LIBRARY}/{LAUNCHER}", verb=verb, settings=SETTINGS_FILE
-    )
+    text = render(__package__, "announce.service.j2", program=PROGRAM, verb=verb, settings=SETTINGS_FILE)
     return File(f"/etc/systemd/system/{name}.service", text)

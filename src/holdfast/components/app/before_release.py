@@ -11,10 +11,11 @@ from holdfast.model.component import Context
 from holdfast.model.fields import duration_seconds
 from holdfast.model.parts import Directory, File, Once, Package, Part
 from holdfast.model.probes import Output
+from holdfast.model.programs import launcher_file
 from holdfast.model.restore import PreparedReleasesQuery
 from holdfast.model.spec import Layer
 from holdfast.model.sql import Migrations, SqlTerms
-from holdfast.model.templates import program_source, render
+from holdfast.model.templates import render
 from holdfast.model.terms import LocalSqlTerms
 
 
@@ -50,8 +51,8 @@ def before_release_parts(context: Context, digest: str, folder: str, runner: str
     }
     if migrations:
         yield Package(migrations.client_package)
-        yield File(_database_program(layer), migrations.program, mode=0o755)
-    yield File(_program(layer), program_source(__package__, "before_release"), mode=0o755)
+        yield launcher_file(_database_program(layer), migrations.subcommand)
+    yield launcher_file(_program(layer), "app before_release")
     yield File(settings_file, json.dumps(settings, indent=1) + "\n")
     content = render(__package__, "app.env.j2", variables=environment_variables(context))
     yield File(environment, content, mode=0o600, sensitive=True)

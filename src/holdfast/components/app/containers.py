@@ -20,11 +20,11 @@ from holdfast.components.app.spec import (
 )
 from holdfast.model.component import Context
 from holdfast.model.parts import File
-from holdfast.model.programs import LIBRARY
+from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.quoting import quote_shell
 from holdfast.model.recipe import BUILD_RUNTIME_DIR, Recipe
 from holdfast.model.spec import Layer
-from holdfast.model.templates import program_source, render
+from holdfast.model.templates import render
 
 PACKAGES = ("catatonit", "podman")
 PODMAN = "/usr/bin/podman --events-backend=none"
@@ -94,7 +94,7 @@ def image_check_unit_file() -> File:
 
 def volume_check_program(layer: Layer) -> File:
     """Return the program that refuses an image whose volumes would lose data."""
-    return File(f"{LIBRARY}/{app_name(layer)}-volumes", program_source(__package__, "volumes"), mode=0o755)
+    return launcher_file(f"{LIBRARY}/{app_name(layer)}-volumes", "app volumes")
 
 
 def volume_check_command(layer: Layer) -> tuple[str, ...]:

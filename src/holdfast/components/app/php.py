@@ -27,7 +27,7 @@ from holdfast.model.logs import SENSITIVE_PATH
 from holdfast.model.parts import Effect, File, Package, Part, value_mark
 from holdfast.model.recipe import release_directories
 from holdfast.model.spec import Layer, Spec
-from holdfast.model.templates import program_source, render
+from holdfast.model.templates import render
 
 # Extensions that PHP sites take for granted, because hosting providers install them.
 EXTENSIONS = tuple(
@@ -99,10 +99,8 @@ def php_parts(context: Context) -> Iterator[Part]:
     yield _config_file(layer, "php-fpm.conf", render(__package__, "php-fpm.conf.j2", checks=checks, **template_vars))
     yield from _ini_parts(context)
     translator = f"{programs.LIBRARY}/{app_name(layer)}-htaccess"
-    yield from programs.shared_modules("holdfast.model.htaccess")
-    yield File(
-        translator, program_source(__package__, "htaccess"), mode=0o755, unit=app_unit(layer), effect=Effect.RESTART
-    )
+    yield programs.launcher_file(translator, "app htaccess", unit=app_unit(layer))
+    yield programs.code_digest_file(app_unit(layer), "app htaccess")
     template_vars["preload"] = (
         f"{_config_folder(layer)}/uploads.php" if shared_folder_paths(context.spec, layer) else ""
     )

@@ -7,8 +7,8 @@ from holdfast.components.app.spec import app_data_dir, app_name
 from holdfast.model.component import Context
 from holdfast.model.folders import shared_folder_paths
 from holdfast.model.parts import File, Part, Step
-from holdfast.model.programs import LIBRARY
-from holdfast.model.templates import program_source, render
+from holdfast.model.programs import LIBRARY, launcher_file
+from holdfast.model.templates import render
 
 # How long a start that copies a host's files into a shared folder may go without progress.
 MERGE_STALL_S = 3600
@@ -33,7 +33,7 @@ def shared_parts(context: Context) -> Iterator[Part]:
         return
     template_vars = {"name": app_name(layer), "sites": bool(context.spec.sites)}
     text = render(__package__, "folders.sh.j2", folders=links.items(), **template_vars)
-    yield File(_sharing_program(context), program_source(__package__, "sharing"), mode=0o755)
+    yield launcher_file(_sharing_program(context), "app sharing")
     # This file is tied to no unit, so that it is installed early: `before_release` needs it before any unit changes.
     yield File(folder_wait_program(context), text, mode=0o755)
     marker_file = f"/run/holdfast-{app_name(layer)}.told"

@@ -12,9 +12,9 @@ from holdfast.components.app.units import ports_drop_in, render_app_unit
 from holdfast.model.component import Binding, Context, Need
 from holdfast.model.fields import duration_seconds
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value_mark
-from holdfast.model.programs import program_digest
+from holdfast.model.programs import code_digest_file, launcher_file
 from holdfast.model.spec import Layer
-from holdfast.model.templates import program_source, render
+from holdfast.model.templates import render
 from holdfast.model.terms import LockTerms
 
 SYSTEMD_DIR = "/etc/systemd/system"
@@ -119,15 +119,9 @@ def guard_parts(context: Context) -> Iterator[Part]:
     guard_unit, folder = guard_unit_name(layer), guard_settings_path(layer).rpartition("/")[0]
     timers = {name: _timer(layer, name) for name in jobs}
     units = [service_name(layer, "worker", name) for name in workers]
-    guard_file = File(
-        guard_program(layer),
-        program_source(__package__, "single"),
-        mode=0o755,
-        unit=guard_unit,
-        effect=Effect.RESTART,
-    )
     yield Package("python3")
-    yield guard_file
+    yield launcher_file(guard_program(layer), "app single", unit=guard_unit)
+    yield code_digest_file(guard_unit, "app single")
     yield Directory(folder, mode=0o700)
     # A separate folder: the guard of a former version needs its certificates until it has released the lock.
     tls_dir = f"{folder}/tls"
@@ -138,8 +132,6 @@ def guard_parts(context: Context) -> Iterator[Part]:
         "tls": tls_dir,
         "endpoints": [f"{broker.host.address}:{broker.offer.port}" for broker in _brokers_local_first(context)],
         "target": target_name(layer),
-        # The guard restarts when a module that it imports changes.
-        "program": program_digest((guard_file,)),
         "units": [*units, *(service_name(layer, "job", name) for name in jobs)],
         "jobs": {name: _job_settings(layer, name, job) for name, job in jobs.items()},
     }

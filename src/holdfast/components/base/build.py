@@ -1,6 +1,7 @@
 """The parts that every host gets before any engine."""
 
 import json
+from dataclasses import replace
 
 from holdfast.model import damaged_data
 from holdfast.model.component import Context
@@ -19,10 +20,10 @@ from holdfast.model.parts import (
     systemd_drop_in,
     value_mark,
 )
-from holdfast.model.programs import host_library, launcher_file
+from holdfast.model.programs import NODE, launcher_file, program_part
 from holdfast.model.spec import Host
 from holdfast.model.ssh import Ssh
-from holdfast.model.templates import program_source, render
+from holdfast.model.templates import render
 
 PROBE = "/usr/local/lib/holdfast/base-probe"
 RESERVE = "/usr/local/lib/holdfast/base-reserve"
@@ -40,7 +41,8 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     return (
         *_update_policy_parts(),
-        *host_library(),
+        program_part(),
+        replace(launcher_file(NODE), early=True),
         *_memory_parts(context),
         *(Package(name) for name in PACKAGES),
         *_hosts_file_parts(context.spec.hosts),
@@ -51,8 +53,8 @@ def build(context: Context) -> tuple[Part, ...]:
         File(SSHD_CONFIG, render(__package__, "sshd.conf.j2"), unit="ssh.service", effect=Effect.RESTART),
         *_operator_key_parts(context.spec.ssh),
         File(PROBE, render(__package__, "probe.sh.j2", memory=PROGRAM, claims=CLAIMS_FILE), mode=0o755),
-        File(RESERVE, program_source(__package__, "reserve"), mode=0o755),
-        File(damaged_data.PROGRAM, program_source(__package__, "put_aside"), mode=0o755),
+        launcher_file(RESERVE, "base reserve"),
+        launcher_file(damaged_data.PROGRAM, "base put_aside"),
         Step("reserve of the disk", (RESERVE, "settle"), (RESERVE, "check")),
     )
 
@@ -72,7 +74,7 @@ def _memory_parts(context: Context) -> tuple[Part, ...]:
     A change restarts nothing: engines read the file when they start.
     """
     claims = json.dumps(memory_claims(context.spec, context.host.name), indent=2) + "\n"
-    return (File(CLAIMS_FILE, claims, early=True), launcher_file("memory", "holdfast.host.memory "))
+    return (File(CLAIMS_FILE, claims, early=True), launcher_file(PROGRAM, "host memory"))
 
 
 def _operator_key_parts(ssh: Ssh) -> tuple[Part, ...]:
@@ -81,7 +83,7 @@ def _operator_key_parts(ssh: Ssh) -> tuple[Part, ...]:
     keys = "".join(f"{key} {name}\n" for name, key in ssh.operators.items())
     return (
         File(KEYS, keys + value_mark(LAB_KEY)),
-        File(OPERATORS, program_source(__package__, "operators"), mode=0o755),
+        launcher_file(OPERATORS, "base operators"),
         Step(
             f"SSH keys of {', '.join(ssh.operators)} only",
             (OPERATORS, "settle", ssh.user, KEYS),

@@ -19,7 +19,7 @@ from holdfast.model.parts import (
     running_unit,
     value_mark,
 )
-from holdfast.model.programs import LIBRARY, program_parts
+from holdfast.model.programs import LIBRARY, NODE, code_digest_file
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import AlertsTerms, LogStoreTerms, MetricsStoreTerms, PageTerms, Terms
@@ -85,7 +85,8 @@ def build(context: Context) -> tuple[Part, ...]:
         # These files hold no secrets. They are private only so that plans do not show their long diffs.
         _private_file("topology.svg", value_mark(PICTURE)),
         _private_file("runbook.html", value_mark(RUNBOOK)),
-        *program_parts(__package__, NAME, unit=SOCKET, effect=Effect.RESTART),
+        code_digest_file(SOCKET, "dashboard"),
+        Directory(f"{LIBRARY}/{NAME}"),
         *(_restarting_file(f"{LIBRARY}/{NAME}/{name}", render(__package__, f"{name}.j2")) for name in STATIC_FILES),
         *_unit_parts(page),
     )
@@ -136,7 +137,7 @@ def _settings_json(context: Context, page: Page) -> str:
 
 
 def _unit_parts(page: Page) -> Iterable[Part]:
-    service = render(__package__, "dashboard.service.j2", name=NAME, library=LIBRARY, folder=FOLDER)
+    service = render(__package__, "dashboard.service.j2", name=NAME, node=NODE, folder=FOLDER)
     yield File(f"/etc/systemd/system/{SERVICE}", service)
     ports = (PAGE_PORT,) if page.public else ()
     socket = render(__package__, "dashboard.socket.j2", ports=ports, local_port=LOCAL_PORT)

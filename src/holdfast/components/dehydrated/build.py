@@ -18,7 +18,7 @@ from holdfast.model.parts import (
     running_unit,
     value_mark,
 )
-from holdfast.model.programs import LIBRARY, launcher_file, program_parts, shared_modules
+from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.quoting import quote_shell
 from holdfast.model.spec import EdgeOptions, Host, Layer, Spec
 from holdfast.model.templates import render
@@ -32,7 +32,7 @@ CHALLENGES_DIR, FAILURE_FILE = f"{STATE_DIR}/challenges", f"{STATE_DIR}/failure"
 CONFIG = "/etc/dehydrated/holdfast.sh"
 ACME_FOLDER = "/etc/holdfast/acme"
 SETTINGS, DNS_KEY = f"{ACME_FOLDER}/settings.json", f"{ACME_FOLDER}/dns.key"
-NAME, PACKAGE = "edge-acme", "acme_tool"
+NAME = "edge-acme"
 PROGRAM, HOOK = f"{LIBRARY}/{NAME}", f"{LIBRARY}/{NAME}-hook"
 SERVICE, TIMER = f"{NAME}.service", f"{NAME}.timer"
 PURPOSE, PORT = "acme", 7904
@@ -63,9 +63,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *map(Directory, ("/etc/dehydrated", STATE_DIR, CHALLENGES_DIR, FOLDER)),
         Directory(ACME_FOLDER, mode=0o700),
         *_identity_parts(context.host),
-        *program_parts(__package__, PACKAGE),
-        *shared_modules("holdfast.model.domains"),
-        launcher_file(NAME, f"{PACKAGE} {SETTINGS} "),
+        launcher_file(PROGRAM, "dehydrated", SETTINGS),
         *(_dns_parts(options.acme_dns) if options.acme_dns else ()),
         File(CONFIG, _render_config(options)),
         _renewal_trigger_file(SETTINGS, text),
@@ -120,7 +118,7 @@ def _dns_parts(dns: AcmeDns) -> Iterator[Part]:
     if dns.key:
         yield Secret(SECRET, file=dns.key)
     yield _renewal_trigger_file(DNS_KEY, value_mark(SECRET) if dns.key else "", sensitive=True)
-    yield launcher_file(f"{NAME}-hook", f"{PACKAGE} {SETTINGS} hook ")
+    yield launcher_file(HOOK, "dehydrated", SETTINGS, "hook")
 
 
 def _renewal_trigger_file(path: str, content: str, sensitive: bool = False) -> File:

@@ -8,13 +8,14 @@ from collections.abc import Iterator
 
 from holdfast.model.component import Context
 from holdfast.model.parts import Directory, File, Part, running_unit, value_mark
-from holdfast.model.programs import LIBRARY, program_digest
+from holdfast.model.programs import LIBRARY, code_digest_file, launcher_file
 from holdfast.model.spec import Layer, Spec
-from holdfast.model.templates import program_source, render
+from holdfast.model.templates import render
 from holdfast.model.terms import LockTerms
 
 PORT, PURPOSE = 2378, LockTerms.kind
 UNIT, FOLDER = "etcd-locks.service", "/etc/etcd/locks"
+PROGRAM = f"{LIBRARY}/etcd-locks"
 
 
 def client_layers(spec: Spec) -> tuple[Layer, ...]:
@@ -38,17 +39,16 @@ def broker_parts(context: Context, member: str, member_tls: str) -> Iterator[Par
         "member_tls": member_tls,
         "locks": {layer.name: _build_grant(spec, layer) for layer in client_layers(spec)},
     }
-    program_file = File(f"{LIBRARY}/etcd-locks", program_source(__package__, "locks"), mode=0o755)
-    yield program_file
+    yield launcher_file(PROGRAM, "etcd locks")
+    yield code_digest_file(UNIT, "etcd locks")
     yield Directory(FOLDER)
     # The broker picks up changes to these files without a restart.
     yield File(f"{FOLDER}/ca.crt", value_mark(f"pki/ca/{PURPOSE}.crt"))
     yield File(f"{FOLDER}/host.crt", value_mark(f"{certificate_secret}.crt"))
     yield File.private(f"{FOLDER}/host.key", value_mark(f"{certificate_secret}.key"), "etcd")
     yield File(f"{FOLDER}/settings.json", json.dumps(settings, indent=1) + "\n")
-    command = f"{program_file.path} {FOLDER}/settings.json"
     yield from running_unit(
-        UNIT, render(__package__, "locks.service.j2", command=command, digest=program_digest((program_file,)))
+        UNIT, render(__package__, "locks.service.j2", command=f"{PROGRAM} {FOLDER}/settings.json")
     )
 
 

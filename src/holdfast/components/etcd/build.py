@@ -4,9 +4,10 @@ from holdfast.components.etcd import broker
 from holdfast.components.etcd.readings import QUOTA_BYTES
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_drop_in, value_mark
+from holdfast.model.programs import launcher_file
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.survivor import Survival
-from holdfast.model.templates import program_source, render
+from holdfast.model.templates import render
 from holdfast.model.terms import DcsTerms, LockTerms
 
 CLIENT_PORT = 2379
@@ -39,10 +40,9 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(TLS, owner="etcd", group="etcd", mode=0o700),
         *_certificate_parts(context.host.name),
         File("/etc/default/etcd", _render_settings(context), unit=UNIT, effect=Effect.RESTART),
-        Directory("/usr/local/lib/holdfast"),
-        File(START_PROGRAM, program_source(__package__, "start"), mode=0o755),
-        File(MEMBERS_PROGRAM, program_source(__package__, "members"), mode=0o755),
-        File(STOP_PROGRAM, program_source(__package__, "stop"), mode=0o755),
+        launcher_file(START_PROGRAM, "etcd start"),
+        launcher_file(MEMBERS_PROGRAM, "etcd members"),
+        launcher_file(STOP_PROGRAM, "etcd stop"),
         systemd_drop_in(UNIT, _render_drop_in(context)),
         File("/etc/profile.d/holdfast-etcd.sh", render(__package__, "operator.sh.j2", port=CLIENT_PORT, tls=TLS)),
         Unit(UNIT),

@@ -19,7 +19,7 @@ from holdfast.model.parts import (
     systemd_unit,
     value_mark,
 )
-from holdfast.model.programs import LIBRARY, launcher_file, program_parts, shared_modules
+from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import MANAGED_HEADER, render
 
@@ -67,9 +67,7 @@ def build(context: Context) -> tuple[Part, ...]:
         File(ADMISSION_SCRIPT, _render_admission_script(context), mode=0o755),
         File(SENDMAIL, render(__package__, "sendmail.sh.j2", port=SMTP_PORT), mode=0o755),
         *(Link(path, SENDMAIL) for path in SENDMAIL_PATHS),
-        *shared_modules("holdfast.model.mail_queue"),
-        *program_parts(__package__, "mail_relay"),
-        launcher_file("mail", "mail_relay.queues "),
+        launcher_file(PROGRAM, "exim queues"),
         Unit("exim4.service", running=False),
         Unit("exim4-base.timer", running=False),
         *running_unit(f"{RELAY}.socket", render(__package__, "relay.socket.j2", **variables)),

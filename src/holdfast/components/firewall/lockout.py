@@ -5,10 +5,10 @@ from collections.abc import Iterator
 
 from holdfast.model.component import Admission, Context, Declaration, Peer
 from holdfast.model.parts import Effect, File, Part, Secret, running_unit, value_mark
-from holdfast.model.programs import LIBRARY
+from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.survivor import TOKEN_PREFIX
-from holdfast.model.templates import program_source, render
+from holdfast.model.templates import render
 
 PORT, REASON = 7908, "which hosts were given up"
 NAME, PROGRAM = "holdfast-lockout", f"{LIBRARY}/lockout"
@@ -56,7 +56,7 @@ def lockout_parts(context: Context) -> Iterator[Part]:
     yield Secret(GROWN_TOKEN, no_rotation_reason="old snapshots of a server must recognise it; it opens nothing")
     yield File.private("/etc/holdfast/lockout.json", text, "root", notifier, effect)
     yield File("/etc/holdfast/lockout.nft", render(__package__, "lockout.nft.j2", ssh_port=spec.ssh.port))
-    yield File(PROGRAM, program_source(__package__, "lockout"), mode=0o755)
+    yield launcher_file(PROGRAM, "firewall lockout")
     yield File(f"/etc/systemd/system/{NAME}@.service", _render_service("answer"))
     yield from running_unit(f"{NAME}.socket", render(__package__, "lockout.socket.j2", port=PORT))
     yield from running_unit(f"{NAME}-check.service", _render_service("check"))

@@ -31,6 +31,7 @@ from holdfast.components.galera.names import (
     STATUS_STATE_FOLDER,
     STATUS_UNIT,
     TLS,
+    TOOL,
     UNIT,
     USER,
     VOTE_FILE,
@@ -39,7 +40,7 @@ from holdfast.components.galera.names import (
 )
 from holdfast.components.galera.offers import build_sql_terms
 from holdfast.components.galera.settings import copy_options, split_parameters
-from holdfast.components.galera.sites import SITE_MODULES, site_gtid_domain, site_parts, site_report_path
+from holdfast.components.galera.sites import site_gtid_domain, site_parts, site_report_path
 from holdfast.components.galera.spec import GaleraOptions, is_arbitrator
 from holdfast.model.alert import alerts_for_two_sites
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
@@ -61,14 +62,13 @@ from holdfast.model.parts import (
     systemd_unit,
     value_mark,
 )
-from holdfast.model.programs import LIBRARY, launcher_file, program_digest, program_parts
+from holdfast.model.programs import LIBRARY, code_digest_file, launcher_file
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.storage import BackupOptions
 from holdfast.model.task import Task, until_role_left
-from holdfast.model.templates import program_source, render, submodules
+from holdfast.model.templates import render
 
-PACKAGE = "galera_tool"
-# The name of `service/switchover.py` on servers. It must not change: apply also runs it on hosts with older files.
+# The former name of `service/switchover.py`. It must not change: apply also runs it on hosts with version 1.0.
 SWITCHOVER = "handover"
 # `service/run.py` makes the server search this folder for programs first.
 SST_PROGRAMS = f"{LIBRARY}/galera-sst"
@@ -104,24 +104,15 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
-    modules = {name.rpartition(".")[2] for name in submodules(f"{__package__}.service")}
-    excluded = {"relay", "switchover", *(() if context.spec.sites else SITE_MODULES)}
-    programs = (
-        *program_parts(__package__, PACKAGE, ("__init__", *sorted(modules - excluded))),
-        File(f"{LIBRARY}/{PACKAGE}/{SWITCHOVER}.py", program_source(__package__, "switchover")),
-    )
-    tools = (*programs, launcher_file("galera-tool", f"{PACKAGE}."), File(FACTS_FILE, _render_facts(context)))
-    if is_arbitrator(context):
-        return _arbitrator_parts(context, tools, program_digest(programs))
-    return _server_parts(context, tools, program_digest(programs))
+    tools = (launcher_file(TOOL, "galera"), File(FACTS_FILE, _render_facts(context)))
+    return _arbitrator_parts(context, tools) if is_arbitrator(context) else _server_parts(context, tools)
 
 
-def _arbitrator_parts(context: Context, tools: Iterable[Part], programs_digest: str) -> tuple[Part, ...]:
+def _arbitrator_parts(context: Context, tools: Iterable[Part]) -> tuple[Part, ...]:
     service = render(
         __package__,
         "arbitrator.service.j2",
         user=USER,
-        digest=programs_digest,
         arbitrate=tool_argv("arbitrate", VOTE_FILE),
         folder=ARBITRATOR_FOLDER,
         server_unit=UNIT,
@@ -142,11 +133,12 @@ def _arbitrator_parts(context: Context, tools: Iterable[Part], programs_digest: 
         *certificate_parts(context.host.name, ARBITRATOR_UNIT, Effect.RESTART),
         *tools,
         File(f"{CONFIGURATION}/garbd.cnf", settings, unit=ARBITRATOR_UNIT, effect=Effect.RESTART),
+        code_digest_file(ARBITRATOR_UNIT, "galera arbitrate"),
         *running_unit(ARBITRATOR_UNIT, service),
     )
 
 
-def _server_parts(context: Context, tools: Iterable[Part], programs_digest: str) -> tuple[Part, ...]:
+def _server_parts(context: Context, tools: Iterable[Part]) -> tuple[Part, ...]:
     passwords = {
         name: context.spec.rotation.accepted_passwords(password_secret_name(name)) for name in account_names(context)
     }
@@ -169,13 +161,13 @@ def _server_parts(context: Context, tools: Iterable[Part], programs_digest: str)
             unit=UNIT,
             effect=Effect.RELOAD,
         ),
+        code_digest_file(STATUS_UNIT, "galera status"),
         systemd_unit(
             STATUS_UNIT,
             render(
                 __package__,
                 "status.service.j2",
                 user=USER,
-                digest=programs_digest,
                 servers=_data_member_addresses(context),
                 status=tool_argv("status"),
                 folder=STATUS_STATE_FOLDER,
@@ -202,7 +194,7 @@ def _server_parts(context: Context, tools: Iterable[Part], programs_digest: str)
         Step(
             "accounts and databases", tool_argv("accounts", "apply"), tool_argv("accounts", "check"), timeout_s=120.0
         ),
-        *site_parts(context, programs_digest),
+        *site_parts(context),
         *(
             (Directory(ARCHIVE_STATE_FOLDER), *archive_units(context), *seed_parts(context))
             if find_store_terms(context)

@@ -9,7 +9,7 @@ from holdfast.components.galera.names import ACCOUNT, SECRETS, STATUS_PORT, tool
 from holdfast.components.galera.settings import copy_options, split_parameters
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.model.sql import HttpCheck, SqlLogin, SqlTerms
-from holdfast.model.templates import program_source, render
+from holdfast.model.templates import render
 
 
 def environment(login: SqlLogin) -> Mapping[str, str]:
@@ -36,7 +36,7 @@ def build_sql_terms(options: GaleraOptions) -> SqlTerms:
         account=ACCOUNT,
         secret_prefix=SECRETS,
         dialect=DIALECT,
-        relay=program_source(__package__, "relay"),
+        relay="galera relay",
         dumps=DUMPS,
         dump_command=DUMP_COMMAND,
         import_account=tool_argv("import_account"),

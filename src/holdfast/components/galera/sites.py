@@ -13,11 +13,11 @@ from holdfast.components.galera.names import (
 )
 from holdfast.model.component import Context
 from holdfast.model.parts import Effect, File, Part, running_unit, value_mark
+from holdfast.model.programs import code_digest_file
 from holdfast.model.site_state import REPORTS_FOLDER
 from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 
-SITE_MODULES = ("replication", "site", "site_restore", "standby")
 SETTINGS = f"{CONFIGURATION}/site.json"
 # The distance between the GTID domains of two sites. Members use the numbers in between for their local changes.
 DOMAINS_PER_SITE = 100
@@ -33,11 +33,8 @@ def site_report_path(context: Context) -> str:
     return f"{REPORTS_FOLDER}/{context.layer.name}/report.json" if context.spec.sites else ""
 
 
-def site_parts(context: Context, programs_digest: str) -> tuple[Part, ...]:
-    """Return the service that makes a member write or replicate, depending on which site is in charge.
-
-    The service restarts when ``programs_digest`` changes.
-    """
+def site_parts(context: Context) -> tuple[Part, ...]:
+    """Return the service that makes a member write or replicate, depending on which site is in charge."""
     other_site, layer = context.spec.other_site, context.layer
     if not other_site:
         return ()
@@ -56,11 +53,11 @@ def site_parts(context: Context, programs_digest: str) -> tuple[Part, ...]:
         user=USER,
         command=tool_argv("site", SETTINGS),
         reports=REPORTS_FOLDER.removeprefix("/run/"),
-        digest=programs_digest,
     )
     text = json.dumps(settings, indent=2) + "\n"
     return (
         File(SETTINGS, text, USER, USER, 0o600, SITE_UNIT, Effect.RESTART, sensitive=True),
+        code_digest_file(SITE_UNIT, "galera site"),
         *running_unit(SITE_UNIT, service),
     )
 

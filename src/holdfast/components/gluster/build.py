@@ -21,7 +21,7 @@ from holdfast.model.parts import (
     systemd_drop_in,
     value_mark,
 )
-from holdfast.model.programs import LIBRARY, launcher_file, program_parts
+from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.survivor import Survival
 from holdfast.model.templates import render
@@ -36,13 +36,6 @@ UPKEEP, SCRUB_UNIT = "holdfast-files-upkeep", "holdfast-files-scrub.service"
 WITNESS, WITNESS_TLS = "holdfast-files-witness", "/etc/glusterfs/tls"
 UNIT_FOLDER = "/etc/systemd/system"
 SETTINGS_FILE = "/etc/glusterfs/holdfast.json"
-PACKAGE = "gluster_tool"
-MODULES = (
-    *("__init__", "facts", "durability", "healing", "identity", "relay", "volume"),
-    *("handles", "preserving", "comparison", "scrubbing", "entries", "witness", "staleness", "admission"),
-    *("receiving", "loading"),
-    *("currency", "glusterd", "rebuilding", "brick", "status", "survivor", "__main__"),
-)
 PROGRAM, IS_DUE_SCRIPT = f"{LIBRARY}/gluster-tool", f"{LIBRARY}/gluster-is-due"
 BRICK_PROGRAM = f"{LIBRARY}/gluster-brick"
 # The folder of the bricks, on the server's own disk.
@@ -136,9 +129,8 @@ def build(context: Context) -> tuple[Part, ...]:
         File("/var/lib/glusterd/secure-access", ""),
         Directory(MOUNT_ROOT),
         replace(settings_file, unit=SERVER_UNIT, effect=Effect.RELOAD) if has_brick else settings_file,
-        *program_parts(__package__, PACKAGE, MODULES),
-        launcher_file("gluster-tool", f"{PACKAGE} "),
-        launcher_file("gluster-brick", f"{PACKAGE}.brick "),
+        launcher_file(PROGRAM, "gluster"),
+        launcher_file(BRICK_PROGRAM, "gluster brick"),
         *_credential_links(),
         *(_server_parts() if has_brick else ()),
         *_mount_parts(context),

@@ -206,12 +206,12 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _relay_parts(context: Context) -> Iterator[Part]:
-    programs = {binding.need.layer: binding.offer.terms.relay for binding in context.bindings_of(SqlTerms)}
+    subcommands = {binding.need.layer: binding.offer.terms.relay for binding in context.bindings_of(SqlTerms)}
     if layers := relays.relayed_databases(context.spec, context.host.name):
         yield User(relays.USER)
     for layer in layers:
         routes = dict(zip(relay_ports_of(layer), ports_of(layer), strict=True))
-        yield from relays.relay_parts(layer, programs[layer.name], routes)
+        yield from relays.relay_parts(layer, subcommands[layer.name], routes)
 
 
 def _servers_program(context: Context) -> File:

@@ -3,8 +3,8 @@
 HAProxy cannot do this: a database negotiates TLS inside its own protocol. The database's engine supplies the program.
 """
 
-from holdfast.model.parts import File, Part, running_unit
-from holdfast.model.programs import LIBRARY, program_digest
+from holdfast.model.parts import Part, running_unit
+from holdfast.model.programs import LIBRARY, code_digest_file, launcher_file
 from holdfast.model.spec import ApplicationOptions, Layer, Spec
 from holdfast.model.templates import render
 
@@ -23,13 +23,13 @@ def relay_unit(layer: Layer) -> str:
     return f"{USER}-{layer.name}.service"
 
 
-def relay_parts(layer: Layer, program_text: str, routes: dict[int, int]) -> tuple[Part, ...]:
+def relay_parts(layer: Layer, subcommand: str, routes: dict[int, int]) -> tuple[Part, ...]:
     """Return the parts of a database's relay. ``routes`` maps each listening port to its target port."""
-    program = File(f"{LIBRARY}/{USER}-{layer.name}", program_text, mode=0o755)
+    launcher, unit = launcher_file(f"{LIBRARY}/{USER}-{layer.name}", subcommand), relay_unit(layer)
     command = (
-        program.path,
+        launcher.path,
         CA_FILE,
         *(f"{listen_port}:{target_port}" for listen_port, target_port in routes.items()),
     )
-    variables = {"layer": layer.name, "user": USER, "command": command, "digest": program_digest((program,))}
-    return program, *running_unit(relay_unit(layer), render(__package__, "relay.service.j2", **variables))
+    service = render(__package__, "relay.service.j2", layer=layer.name, user=USER, command=command)
+    return launcher, code_digest_file(unit, subcommand), *running_unit(unit, service)

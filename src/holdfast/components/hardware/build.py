@@ -2,7 +2,7 @@
 
 from holdfast.model.component import Context
 from holdfast.model.parts import File, Package, Part, running_unit
-from holdfast.model.programs import LIBRARY, program_parts
+from holdfast.model.programs import NODE
 from holdfast.model.templates import render
 
 NAME = "holdfast-hardware"
@@ -12,11 +12,10 @@ REPORT = f"/var/lib/{NAME}/report.json"
 
 def build(_context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
-    service = render(__package__, "service.j2", library=LIBRARY, name=NAME, report=REPORT)
+    service = render(__package__, "service.j2", node=NODE, name=NAME, report=REPORT)
     return (
         # smartd is masked: on a host without disks that it supports, its unit would fail.
         Package("smartmontools", masked=True, physical_only=True),
-        *program_parts(__package__, "hardware"),
         File(f"/etc/systemd/system/{SERVICE}", service),
         *running_unit(TIMER, render(__package__, "timer.j2")),
     )

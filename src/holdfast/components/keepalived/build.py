@@ -7,7 +7,7 @@ from holdfast.model.announce import HOLDER_FILE
 from holdfast.model.component import Context, Declaration, Drain, Need, Peer
 from holdfast.model.outage import UNTIL_REPAIRED, Loss, Outage
 from holdfast.model.parts import Effect, File, Package, Part, Unit, systemd_drop_in
-from holdfast.model.programs import LIBRARY, program_parts
+from holdfast.model.programs import LIBRARY, NODE, code_digest_file
 from holdfast.model.spec import Host, Layer, Problem, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import EdgeTerms
@@ -20,7 +20,6 @@ INTERFACE_SCRIPT, RELEASE_SCRIPT, PROBE_SCRIPT = (
     f"{LIBRARY}/vip-probe",
 )
 # A separate service that runs keepalived's health checks.
-PACKAGE = "vip_watch"
 WATCH_UNIT, WATCH_SETTINGS_FILE = "vip-watch.service", "/etc/holdfast/vip.json"
 RUN_DIR = HOLDER_FILE.rpartition("/")[0]
 INTERFACE_FILE = "/run/holdfast-vip.conf"
@@ -112,13 +111,11 @@ def build(context: Context) -> tuple[Part, ...]:
 def _build_watch(context: Context, values: dict[str, object]) -> tuple[Part, ...]:
     """Return the parts of vip-watch, which runs the checks so that keepalived never has to fork."""
     settings_json = json.dumps(watch_settings(context), indent=2, sort_keys=True) + "\n"
-    unit_text = render(
-        __package__, "watch.service.j2", library=LIBRARY, name=PACKAGE, settings=WATCH_SETTINGS_FILE, **values
-    )
+    unit_text = render(__package__, "watch.service.j2", node=NODE, settings=WATCH_SETTINGS_FILE, **values)
     # A restart is harmless at any time: the address does not move.
     return (
         Package("python3"),
-        *program_parts(__package__, PACKAGE, unit=WATCH_UNIT, effect=Effect.RELOAD),
+        code_digest_file(WATCH_UNIT, "keepalived", Effect.RELOAD),
         File(WATCH_SETTINGS_FILE, settings_json, unit=WATCH_UNIT, effect=Effect.RELOAD),
         File(f"/etc/systemd/system/{WATCH_UNIT}", unit_text, unit=WATCH_UNIT, effect=Effect.RELOAD),
         Unit(WATCH_UNIT),

@@ -6,7 +6,7 @@ from typing import Any
 
 from holdfast.model.component import Context, Declaration, Need, Neighbour, Peer
 from holdfast.model.parts import Directory, File, Link, Package, Part, User, escape_marks, running_unit, value_mark
-from holdfast.model.programs import PROBES_FILE, launcher_file, probing_parts, program_parts, shared_modules
+from holdfast.model.programs import PROBES_FILE, launcher_file, probing_parts
 from holdfast.model.spec import Host, Layer, Problem, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import DcsTerms
@@ -45,9 +45,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("python3"),
         User(USER),
         Directory(STATE_FOLDER, mode=0o700),
-        *program_parts(__package__, "patch_tool"),
-        launcher_file("patch", "patch_tool "),
-        *shared_modules("holdfast.model.updates"),
+        launcher_file(PROGRAM, "patcher"),
         *_build_certificates(context.host.name, PURPOSE, USER),
         *(_build_certificates(context.host.name, "dcs", "root") if runs_dcs else ()),
         *_build_units(context),

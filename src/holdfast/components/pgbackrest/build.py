@@ -20,7 +20,7 @@ from holdfast.model.parts import (
     running_unit,
     value_mark,
 )
-from holdfast.model.programs import LIBRARY, launcher_file, program_parts
+from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.retention import retention_days
 from holdfast.model.site_state import IN_CHARGE, TERM_FILE
 from holdfast.model.spec import Host, Layer, Spec
@@ -47,7 +47,6 @@ PUSH_SCRIPT, FETCH_SCRIPT, PROGRAM = (
     f"{LIBRARY}/pgbackrest-fetch",
     f"{LIBRARY}/pgbackrest-tool",
 )
-PACKAGE = "pgbackrest_tool"
 # For each database, the settings for restoring a copy beside production.
 COPY_SETTINGS = f"{CONFIG_FOLDER}/copies.json"
 RESTORE_TEST_UNIT, RESTORE_TEST_TIMER = "pgbackrest-proof.service", "pgbackrest-proof.timer"
@@ -92,13 +91,11 @@ def build(context: Context) -> tuple[Part, ...]:
         Secret(KEY_SECRET, length=48, no_rotation_reason=KEY_NOT_ROTATED_REASON),
         Directory(CONFIG_FOLDER),
         Directory(TLS, owner=user, group=user, mode=0o700),
-        Directory(LIBRARY),
         Directory(RUNTIME, owner=user, group=user, mode=0o700),
         File("/etc/tmpfiles.d/pgbackrest-tool.conf", f"d {RUNTIME} 0700 {user} {user} -\n"),
         *_build_certificates(context.host.name, user),
         *_build_configuration(context, databases, user),
-        launcher_file("pgbackrest-tool", f"{PACKAGE} "),
-        *program_parts(__package__, PACKAGE),
+        launcher_file(PROGRAM, "pgbackrest"),
         *_build_units(context, user),
         *_build_restore_tests(context, databases, user),
     )

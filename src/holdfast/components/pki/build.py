@@ -2,9 +2,9 @@
 
 from holdfast.model.component import Context
 from holdfast.model.parts import Certificate, File, Package, Part, running_unit, value_mark
-from holdfast.model.programs import LIBRARY
+from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.spec import Host
-from holdfast.model.templates import program_source, render
+from holdfast.model.templates import render
 
 AUTHORITY = "/etc/holdfast/ca.crt"
 # The CAs of all certificates that the host renews.
@@ -34,7 +34,7 @@ def build(context: Context) -> tuple[Part, ...]:
             render(__package__, "probe.sh.j2", files=probed_files, failure=f"{CERTIFICATES}/failure"),
             mode=0o755,
         ),
-        File(RENEW, program_source(__package__, "renew"), mode=0o755),
+        launcher_file(RENEW, "pki renew"),
         File(f"/etc/systemd/system/{SERVICE}", render(__package__, "renew.service.j2", program=RENEW)),
         *running_unit(TIMER, render(__package__, "renew.timer.j2", service=SERVICE)),
     )

@@ -18,9 +18,11 @@ from holdfast.components.postgres.defaults import (
 from holdfast.components.postgres.extensions import CRON, CRON_DATABASE, resolve_dependencies
 from holdfast.components.postgres.names import (
     CONFIG_ROOT,
+    COPY_LAUNCHER,
     DATA_ROOT,
     NAMESPACE,
     PATCHES,
+    TOOL_LAUNCHER,
     api_url,
     names_of,
     own_names,
@@ -28,7 +30,7 @@ from holdfast.components.postgres.names import (
 )
 from holdfast.components.postgres.offers import offers
 from holdfast.components.postgres.service.pinned import SAFE_SESSION
-from holdfast.components.postgres.sites import SITE_MODULES, SLOTS, other_site_peers, site_command, site_parts
+from holdfast.components.postgres.sites import SLOTS, other_site_peers, site_command, site_parts
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.components.postgres.steps import configuration_steps, step_name_suffix
 from holdfast.model.component import Context, Declaration, Need, Peer
@@ -46,21 +48,13 @@ from holdfast.model.parts import (
     systemd_drop_in,
     value_mark,
 )
-from holdfast.model.programs import launcher_file, program_digest, program_parts
+from holdfast.model.programs import code_digest, code_digest_file, launcher_file
 from holdfast.model.rotation import Phase
 from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program_source, render
 from holdfast.model.terms import ArchiveTerms, DcsTerms
 
-# The Python package with the programs of `service/`. All databases of a host share it.
-PACKAGE = "postgres_tool"
-MODULES = (
-    *("__init__", "dcs", "facts", "patroni_api", "postmaster", "sessions", "extensions", "clean_schema"),
-    *("bootstrap", "configtest", "dynamic_config", "guard", "maintenance", "roles", "sizing", "start", "switchover"),
-    *("dropped_tables", "partial_restore", "recovery", "recovery_target", "restore", "restore_note", "restored_copy"),
-    *("former_data", "import_account", "limits", "lineage", "pinned", "rebuild", "replay", "survivor", "wal"),
-)
 SCRIPTS = ("check", "clone", "login", "rewind", "promoted")
 
 
@@ -81,7 +75,7 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
-    names, scripts = own_names(context), _script_parts(context)
+    names = own_names(context)
     return (
         # Otherwise Debian would create its own cluster, outside Patroni, during installation.
         *_once_per_host(
@@ -98,7 +92,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(names.scripts_dir),
         Directory(PATCHES),
         *certificates(names, context.host.name),
-        *scripts,
+        *_script_parts(context),
         *_configuration_parts(context),
         *_once_per_host(
             context,
@@ -106,7 +100,7 @@ def build(context: Context) -> tuple[Part, ...]:
             Unit("postgresql.service", running=False),
         ),
         Unit(names.unit, verify=_verify_command(context)),
-        *site_parts(context, scripts, _archive_terms(context)),
+        *site_parts(context, _to_json(_facts(context)), _archive_terms(context)),
         *_guard_parts(context),
         *_maintenance_parts(context),
         *configuration_steps(context),
@@ -157,10 +151,9 @@ def _rendered_file(path: str, template: str, *, early: bool = False, mode: int =
 def _script_parts(context: Context) -> tuple[Part, ...]:
     names, drift_query = own_names(context), render_drift_query(context)
     return (
-        *program_parts(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ()))),
-        launcher_file("postgres-tool", f"{PACKAGE}."),
+        launcher_file(TOOL_LAUNCHER, "postgres"),
         # The backup component uses this program for restore tests.
-        *((launcher_file("postgres-copy", f"{PACKAGE}.restored_copy "),) if _archive_terms(context) else ()),
+        *((launcher_file(COPY_LAUNCHER, "postgres restored_copy"),) if _archive_terms(context) else ()),
         File(names.facts_file, _to_json(_facts(context))),
         *(
             _rendered_file(names.script(name), f"{name}.sh.j2", mode=0o755, names=names, site=context.host.site)
@@ -209,14 +202,11 @@ def _facts(context: Context) -> dict[str, object]:
 def _guard_parts(context: Context) -> tuple[Part, ...]:
     """Return the service that runs `service/guard.py`, if another member could take over."""
     names = own_names(context)
+    service = render(__package__, "guard.service.j2", layer=context.layer.name, command=names.program("guard"))
     # The digest covers only the code. If it covered the facts too, each change of them would restart the guard, and
     # make `apply` go member by member. The guard rereads its facts anyway.
-    code_digest = program_digest(
-        program_parts(__package__, PACKAGE, ("dcs", "facts", "guard", "patroni_api", "postmaster"))
-    )
-    variables = {"layer": context.layer.name, "command": names.program("guard"), "digest": code_digest}
-    service = render(__package__, "guard.service.j2", **variables)
-    return running_unit(names.guard_unit, service) if context.peers[1:] else ()
+    digest_file = code_digest_file(names.guard_unit, "postgres guard")
+    return (digest_file, *running_unit(names.guard_unit, service)) if context.peers[1:] else ()
 
 
 def _maintenance_parts(context: Context) -> tuple[Part, ...]:
@@ -282,13 +272,9 @@ def _configuration_parts(context: Context) -> tuple[Part, ...]:
         File(names.dynamic_file, _to_json(reload_config)),
         File(names.restart_file, _to_json(restart_config)),
         File.private(names.roles_file, _to_json({"roles": list_roles(context)}), "postgres"),
-        _patroni_patches(),
+        File(f"{PATCHES}/sitecustomize.py", program_source(__package__, "sitecustomize")),
         systemd_drop_in(names.unit, _render_drop_in(context)),
     )
-
-
-def _patroni_patches() -> File:
-    return File(f"{PATCHES}/sitecustomize.py", program_source(__package__, "sitecustomize"))
 
 
 def _to_json(data: object) -> str:
@@ -332,7 +318,7 @@ def _render_drop_in(context: Context) -> str:
         names=own_names(context),
         is_sized=bool(PostgresOptions.of(context.layer).memory_percent(context.host.name)),
         patches=PATCHES,
-        digest=program_digest([_patroni_patches()]),
+        digest=code_digest(f"{__package__}.service.sitecustomize"),
         variable=f"PATRONI_{terms.protocol.upper()}_HOSTS",
         protocol=terms.protocol,
         gateway=terms.gateway,

@@ -11,7 +11,7 @@ from holdfast.model.alert import Alert
 from holdfast.model.component import Offer
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.sql import FailoverTerms, HttpCheck, Migrations, SqlLogin, SqlTerms, WalTerms
-from holdfast.model.templates import program_source, render
+from holdfast.model.templates import render
 from holdfast.model.terms import Terms
 
 
@@ -41,7 +41,7 @@ def _sql_terms(names: PostgresNames, options: PostgresOptions) -> SqlTerms:
         account=ACCOUNT,
         secret_prefix=names.secret_prefix,
         dialect=DIALECT,
-        relay=program_source(__package__, "relay"),
+        relay="postgres relay",
         dumps=DUMPS,
         dump_command=dump_command(names),
         import_account=names.program("import_account"),
@@ -54,7 +54,7 @@ def _sql_terms(names: PostgresNames, options: PostgresOptions) -> SqlTerms:
             initdb=INITDB_FORMAT,
             settings=list_staging_settings(options),
         ),
-        migrations=Migrations(program_source(__package__, "migrations"), f"postgresql-client-{names.version}"),
+        migrations=Migrations("postgres migrations", f"postgresql-client-{names.version}"),
     )
 
 

@@ -6,13 +6,12 @@ from typing import Any
 from holdfast.components.postgres.names import own_names
 from holdfast.model.component import Context
 from holdfast.model.parts import Effect, File, Part, running_unit
-from holdfast.model.programs import program_digest
+from holdfast.model.programs import code_digest_file
 from holdfast.model.site_state import REPORTS_FOLDER
 from holdfast.model.spec import Host
 from holdfast.model.templates import render
 from holdfast.model.terms import ArchiveTerms
 
-SITE_MODULES = ("remote_archive", "heartbeat", "site", "standby")
 # A replication slot that keeps WAL for the other site. Patroni maintains it on all members, so that it survives a
 # failover, but not while this site is the standby.
 SLOTS: dict[str, Any] = {"slots": {"other_site": {"type": "physical", "cluster_type": "primary"}}}
@@ -30,10 +29,10 @@ def site_command(context: Context) -> str:
     return " ".join((*names.program("site"), f"{names.config_dir}/site.json")) if context.spec.sites else ""
 
 
-def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTerms | None) -> tuple[Part, ...]:
+def site_parts(context: Context, facts_json: str, archive: ArchiveTerms | None) -> tuple[Part, ...]:
     """Return the service that makes this member's site a primary or a standby, as the current term requires.
 
-    The service restarts when the files in ``programs`` change.
+    The service restarts when ``facts_json`` changes, because it reads the member's facts only once.
     """
     if not context.spec.sites:
         return ()
@@ -55,7 +54,6 @@ def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTer
         layer=layer,
         command=site_command(context),
         reports=REPORTS_FOLDER.removeprefix("/run/"),
-        digest=program_digest(programs),
     )
     drop_in = render(__package__, "site.conf.j2", command=site_command(context))
     return (
@@ -64,6 +62,7 @@ def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTer
         File(
             f"{names.config_dir}/site.json", json.dumps(settings, indent=2) + "\n", unit=unit, effect=Effect.RESTART
         ),
+        code_digest_file(unit, "postgres site", settings=facts_json),
         *running_unit(unit, service),
     )
 

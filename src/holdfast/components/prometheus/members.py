@@ -3,8 +3,8 @@
 from holdfast.components.prometheus.rules import DEFAULT_INTERVAL_S
 from holdfast.model.component import Context, Drain, Neighbour
 from holdfast.model.parts import Directory, File, Package, Part, running_unit
-from holdfast.model.programs import LIBRARY, PROBES_FILE, probing_parts
-from holdfast.model.templates import program_source, render
+from holdfast.model.programs import LIBRARY, PROBES_FILE, launcher_file, probing_parts
+from holdfast.model.templates import render
 
 PROGRAM = f"{LIBRARY}/prometheus-members"
 TEXTFILE = "/var/lib/prometheus/node-exporter/members.prom"
@@ -17,7 +17,7 @@ def build_probing_parts(_context: Context, neighbours: tuple[Neighbour, ...]) ->
         Package("python3"),
         Directory(LIBRARY),
         *probing_parts(neighbours),
-        File(PROGRAM, program_source(__package__, "members"), mode=0o755),
+        launcher_file(PROGRAM, "prometheus members"),
         File(f"/etc/systemd/system/{SERVICE}", _render_unit("members.service")),
         *running_unit(TIMER, _render_unit("members.timer")),
     )

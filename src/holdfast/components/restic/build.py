@@ -20,7 +20,7 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.history import History
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, running_unit, value_mark
-from holdfast.model.programs import LIBRARY, launcher_file, program_parts
+from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.retention import retention_days
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.storage import BackupOptions, Repository, Sftp, offsite_folder_of, repositories
@@ -28,7 +28,6 @@ from holdfast.model.templates import render
 from holdfast.model.terms import KeptFilesTerms, SavedFilesTerms, SharedFolderTerms, StoreTerms, Terms
 
 FOLDER = "/etc/restic"
-PACKAGE = "restic_files"
 PROGRAM = f"{LIBRARY}/restic-files"
 KEY, STORE_KEY = "backup/files", "backup/databases"
 RESTORE_STATUS_FOLDER = "/var/lib/restic/known"
@@ -120,8 +119,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(part for endpoint in host_endpoints for part in _certificate_parts(endpoint, host, has_repository)),
         *(part for repository in all_repositories for part in _storage_parts(repository)),
         _settings_file(context, host_endpoints),
-        launcher_file("restic-files", f"{PACKAGE} "),
-        *program_parts(__package__, PACKAGE),
+        launcher_file(PROGRAM, "restic"),
         *((Package("restic-rest-server"), Package("socat")) if has_repository else ()),
         *(
             part

@@ -5,7 +5,7 @@ import json
 from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.folders import application_uid, applications_using, mount_point, shared_folder_paths
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value_mark
-from holdfast.model.programs import LIBRARY, program_digest, program_parts
+from holdfast.model.programs import NODE, code_digest_file
 from holdfast.model.site_state import REPORTS_FOLDER
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
@@ -14,7 +14,6 @@ from holdfast.model.terms import SharedFolderTerms
 PORT, PURPOSE = 8874, "mirror"
 FOLDER = "/etc/holdfast/mirror"
 SERVER, MIRROR = "holdfast-mirror-server.service", "holdfast-mirror.service"
-PACKAGE = "files_mirror"
 # In socat's syntax. socat verifies the peer by default.
 TLS = f"cert={FOLDER}/host.pem,cafile={FOLDER}/ca.crt,nodelay"
 
@@ -36,20 +35,14 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     identity_name, mirror_settings = f"pki/{PURPOSE}/{context.host.name}", build_mirror_settings(context)
-    programs = program_parts(__package__, PACKAGE)
     identity = f"{value_mark(f'{identity_name}.crt')}\n{value_mark(f'{identity_name}.key')}\n"
-    values = mirror_settings | {
-        "folder": FOLDER,
-        "library": LIBRARY,
-        "name": PACKAGE,
-        "digest": program_digest(programs),
-    }
+    values = mirror_settings | {"folder": FOLDER, "node": NODE}
     values["is_current"] = " ".join(_shared_folder(context).is_current_argv)
     return (
         *map(Package, ("python3", "rsync")),
         Package("socat", SERVER),
         Directory(FOLDER, mode=0o700),
-        *programs,
+        code_digest_file(MIRROR, "rsync"),
         _file_restarting_unit(SERVER, f"{FOLDER}/ca.crt", value_mark(f"pki/ca/{PURPOSE}.crt")),
         File(f"{FOLDER}/host.pem", identity, mode=0o600, unit=SERVER, effect=Effect.RESTART, sensitive=True),
         File(f"{FOLDER}/rsyncd.conf", render(__package__, "rsyncd.conf.j2", **values)),

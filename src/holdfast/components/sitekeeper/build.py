@@ -8,14 +8,13 @@ from dataclasses import asdict
 
 from holdfast.model.component import Context, Declaration, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, User, running_unit, value_mark
-from holdfast.model.programs import LIBRARY, launcher_file, program_digest, program_parts
+from holdfast.model.programs import LIBRARY, code_digest_file, launcher_file
 from holdfast.model.site_state import GATE_PROGRAM, IN_CHARGE, Term
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 
 NAME, CERTIFICATE_PURPOSE, PORT = "holdfast-site", "site", 8470
 UNIT, FOLDER = f"{NAME}.service", f"/etc/{NAME}"
-PACKAGE = "site_tool"
 COMMAND = (f"{LIBRARY}/site-tool", f"{FOLDER}/settings.json")
 AS_SERVICE_USER = ("setpriv", f"--reuid={NAME}", f"--regid={NAME}", "--clear-groups")
 # The folders with the term and with the gate. They are deleted when the sites are removed: if the host later joined
@@ -48,8 +47,7 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
-    programs = program_parts(__package__, PACKAGE)
-    unit = render(__package__, "site.service.j2", name=NAME, command=COMMAND, digest=program_digest(programs))
+    unit = render(__package__, "site.service.j2", name=NAME, command=COMMAND)
     identity_name = f"pki/{CERTIFICATE_PURPOSE}/{context.host.name}"
     return (
         Package("python3"),
@@ -58,8 +56,8 @@ def build(context: Context) -> tuple[Part, ...]:
         File(f"{FOLDER}/ca.crt", value_mark(f"pki/ca/{CERTIFICATE_PURPOSE}.crt")),
         File(f"{FOLDER}/host.crt", value_mark(f"{identity_name}.crt")),
         File(f"{FOLDER}/host.key", value_mark(f"{identity_name}.key"), group=NAME, mode=0o640, sensitive=True),
-        *programs,
-        launcher_file("site-tool", f"{PACKAGE} "),
+        launcher_file(COMMAND[0], "sitekeeper"),
+        code_digest_file(UNIT, "sitekeeper"),
         File(GATE_PROGRAM, render(__package__, "gate.sh.j2", in_charge=IN_CHARGE), mode=0o755),
         File(COMMAND[1], _settings(context), unit=UNIT, effect=Effect.RESTART),
         *running_unit(UNIT, unit),

@@ -30,10 +30,11 @@ from holdfast.model.component import Binding, Context, Declaration, Need, Offer
 from holdfast.model.domains import is_wildcard
 from holdfast.model.folders import shared_folder_paths
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, User, systemd_drop_in, value_mark
+from holdfast.model.programs import launcher_file
 from holdfast.model.spec import NO_CACHE, Host, Layer, Spec
 from holdfast.model.sql import SqlTerms
 from holdfast.model.staging import StagingTerms
-from holdfast.model.templates import program_source, render
+from holdfast.model.templates import render
 from holdfast.model.terms import LocalSqlTerms
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 
@@ -161,7 +162,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(Directory(f"{names.folder}/{name}", names.user, names.user, 0o700) for name in ("code", "database")),
         File(names.program_path("serve"), serve_script, mode=0o755),
         File(names.program_path("command"), run_script, mode=0o755),
-        File(names.program_path("tool"), program_source(__package__, "tool"), mode=0o755),
+        launcher_file(names.program_path("tool"), "staging tool"),
         File(names.config_path("staging.json"), _settings(context, app_context.layer)),
         *(systemd_drop_in(unit_name, drop_in) for unit_name in (web_unit, *per_host_workers(app_context.layer))),
         *_database_parts(app_context, names),

@@ -3,22 +3,21 @@
 import json
 from dataclasses import replace
 
-from holdfast.components.valkey.names import CacheNames, names_of
+from holdfast.components.valkey.names import TOOL, CacheNames, names_of
 from holdfast.components.valkey.spec import ValkeyOptions, min_replicas, quorum, sentinel_hosts
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.damaged_data import PROGRAM
 from holdfast.model.memory_claims import memory_claims
 from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value_mark
-from holdfast.model.programs import LIBRARY, launcher_file, program_parts
+from holdfast.model.programs import launcher_file
 from holdfast.model.site_state import STANDBY
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.task import Task, until_role_left
-from holdfast.model.templates import program_source, render
+from holdfast.model.templates import render
 from holdfast.model.terms import CacheTerms
 
 USER = "valkey"
 CHECK_KEY = "holdfast:check"
-PACKAGE, MODULES = "cache_tool", ("__init__", "cache", "sentinel", "server", "sizing", "watch")
 USERS = ("app", "operator", "probe", "replication", "sentinel")
 
 
@@ -53,8 +52,8 @@ def build(context: Context) -> tuple[Part, ...]:
         *(Secret(names.secret(user)) for user in USERS),
         Package("valkey-tools"),
         File(names.settings_file, _render_settings(context), mode=0o600, sensitive=True),
-        *_program_parts(context),
-        launcher_file("cache-tool", f"{PACKAGE}."),
+        # It is installed early: a primary needs it to switch over before it is updated.
+        replace(launcher_file(TOOL, "valkey"), early=True),
         File(names.script("probe"), _render_probe_script(context), mode=0o755),
         File(
             names.probe_password, f"REDISCLI_AUTH={value_mark(names.secret('probe'))}\n", mode=0o600, sensitive=True
@@ -63,17 +62,6 @@ def build(context: Context) -> tuple[Part, ...]:
         *(_sentinel_parts(context) if host_name in sentinel_hosts(context.spec, context.layer) else ()),
         *(_flush_parts(names) if context.spec.sites and host_name in context.layer.hosts else ()),
     )
-
-
-def _program_parts(context: Context) -> tuple[Part, ...]:
-    """Return the programs. They are installed early: a primary needs them to switch over before it is updated."""
-    parts = (
-        *program_parts(__package__, PACKAGE, (*MODULES, *(("flush",) if context.spec.sites else ()))),
-        # The module is installed under its former name, because `holdfast switchover` must call it by the same name
-        # on servers that have not been updated yet.
-        File(f"{LIBRARY}/{PACKAGE}/handover.py", program_source(__package__, "switchover")),
-    )
-    return tuple(replace(part, early=True) if isinstance(part, File) else part for part in parts)
 
 
 def _flush_parts(names: CacheNames) -> tuple[Part, ...]:

@@ -8,7 +8,7 @@ from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.damaged_data import quarantine_setting
 from holdfast.model.history import History
 from holdfast.model.parts import Directory, File, Package, Part, Secret, Step, User, running_unit, value_mark
-from holdfast.model.programs import LIBRARY
+from holdfast.model.programs import CURRENT_VERSION, LIBRARY, launcher_file
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program_source, render
 from holdfast.model.terms import KeptFilesTerms, LogStoreTerms
@@ -100,7 +100,7 @@ def _maintenance_parts(context: Context) -> Iterable[Part]:
     yield Package("python3")
     yield Directory(ARCHIVE, NAME, NAME, 0o700)
     yield File(f"{FOLDER}/upkeep.json", json.dumps(settings, indent=1) + "\n")
-    yield File(MAINTENANCE_PROGRAM, program_source(__package__, "upkeep"), mode=0o755)
+    yield launcher_file(MAINTENANCE_PROGRAM, "victorialogs upkeep")
     service = render(
         __package__, "upkeep.service.j2", program=MAINTENANCE_PROGRAM, name=NAME, folder=FOLDER, lock=ARCHIVE
     )
@@ -116,6 +116,8 @@ def history(context: Context) -> History:
     """
     # The program's source is passed as an argument, because a leaving host may have an older version installed. The
     # lock waits for a backfill that a killed apply has left running.
-    python = ("env", f"--chdir={LIBRARY}", "python3", "-BEs", "-c", program_source(__package__, "upkeep"))
+    # Version 1.0 keeps the modules that it imports directly in `LIBRARY`.
+    environment = ("env", f"--chdir={LIBRARY}", f"PYTHONPATH={CURRENT_VERSION}")
+    python = (*environment, "python3", "-Bs", "-c", program_source(__package__, "upkeep"))
     backfill = ("runuser", "-u", NAME, "--", "flock", ARCHIVE, *python, FOLDER, f"{context.host.name}:{PORT}")
     return History(ARCHIVE, NAME, ("[0-9]*", "[0-9]*/*.gz"), lock=ARCHIVE, backfill=backfill)

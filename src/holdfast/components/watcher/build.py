@@ -7,14 +7,12 @@ from dataclasses import dataclass
 from holdfast.host import records
 from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value_mark
-from holdfast.model.programs import LIBRARY, program_digest, program_parts
+from holdfast.model.programs import NODE, code_digest_file
 from holdfast.model.spec import Durability, Host, Layer, Spec
 from holdfast.model.sql import FailoverTerms
 from holdfast.model.templates import render
 from holdfast.model.terms import DcsTerms
 
-# The name of the Python package on the servers.
-PACKAGE = "holdfast_watch"
 # The watcher of a database with a custom name uses a port from this range, chosen by a hash of the name.
 FIRST_PORT, PORT_COUNT = 7400, 200
 
@@ -88,15 +86,13 @@ def build(context: Context) -> tuple[Part, ...]:
         __package__,
         "watch.service.j2",
         names=names,
-        library=LIBRARY,
-        module=PACKAGE,
+        node=NODE,
         before=context.bindings_of(FailoverTerms)[0].offer.terms.unit,
     )
     return (
         Package("python3"),
         Package("nftables"),
-        Directory(LIBRARY),
-        *program_parts(__package__, PACKAGE),
+        code_digest_file(names.unit, "watcher"),
         Directory("/etc/holdfast"),
         Directory(names.tls, mode=0o700),
         *_certificates(names, context.host.name),
@@ -144,8 +140,6 @@ def watcher_settings(context: Context) -> dict[str, object]:
         "name": context.host.name,
         "hosts": {binding.host.name: binding.host.address for binding in databases},
         "port": names.port,
-        # A code change alters this digest, which restarts the service.
-        "program": program_digest(program_parts(__package__, PACKAGE)),
         # With asynchronous replication, the leader needs no replica to commit, so the replicas cannot stop it by
         # fencing.
         "synchronous": context.spec.promises.durability is not Durability.PERFORMANCE,

@@ -1,6 +1,7 @@
 """A full mesh: one interface on every host, with every other host of both sites as its peer."""
 
 import json
+from dataclasses import replace
 
 from holdfast.model.component import TUNNEL_INTERFACE, TUNNEL_PACKET_BYTES, Context, Declaration, Peer
 from holdfast.model.contract import on_all_hosts
@@ -16,10 +17,10 @@ from holdfast.model.parts import (
     running_unit,
     value_mark,
 )
-from holdfast.model.programs import LIBRARY
+from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.rotation import Phase
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.templates import program_source, render
+from holdfast.model.templates import render
 
 PORT = 51820
 UNIT, FOLLOWER_UNIT = "holdfast-wireguard.service", "holdfast-wireguard-follow.service"
@@ -46,7 +47,7 @@ def build(context: Context) -> tuple[Part, ...]:
     unit = render(__package__, "tunnel.service.j2", program=PROGRAM, interface=TUNNEL_INTERFACE, keys=KEYS_FOLDER)
     return (
         *map(Package, ("iproute2", "iputils-ping", "wireguard-go", "wireguard-tools")),
-        File(PROGRAM, program_source(__package__, "tunnel"), mode=0o755, early=True),
+        replace(launcher_file(PROGRAM, "wireguard tunnel"), early=True),
         KeyPair(_public_keys_name(context.host), generate_argv=(PROGRAM, make_verb), show_argv=(PROGRAM, "show")),
         # Never a restart: that would cut the host off.
         File(SETTINGS, json.dumps(tunnel_settings(context), indent=2) + "\n", unit=UNIT, effect=Effect.RELOAD),

@@ -11,6 +11,7 @@ from holdfast.host.activity import Stall
 from holdfast.host.commands import Limit
 from holdfast.host.errors import HostError
 from holdfast.host.ledger import Ledger, read_ledger, text_digest, write_ledger
+from holdfast.runner.onhost import program
 from holdfast.runner.onhost.certificates import fill_server_values, has_certificate, install_certificate
 from holdfast.runner.onhost.look import inspect_unit, inspect_user
 from holdfast.runner.onhost.packages import install
@@ -27,14 +28,14 @@ VERIFY_TIMEOUT_S = 120
 FORMER_FILES_DIR = Path("/var/lib/holdfast/former")
 EFFECT_RANKS = {"none": 0, "reload": 1, "restart": 2}
 UNIT_FILES = "/etc/systemd/system/"
-KINDS = ("file", "package", "user", "directory", "certificate", "once", "link", "unit", "step")
+KINDS = ("program", "file", "package", "user", "directory", "certificate", "once", "link", "unit", "step")
 
 
 @exclusive_change()
 def answer(request: Data) -> Data:
     """Apply parts member by member, reporting each as an event. Raises HostError at the first part that fails.
 
-    The packages of all members are installed together, after the early files.
+    Holdfast's program comes first, then the early files, and then the packages of all members together.
     """
     release_reserve_if_full()
     ledger = read_ledger()
@@ -45,6 +46,9 @@ def answer(request: Data) -> Data:
     # The ledger's ``owed`` holds the reloads and restarts that are still to be done, by unit.
     ledger["owed"] |= {unit: "restart" for entry in request["members"] for unit in entry.get("restart", ())}
     members = [(entry["name"], group_by_kind(entry["parts"])) for entry in request["members"]]
+    for member, parts_by_kind in members:
+        for part in parts_by_kind["program"]:
+            install_program(ledger, member, part)
     for member, parts_by_kind in members:
         write_files(ledger, member, [part for part in parts_by_kind["file"] if part["early"]])
     if packages := [part for _, parts_by_kind in members for part in parts_by_kind["package"]]:
@@ -59,6 +63,17 @@ def answer(request: Data) -> Data:
 def group_by_kind(parts: list[Data]) -> dict[str, list[Data]]:
     """Return parts grouped by kind, in their order."""
     return {kind: [part for part in parts if part["kind"] == kind] for kind in KINDS}
+
+
+def install_program(ledger: Ledger, member: str, part: Data) -> None:
+    """Switch to the wanted version of Holdfast's program, unless it is already in use and intact."""
+    if "state" not in program.inspect_program(part, {}):
+        return
+    link = Path(part["path"])
+    previous_name = link.resolve().name
+    folder = program.write_version(part)
+    make_link(ledger, member, part | {"target": str(folder.relative_to(link.parent))})
+    program.prune_versions(folder, previous_name)
 
 
 def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data]]) -> None:
@@ -296,6 +311,7 @@ def remove_obsolete(ledger: Ledger, paths: list[str], units: list[str]) -> None:
             ledger["files"].pop(path, None)
             emit_event(event="done", key=f"file:{path}")
     if paths or units:
+        program.remove_loose_packages(paths)
         files.flush(*files.SYSTEM_FOLDERS)
         write_ledger(ledger)
         run(["systemctl", "daemon-reload"])

@@ -14,6 +14,7 @@ from holdfast.host.ledger import read_ledger, text_digest
 from holdfast.runner.onhost import manifests
 from holdfast.runner.onhost.certificates import fill_server_values, inspect_certificates
 from holdfast.runner.onhost.processes import ask
+from holdfast.runner.onhost.program import inspect_program
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.systemd import read_unit_properties
 from holdfast.runner.onhost.units import find_autostart_units, find_foreign_services, find_outdated_units
@@ -57,7 +58,7 @@ def answer(request: Data) -> Data:
             "autostart_units": group_autostart_units(parts_by_kind.get("package", []), find_autostart_units(ledger)),
         }
         facts["installing"] = ledger["installing"]
-        design_paths = {part["path"] for part in parts if part["kind"] in ("file", "link")}
+        design_paths = {part["path"] for part in parts if part["kind"] in ("file", "link", "program")}
         certificate_parts = parts_by_kind.pop("certificate", [])
         design_paths |= {str(path) for part in certificate_parts for path in certificate_paths(part["name"])}
         certificates = inspect_certificates(certificate_parts)
@@ -234,5 +235,6 @@ INSPECTORS_BY_KIND = {
     "directory": inspect_directory,
     "file": inspect_file,
     "archive": inspect_archive,
+    "program": inspect_program,
     "link": inspect_link,
 }

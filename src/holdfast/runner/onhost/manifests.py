@@ -103,9 +103,14 @@ def state_of(folder: Path, dependencies_dir: str) -> Data:
     names = names or [entry.name for entry in find_missing_links(folder, dependencies_dir)]
     if not names:
         return {}
+    return {"state": "differs", "reason": describe_damage(names), "live": is_live(folder)}
+
+
+def describe_damage(names: list[str]) -> str:
+    """Return a short text that names the first few damaged files."""
     shown = ", ".join(ascii(name[-80:]) for name in names[:NAMES_SHOWN])
     more = f" and {len(names) - NAMES_SHOWN} more" if names[NAMES_SHOWN:] else ""
-    return {"state": "differs", "reason": f"damaged or missing: {shown}{more}", "live": is_live(folder)}
+    return f"damaged or missing: {shown}{more}"
 
 
 def _link_targets(folder: Path) -> list[Path]:

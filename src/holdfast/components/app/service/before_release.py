@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """Run a command once for each release, before it is live, and record that it ran.
 
 before-release SETTINGS known RELEASE                  exit with 0 if the command has run for that release

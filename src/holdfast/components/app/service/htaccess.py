@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """Make `.htaccess` files work as they did at a hosting provider. Runs at a site's start, as the site's user.
 
 htaccess ROOT APACHE_CONF FOLDER WRITABLE_FOLDER……

@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """Turn a host's local folder into a shared one. Runs as the application's own user.
 
 sharing check LOCAL SHARED [LOCAL SHARED …]    fail with the reason if a folder cannot be shared

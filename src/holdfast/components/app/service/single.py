@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -BEs
 """app-single SETTINGS [began JOB | ended JOB | status]: the guard that runs single workers and jobs on one host.
 
 The guards of all hosts compete for one lock. The holder starts the target with all single workers and timers, and

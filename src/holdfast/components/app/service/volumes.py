@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """Refuse a container image with a `VOLUME`: Podman erases volumes whenever the container stops.
 
 volumes CONTAINER [ALLOWED_PATH…] IMAGE_FOLDER

@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """base-operators check|settle USER LIST: restrict SSH logins to the listed keys.
 
 The user's authorized_keys becomes a copy of the list. It is not managed as a file of the design: an apply removes

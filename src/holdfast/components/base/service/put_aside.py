@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """put-aside UNIT USER FOLDER PATTERN TEST NAME…: quarantine damaged data before an engine starts.
 
 This is for engines whose availability matters more than their data. If the previous run of UNIT exited with an error

@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """base-reserve check|settle|usage: reserve space on every disk with data, in a file that nothing needs.
 
 When a disk is full, the file is deleted, so that engines can start again and there is time to clean up. When there is

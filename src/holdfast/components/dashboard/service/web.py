@@ -19,10 +19,10 @@ from .answers import API_HANDLERS, acknowledge
 from .login import Login
 from .sources import Sources, SourceUnavailableError
 
-PACKAGE_DIR = Path(__file__).parent
+STATIC_DIR = Path("/usr/local/lib/holdfast/dashboard")
 STATIC = {
-    "/page.js": (PACKAGE_DIR / "page.js", "text/javascript"),
-    "/page.css": (PACKAGE_DIR / "page.css", "text/css"),
+    "/page.js": (STATIC_DIR / "page.js", "text/javascript"),
+    "/page.css": (STATIC_DIR / "page.css", "text/css"),
     "/topology.svg": (Path("/etc/dashboard/topology.svg"), "image/svg+xml"),
     "/chart.js": (Path("/usr/share/javascript/chart.js/chart.min.js"), "text/javascript"),
 }
@@ -110,7 +110,7 @@ class ConsoleHandler(BaseHTTPRequestHandler):
         elif not user:
             self._send(HTTPStatus.UNAUTHORIZED)
         elif url.path == "/":
-            self._send_file(PACKAGE_DIR / "index.html", "text/html")
+            self._send_file(STATIC_DIR / "index.html", "text/html")
         elif url.path in STATIC:
             self._send_file(*STATIC[url.path])
         elif url.path in API_HANDLERS:
@@ -158,7 +158,7 @@ class ConsoleHandler(BaseHTTPRequestHandler):
         self._send(HTTPStatus.SEE_OTHER, headers={"Location": f"/{query}", "Set-Cookie": cookie})
 
     def _send_login_form(self, show_error: bool) -> None:
-        text = (PACKAGE_DIR / "login.html").read_bytes()
+        text = (STATIC_DIR / "login.html").read_bytes()
         self._send(
             HTTPStatus.OK, text.replace(b" hidden>", b">") if show_error else text, {"Content-Type": "text/html"}
         )

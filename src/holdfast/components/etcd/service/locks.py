@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -BEs
 """etcd-locks SETTINGS: the lock broker. It takes and renews locks for applications, whose hosts may not use etcd.
 
 A host can access only the locks of its own applications and their notes (small values stored beside a lock).

@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """Change the member list. Both commands are idempotent.
 
 etcd-members promote OWN_URL OTHER_URL…   after a start: make a learner a voter as soon as it has caught up

@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """Prepare the start of etcd: etcd-start DATA NAME PEER_URL CLIENT_URL…
 
 A member with data just starts. A member without data queries the others (CLIENT_URLs). If they list it as having run

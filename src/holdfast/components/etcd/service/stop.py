@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """etcd-stop OWN_URL OTHER_URL…: transfer the leadership before a member stops.
 
 If the leader stops without a transfer, the other members need a second or two to elect a new one.

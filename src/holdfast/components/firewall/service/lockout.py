@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """Take a host out of service after an operator has given it up: lockout check|answer|notify
 
 Two lost hosts that return form a quorum of their own, so no engine would stop them. Therefore every host has a secret

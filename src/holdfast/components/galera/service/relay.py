@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """Encrypt the sessions of clients that do not use TLS: relay CA_FILE PORT:PORT…"""
 
 import asyncio

@@ -1,4 +1,4 @@
-"""vip_watch SETTINGS: run keepalived's checks, and exchange results with it through files and a pipe.
+"""holdfast-node keepalived SETTINGS: run keepalived's checks, and exchange results with it by files and a pipe.
 
 keepalived would have to fork for each check, and a fork waits for all processes that are mapping the same libraries.
 On a busy host this delayed adverts by 0.6 s, and a second host took the address.

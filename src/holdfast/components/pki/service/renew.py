@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """pki-renew: renew this host's certificates without an operator.
 
 Beside each certificate lies an issuing CA that can sign only for the same names. A certificate that expires soon is

@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """Records an application's releases in its database, and watches the locks of a migration there.
 
 migrations ENVIRONMENT USER list NAME            prints as JSON the application's releases, and when each was recorded

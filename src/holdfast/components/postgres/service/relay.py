@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """Add TLS to the sessions of clients that do not support it: relay AUTHORITY PORT:PORT…
 
 AUTHORITY is the file with the CA's certificate. `host/relay.py` accepts the connections and forwards their data; this

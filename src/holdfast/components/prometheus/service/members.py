@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """prometheus-members PROBES TEXTFILE: probe all members of this host, as `holdfast status` does.
 
 PROBES lists the probes and their readers. TEXTFILE receives the metrics for the node exporter.

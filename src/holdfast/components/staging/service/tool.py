@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -Es
 """Manage a staging copy as root. Files of the copy or of production are accessed as their owner.
 
 tool SETTINGS fill [DUMP…]   replace code, files and database; DUMP is the command that prints the database dump
@@ -159,7 +158,8 @@ def copy_code_and_files(settings: StagingSettings, settings_path: str) -> str:
     clear_copy(settings)
     # Resolve the link first, because a new release may change it meanwhile.
     copy_folder(settings, settings.release.resolve(), settings.code_dir)
-    listing = json.loads(run_shell(settings, shlex.join((sys.executable, sys.argv[0], settings_path, "list"))))
+    own_command = sys.orig_argv[: len(sys.orig_argv) - len(sys.argv[1:])]
+    listing = json.loads(run_shell(settings, shlex.join((*own_command, settings_path, "list"))))
     copy_files(settings)
     return json.dumps(listing["now"])
 

@@ -1,4 +1,3 @@
-#!/usr/bin/python3 -BEs
 """Fetch missing log lines from the other server, and archive each finished hour as a file for the backups.
 
 A host sends its lines to each server in the order they were written, even after an outage. So a line is missing

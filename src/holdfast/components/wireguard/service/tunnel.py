@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Manage this host's tunnel: wireguard-tunnel make|make-next|show|start|load|check|status|greet|switch|follow
 
 An interface has one private key, and an address belongs to one public key. So during a rotation a peer is listed with

@@ -1,0 +1,85 @@
+"""holdfast-node COMPONENT [MODULE] [ARGUMENT…]: run one of Holdfast's jobs on this server.
+
+A subcommand is a module in the component's `service/` that can be run as a script. Without MODULE it is `__main__`.
+"""
+
+# Every start of a job imports this module, so it imports as little as possible.
+import fcntl
+import os
+import runpy
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+# Python is started without `site`, which is slow and would add packages that Debian did not install.
+DEBIAN_PACKAGES = "/usr/lib/python3/dist-packages"
+# The operator calls these modules by their former names, because hosts with version 1.0 know no others.
+FORMER_NAMES = {"handover": "switchover"}
+
+
+def main(argv: list[str]) -> None:
+    """Run the subcommand with which ``argv`` begins. If there is no such subcommand, exit with a list of all."""
+    component, module_name = [*argv, "", ""][:2]
+    if module := find_module(component, FORMER_NAMES.get(module_name, module_name)):
+        sys.argv[1:] = argv[2:]
+    elif module := find_module(component, "__main__"):
+        sys.argv[1:] = argv[1:]
+    else:
+        problem = f"\nThere is no subcommand {' '.join(argv[:2])!r}." if argv else ""
+        sys.exit(f"{__doc__}\n{format_subcommands()}{problem}")
+    mark_version_in_use()
+    sys.path.append(DEBIAN_PACKAGES)
+    # An isolated Python ignores this variable, which daemons set so that their output reaches the journal at once.
+    if os.environ.get("PYTHONUNBUFFERED"):
+        sys.stdout.reconfigure(line_buffering=True)  # type: ignore[union-attr]
+    runpy.run_module(module, run_name="__main__", alter_sys=True)
+
+
+def find_module(component: str, module_name: str) -> str:
+    """Return the full name of a subcommand's module, or "" if there is no such subcommand."""
+    if not (component.isidentifier() and module_name.isidentifier()):
+        return ""
+    folder = _service_folder(component)
+    try:
+        source = (ROOT / folder / f"{module_name}.py").read_bytes()
+    except OSError:
+        return ""
+    return f"{folder.replace('/', '.')}.{module_name}" if b'\nif __name__ == "__main__":' in source else ""
+
+
+def format_subcommands() -> str:
+    """Return one line for each component that has subcommands. Brackets mean that the module is optional."""
+    lines = []
+    for component in sorted(("host", *(path.name for path in (ROOT / "holdfast/components").iterdir()))):
+        paths = sorted((ROOT / _service_folder(component)).glob("*.py"))
+        module_names = [path.stem for path in paths if find_module(component, path.stem)]
+        choices = "|".join(name for name in module_names if name != "__main__")
+        if choices and "__main__" in module_names:
+            choices = f"[{choices}]"
+        if module_names:
+            lines.append(f"  {component} {choices}".rstrip())
+    return "\n".join(lines)
+
+
+def _service_folder(component: str) -> str:
+    return "holdfast/host" if component == "host" else f"holdfast/components/{component}/service"
+
+
+def mark_version_in_use() -> None:
+    """Hold a shared lock on this version's folder until the process ends, so that an apply does not remove it."""
+    # Any user can lock the folder. That must neither delay nor prevent a start.
+    with suppress(OSError):
+        fcntl.flock(os.open(ROOT, os.O_RDONLY), fcntl.LOCK_SH | fcntl.LOCK_NB)
+
+
+def is_version_in_use(folder: Path) -> bool:
+    """Return whether a process runs the version in ``folder``."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    finally:
+        os.close(descriptor)
+    return False

@@ -1,0 +1,88 @@
+"""Check and install Holdfast's program on a server.
+
+Each installation gets a new folder in ``versions/``, even if it only repairs the same version. No file ever changes
+under a running process, and the link ``current`` switches from one complete folder to the next.
+"""
+
+import os
+import py_compile
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+
+from holdfast.host import files
+from holdfast.host.node import is_version_in_use
+from holdfast.runner.onhost import manifests
+from holdfast.runner.onhost.protocol import Data
+
+LIBRARY = Path("/usr/local/lib/holdfast")
+VERSIONS = "versions"
+
+
+def inspect_program(part: Data, facts: Data) -> Data:
+    """Check that the link leads to the wanted version, with all its files intact and compiled for this Python.
+
+    The result has ``sha256``, for the comparison with the ledger, only if the files are intact.
+    """
+    link = Path(part["path"])
+    if not link.is_symlink() or not link.is_dir():
+        return {"state": "absent"}
+    folder = link.parent / link.readlink()
+    damaged_names = manifests.find_damaged_files(folder)
+    if damaged_names is None:
+        return {"state": "differs", "reason": "its manifest is missing"}
+    if damaged_names:
+        return {"state": "differs", "reason": manifests.describe_damage(damaged_names)}
+    state = {"sha256": files.digest_of(link)}
+    if folder.name.partition("-")[0] != part["digest"]:
+        return state | {"state": "differs", "reason": "content"}
+    # Another Python ignores the bytecode and compiles the sources at every start, which is correct but slow.
+    if not _bytecode_path(folder / "holdfast/__init__.py").exists():
+        return state | {"state": "differs", "reason": "compiled for another Python"}
+    return state
+
+
+def write_version(part: Data) -> Path:
+    """Write and compile the part's ``sources`` in a new folder, which survives a power cut. Returns that folder."""
+    versions_dir = Path(part["path"]).with_name(VERSIONS)
+    files.make_folder(versions_dir.parent)
+    files.make_folder(versions_dir)
+    folder = versions_dir / f"{part['digest']}-{os.urandom(4).hex()}"
+    with files.temporary_folder(versions_dir) as draft:
+        for name, source in part["sources"].items():
+            path = draft / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(source.encode())
+            py_compile.compile(str(path), str(_bytecode_path(path)), str(folder / name), doraise=True)
+        # Every service's user must be able to read the program, whatever root's umask is.
+        for path in (*draft.rglob("*"), draft):
+            path.chmod(0o755 if path.is_dir() else 0o644)
+        files.move(draft, folder)
+    manifests.write_manifest(folder, manifests.make_manifest(folder))
+    return folder
+
+
+def _bytecode_path(source_path: Path) -> Path:
+    return source_path.parent / "__pycache__" / f"{source_path.stem}.{sys.implementation.cache_tag}.pyc"
+
+
+def prune_versions(current_folder: Path, previous_name: str) -> None:
+    """Remove the other versions and the drafts of interrupted installations, unless a process still runs them.
+
+    The previous version stays, because a process may have just resolved the link and not yet locked the folder.
+    """
+    for folder in current_folder.parent.iterdir():
+        if folder.name not in (current_folder.name, previous_name, manifests.MANIFESTS):
+            if is_version_in_use(folder):
+                continue
+            files.remove(folder)
+            manifests.remove_manifest(folder)
+
+
+def remove_loose_packages(removed_paths: Iterable[str]) -> None:
+    """Remove the folders in which version 1.0 kept Python modules, once those modules have been removed."""
+    modules = [path for path in map(Path, removed_paths) if path.suffix == ".py"]
+    folders = {folder for path in modules for folder in path.parents if LIBRARY in folder.parents}
+    for folder in sorted(folders, reverse=True):
+        files.remove(folder / "__pycache__")
+        files.remove_empty_folder(folder)
