@@ -23,7 +23,7 @@ RETIRED = {
 
 
 def checked() -> list[str]:
-    """Leave out templates and their golden files: a changed comment there restarts an engine."""
+    """Leave out templates and their golden files, which use the engines' own words."""
     names = (project.name(path) for path in project.committed() if path.suffix in (".py", ".md"))
     ours = (name for name in names if name.startswith(("src/", "docs/")) or name in ("README.md", "ARCHITECTURE.md"))
     return [name for name in ours if "/golden/" not in name and "/templates/" not in name]

@@ -94,7 +94,8 @@ class File:
     """A file with exactly this content.
 
     - ``content``: may contain marks (see `value_mark`), which are filled in when the file is sent.
-    - ``unit`` and ``effect``: when the content changes, the effect (reload or restart) is applied to the unit.
+    - ``unit`` and ``effect``: when the content changes, the effect (reload or restart) is applied to the unit. A
+      change of only comment lines has no effect (see `host/comments.py`).
     - ``early``: whether the file is written before packages are installed, and before all other files.
     - ``sensitive``: whether diffs must hide the content.
     """

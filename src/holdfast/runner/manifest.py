@@ -5,6 +5,7 @@ from dataclasses import fields
 from hashlib import sha256
 
 from holdfast.host.certificates import RENEW_BEFORE
+from holdfast.host.comments import settings_digest
 from holdfast.model.parts import (
     Certificate,
     Effect,
@@ -31,7 +32,7 @@ def serialize_for_look(part: Part, values: Mapping[str, str]) -> Data:
     """Serialize a part for a ``look`` request. A file normally carries only the digest of its content."""
     data = _serialize(part)
     if isinstance(part, File):
-        data["sha256"] = sha256(render_content(part, values).encode()).hexdigest()
+        data |= _content_digests(part, values)
         if certificates := server_side_values(part, values):
             data |= {"content": render_content(part, values), "certificates": certificates}
         else:
@@ -47,11 +48,21 @@ def serialize_for_act(part: Part, values: Mapping[str, str]) -> Data:
     data = _serialize(part)
     if isinstance(part, File):
         data |= {"content": render_content(part, values), "certificates": server_side_values(part, values)}
+        data |= _content_digests(part, values)
     if isinstance(part, Certificate):
         data |= {"issuer": values[f"{part.issuer}.pem"], "pem": values[f"{part.name}.pem"]}
     if isinstance(part, Program):
         data["sources"] = program_sources()
     return data
+
+
+def _content_digests(file: File, values: Mapping[str, str]) -> Data:
+    """Return the digest of a file, and that of its settings if a change of only its comments can spare a unit."""
+    content = render_content(file, values)
+    digests = {"sha256": sha256(content.encode()).hexdigest()}
+    if file.unit and not server_side_values(file, values):
+        digests["settings_sha256"] = settings_digest(content)
+    return digests
 
 
 def _serialize(part: Part) -> Data:

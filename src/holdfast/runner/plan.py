@@ -241,7 +241,7 @@ def _effect_of_change(member: Member, part: Part, host_state: HostState) -> Effe
             return Effect.NONE
         if isinstance(part, Archive):
             return Effect.RESTART if host_state.states[key_of(part)].get("live") else Effect.NONE
-        return part.effect
+        return Effect.NONE if host_state.states[key_of(part)].get("reason") == "comments" else part.effect
     return part.effect if isinstance(part, Step) and _is_running(member, host_state) else Effect.NONE
 
 

@@ -238,7 +238,7 @@ def _find_drift_causes(design: Design, member: Member, look_answer: Data) -> Ite
                     f"{part.path} was changed by hand",
                     remedy=f"holdfast check drift shows the change, {_APPLY} undoes it",
                 )
-            elif written_sha256 and state.get("reason") != "content":
+            elif written_sha256 and state.get("reason") not in ("content", "comments"):
                 yield Finding(f"{part.path} is {state.get('reason')}", remedy=_APPLY)
         elif is_design_applied:
             name = part.path if isinstance(part, Directory) else f"{type(part).__name__.lower()} {part.name}"

@@ -13,7 +13,7 @@ from holdfast.host.errors import HostError
 from holdfast.host.ledger import Ledger, read_ledger, text_digest, write_ledger
 from holdfast.runner.onhost import program
 from holdfast.runner.onhost.certificates import fill_server_values, has_certificate, install_certificate
-from holdfast.runner.onhost.look import inspect_unit, inspect_user
+from holdfast.runner.onhost.look import differs_only_in_comments, inspect_unit, inspect_user
 from holdfast.runner.onhost.packages import install
 from holdfast.runner.onhost.processes import TIMED_OUT, ask, run, run_checked
 from holdfast.runner.onhost.protocol import Data, emit_event
@@ -79,7 +79,8 @@ def install_program(ledger: Ledger, member: str, part: Data) -> None:
 def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data]]) -> None:
     """Apply the parts of one member in the fixed order of kinds. Raises HostError."""
     original_ledger = copy.deepcopy(ledger)
-    record_pending_restarts(ledger, parts_by_kind["file"] + parts_by_kind["link"])
+    changed_settings = [part for part in parts_by_kind["file"] if not differs_only_in_comments(part, ledger)]
+    record_pending_restarts(ledger, changed_settings + parts_by_kind["link"])
     for part in parts_by_kind["user"]:
         add_user(part)
     for part in parts_by_kind["directory"]:

@@ -9,8 +9,9 @@ from pathlib import Path
 
 from holdfast.host import files
 from holdfast.host.certificates import certificate_paths
+from holdfast.host.comments import settings_digest
 from holdfast.host.errors import HostError
-from holdfast.host.ledger import read_ledger, text_digest
+from holdfast.host.ledger import Ledger, read_ledger, text_digest
 from holdfast.runner.onhost import manifests
 from holdfast.runner.onhost.certificates import fill_server_values, inspect_certificates
 from holdfast.runner.onhost.processes import ask
@@ -57,7 +58,7 @@ def answer(request: Data) -> Data:
             "packages": installed_packages(),
             "autostart_units": group_autostart_units(parts_by_kind.get("package", []), find_autostart_units(ledger)),
         }
-        facts["installing"] = ledger["installing"]
+        facts |= {"installing": ledger["installing"], "ledger": ledger}
         design_paths = {part["path"] for part in parts if part["kind"] in ("file", "link", "program")}
         certificate_parts = parts_by_kind.pop("certificate", [])
         design_paths |= {str(path) for part in certificate_parts for path in certificate_paths(part["name"])}
@@ -179,7 +180,25 @@ def inspect_file(part: Data, facts: Data) -> Data:
         return inspect_ownership(part, status) | {"sha256": actual_digest}
     can_show = not part["sensitive"] and len(data) <= MAX_DIFF_BYTES
     text = {"text": data.decode(errors="replace")} if can_show else {}
-    return {"state": "differs", "reason": "content", "sha256": actual_digest} | text
+    reason = "comments" if differs_only_in_comments(part, facts["ledger"]) else "content"
+    return {"state": "differs", "reason": reason, "sha256": actual_digest} | text
+
+
+def differs_only_in_comments(part: Data, ledger: Ledger) -> bool:
+    """Return whether a file is as Holdfast last wrote it, and differs from the part in nothing but comment lines.
+
+    A file that somebody has edited never qualifies, because nobody knows which of its versions the unit has read.
+    """
+    path = Path(part["path"])
+    if "settings_sha256" not in part or not files.is_file(path):
+        return False
+    with files.open_for_reading(path) as file:
+        status = os.fstat(file.fileno())
+        text = file.read(MAX_DIFF_BYTES).decode(errors="replace")
+    written_sha256 = ledger["files"][part["path"]]["sha256"] if part["path"] in ledger["files"] else ""
+    if text_digest(text) != written_sha256 or written_sha256 == part["sha256"] or inspect_ownership(part, status):
+        return False
+    return bool(settings_digest(text) == part["settings_sha256"])
 
 
 def inspect_archive(part: Data, facts: Data) -> Data:

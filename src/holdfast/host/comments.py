@@ -1,0 +1,41 @@
+"""Tell the comment lines of a configuration file from its settings, so that a changed comment restarts nothing.
+
+Engines have many formats, and users add text of their own. Whatever might be a setting therefore counts as one.
+"""
+
+import re
+
+from holdfast.host.ledger import text_digest
+
+# Only Holdfast's own files have this header, which shows how their format begins a comment.
+_HEADER = re.compile(r"(?:#!.*\n|<\?php\n)?(#|--|//|;) Written by Holdfast\.")
+# A backslash continues a line.
+_LINE_END = re.compile(r"(?<!\\)\n")
+# A line that closes all its quotes. An apostrophe within a word, as in a unit's description, is no quote.
+_CLOSED_LINE = re.compile(r"""(?:[^"'`\\]++|\\.|(?<=[a-z])'(?=s )|"(?:[^"\\]|\\.)*+"|'[^']*+')*+""", re.DOTALL)
+# The start of a here-document, of a long string in Lua, or of a block of text in YAML.
+_TEXT_BLOCK = re.compile(r"<<|\[=*\[(?![ :])|[:-] +[|>][-+0-9]*\s*$")
+
+
+def settings_digest(text: str) -> str:
+    """Return the SHA-256 of a file's content without its comment lines."""
+    return text_digest(strip_comment_lines(text))
+
+
+def strip_comment_lines(text: str) -> str:
+    """Remove blank lines and comment lines, up to the first line that may begin a value of several lines.
+
+    A comment needs a space after its marker, because ``#!`` and ``#include`` have a meaning.
+    """
+    header = _HEADER.match(text)
+    if not header:
+        return text
+    lines, kept_lines = _LINE_END.split(text), []
+    for index, line in enumerate(lines):
+        is_comment = f"{line.strip()} ".startswith(f"{header[1]} ") and "\n" not in line
+        if is_comment or not line.strip():
+            continue
+        if _TEXT_BLOCK.search(line) or not _CLOSED_LINE.fullmatch(line):
+            return "\n".join((*kept_lines, *lines[index:]))
+        kept_lines.append(line)
+    return "\n".join(kept_lines)
