@@ -94,7 +94,8 @@ class File:
     """A file with exactly this content.
 
     - ``content``: may contain marks (see `value_mark`), which are filled in when the file is sent.
-    - ``unit`` and ``effect``: when the content changes, the effect (reload or restart) is applied to the unit.
+    - ``unit`` and ``effect``: when the content changes, the effect (reload or restart) is applied to the unit. A
+      change of only comment lines has no effect (see `host/comments.py`).
     - ``early``: whether the file is written before packages are installed, and before all other files.
     - ``sensitive``: whether diffs must hide the content.
     """
@@ -129,6 +130,17 @@ class Archive:
     digest: str
     beside: str = ""
     unit: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Program:
+    """Holdfast's own program in the version ``digest``, behind the link ``path``. See `model/programs.py`.
+
+    It is installed before all files, and its change interrupts nothing.
+    """
+
+    path: str
+    digest: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -273,7 +285,9 @@ class KeyPair:
     show_argv: tuple[str, ...]
 
 
-Part = Package | User | Directory | File | Archive | Link | Unit | Step | Once | Secret | Certificate | KeyPair
+Part = (
+    Package | User | Directory | File | Archive | Program | Link | Unit | Step | Once | Secret | Certificate | KeyPair
+)
 
 
 def systemd_unit(name: str, text: str) -> File:

@@ -16,6 +16,7 @@ from holdfast.model.parts import (
     File,
     Link,
     Part,
+    Program,
     Step,
     Unit,
     key_of,
@@ -240,7 +241,7 @@ def _effect_of_change(member: Member, part: Part, host_state: HostState) -> Effe
             return Effect.NONE
         if isinstance(part, Archive):
             return Effect.RESTART if host_state.states[key_of(part)].get("live") else Effect.NONE
-        return part.effect
+        return Effect.NONE if host_state.states[key_of(part)].get("reason") == "comments" else part.effect
     return part.effect if isinstance(part, Step) and _is_running(member, host_state) else Effect.NONE
 
 
@@ -272,7 +273,7 @@ def _has_drifted(part: Part, host_state: HostState) -> bool:
     """Return whether a differing part was changed since Holdfast last wrote it."""
     if not host_state.ledger["design"]:
         return False
-    if isinstance(part, File):
+    if isinstance(part, File | Program):
         written_sha256 = host_state.ledger["files"].get(part.path, {}).get("sha256")
         return bool(written_sha256) and host_state.states[key_of(part)].get("sha256", "") != written_sha256
     return isinstance(part, Unit) and part.name in host_state.ledger["units"]

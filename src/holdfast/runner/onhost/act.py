@@ -11,8 +11,9 @@ from holdfast.host.activity import Stall
 from holdfast.host.commands import Limit
 from holdfast.host.errors import HostError
 from holdfast.host.ledger import Ledger, read_ledger, text_digest, write_ledger
+from holdfast.runner.onhost import program
 from holdfast.runner.onhost.certificates import fill_server_values, has_certificate, install_certificate
-from holdfast.runner.onhost.look import inspect_unit, inspect_user
+from holdfast.runner.onhost.look import differs_only_in_comments, inspect_unit, inspect_user
 from holdfast.runner.onhost.packages import install
 from holdfast.runner.onhost.processes import TIMED_OUT, ask, run, run_checked
 from holdfast.runner.onhost.protocol import Data, emit_event
@@ -27,14 +28,14 @@ VERIFY_TIMEOUT_S = 120
 FORMER_FILES_DIR = Path("/var/lib/holdfast/former")
 EFFECT_RANKS = {"none": 0, "reload": 1, "restart": 2}
 UNIT_FILES = "/etc/systemd/system/"
-KINDS = ("file", "package", "user", "directory", "certificate", "once", "link", "unit", "step")
+KINDS = ("program", "file", "package", "user", "directory", "certificate", "once", "link", "unit", "step")
 
 
 @exclusive_change()
 def answer(request: Data) -> Data:
     """Apply parts member by member, reporting each as an event. Raises HostError at the first part that fails.
 
-    The packages of all members are installed together, after the early files.
+    Holdfast's program comes first, then the early files, and then the packages of all members together.
     """
     release_reserve_if_full()
     ledger = read_ledger()
@@ -45,6 +46,9 @@ def answer(request: Data) -> Data:
     # The ledger's ``owed`` holds the reloads and restarts that are still to be done, by unit.
     ledger["owed"] |= {unit: "restart" for entry in request["members"] for unit in entry.get("restart", ())}
     members = [(entry["name"], group_by_kind(entry["parts"])) for entry in request["members"]]
+    for member, parts_by_kind in members:
+        for part in parts_by_kind["program"]:
+            install_program(ledger, member, part)
     for member, parts_by_kind in members:
         write_files(ledger, member, [part for part in parts_by_kind["file"] if part["early"]])
     if packages := [part for _, parts_by_kind in members for part in parts_by_kind["package"]]:
@@ -61,10 +65,22 @@ def group_by_kind(parts: list[Data]) -> dict[str, list[Data]]:
     return {kind: [part for part in parts if part["kind"] == kind] for kind in KINDS}
 
 
+def install_program(ledger: Ledger, member: str, part: Data) -> None:
+    """Switch to the wanted version of Holdfast's program, unless it is already in use and intact."""
+    if "state" not in program.inspect_program(part, {}):
+        return
+    link = Path(part["path"])
+    previous_name = link.resolve().name
+    folder = program.write_version(part)
+    make_link(ledger, member, part | {"target": str(folder.relative_to(link.parent))})
+    program.prune_versions(folder, previous_name)
+
+
 def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data]]) -> None:
     """Apply the parts of one member in the fixed order of kinds. Raises HostError."""
     original_ledger = copy.deepcopy(ledger)
-    record_pending_restarts(ledger, parts_by_kind["file"] + parts_by_kind["link"])
+    changed_settings = [part for part in parts_by_kind["file"] if not differs_only_in_comments(part, ledger)]
+    record_pending_restarts(ledger, changed_settings + parts_by_kind["link"])
     for part in parts_by_kind["user"]:
         add_user(part)
     for part in parts_by_kind["directory"]:
@@ -296,6 +312,7 @@ def remove_obsolete(ledger: Ledger, paths: list[str], units: list[str]) -> None:
             ledger["files"].pop(path, None)
             emit_event(event="done", key=f"file:{path}")
     if paths or units:
+        program.remove_loose_packages(paths)
         files.flush(*files.SYSTEM_FOLDERS)
         write_ledger(ledger)
         run(["systemctl", "daemon-reload"])
