@@ -8,6 +8,7 @@ A command whose run time grows with the data takes a `Stall` instead of a timeou
 import math
 import os
 import pwd
+import select
 import signal
 import subprocess
 import sys
@@ -161,6 +162,25 @@ def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options])
         return sink_result if source_result.ok else source_result
     # If both commands failed, either may have caused the other's failure, so report the errors of both.
     return sink_result._replace(stderr=source_result.stderr + sink_result.stderr) if exit_code > 0 else sink_result
+
+
+def follow_output(process: "subprocess.Popen[bytes]", silence_s: float) -> Iterator[str]:
+    """Yield a command's non-empty output lines as they arrive, and "" after every ``silence_s`` without a line.
+
+    A carriage return also ends a line, as in a progress bar.
+    """
+    assert process.stdout
+    partial_line, has_ended, due_s = b"", False, time.monotonic() + silence_s
+    while not has_ended:
+        texts = []
+        if select.select([process.stdout], [], [], max(due_s - time.monotonic(), 0))[0]:
+            data = os.read(process.stdout.fileno(), 65536)
+            has_ended = not data
+            *lines, partial_line = (partial_line + (data or b"\n")).replace(b"\r", b"\n").split(b"\n")
+            texts = [text for line in lines if (text := _decode(line).rstrip())]
+        if texts or time.monotonic() >= due_s:
+            yield from texts or [""]
+            due_s = time.monotonic() + silence_s
 
 
 def become_user(user: str) -> None:

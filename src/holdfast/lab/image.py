@@ -7,15 +7,15 @@ only the additional packages are installed.
 import hashlib
 import json
 import os
-import selectors
 import shlex
 import shutil
 import subprocess
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from holdfast.host.commands import DEVNULL, PIPE, STDOUT, follow_output
 from holdfast.lab.computer import IMAGES, Say, command_environment, is_lock_held, locked
 from holdfast.lab.plan import IMAGE_NAME_LENGTH, LabError, LabPlan
 
@@ -140,6 +140,11 @@ rm "$root/usr/sbin/policy-rc.d" "$root/etc/resolv.conf"
 sh -c "$hook" holdfast-lab "$root"
 """
 
+# Runs a build in namespaces that end with this process, so that the build leaves no process or mount behind.
+ISOLATION_PREFIX = (
+    *("setpriv", "--pdeathsig", "KILL", "--"),
+    *("unshare", "--mount", "--pid", "--fork", "--kill-child=KILL", "--mount-proc", "--"),
+)
 # Part of every image name, so images built with other scripts are never reused.
 RECIPE_DIGEST = hashlib.sha256(json.dumps([MMDEBSTRAP, LAYER_SCRIPT]).encode()).hexdigest()
 
@@ -254,7 +259,7 @@ def _make_draft_dir(target: ImageContents) -> Path:
 def _build(target: ImageContents, parent: str, argv: Sequence[str], say: Say) -> None:
     started_s, draft = time.monotonic(), _make_draft_dir(target)
     log = draft / "build.log"
-    if _run_build([*_isolation_prefix(), *argv], log, say) != 0:
+    if _run_build([*ISOLATION_PREFIX, *argv], log, say) != 0:
         raise LabError(f"building the machine image failed (full log: {log}):\n{extract_errors(log.read_text())}")
     metadata = {"parent": parent, "packages": sorted(target.packages), "commands": sorted(target.commands)}
     (draft / METADATA_FILE).write_text(json.dumps(metadata))
@@ -272,55 +277,17 @@ def extract_errors(log: str) -> str:
     return "\n".join([f"  {line}" for line in lines if line.startswith(("E: ", "dpkg: error"))] or lines[-10:])
 
 
-def _isolation_prefix() -> list[str]:
-    """Return the argv prefix for namespaces that end with this process, so a build leaves no process or mount."""
-    return [
-        *("setpriv", "--pdeathsig", "KILL", "--"),
-        *("unshare", "--mount", "--pid", "--fork", "--kill-child=KILL", "--mount-proc", "--"),
-    ]
-
-
 def _run_build(argv: Sequence[str], log: Path, say: Say) -> int:
-    """Run a build and return its exit code. Reports each phase, and a heartbeat while the build is silent."""
-    started_s = time.monotonic()
-    phase = "starting"
-    with log.open("w") as log_file, _spawn(argv) as process:
-        for line in _iter_output_lines(process):
+    """Run a build and return its exit code. Reports each phase, and repeats it while the build is silent."""
+    started_s, phase, environment = time.monotonic(), "starting", command_environment()
+    with (
+        log.open("w", buffering=1) as log_file,
+        subprocess.Popen(argv, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT, env=environment, umask=0o022) as process,
+    ):
+        for line in follow_output(process, HEARTBEAT_S):
             if line:
                 log_file.write(f"{line}\n")
-                log_file.flush()
-            new_phase = PHASES.get(line)
-            phase = new_phase or phase
-            if new_phase or not line:
+            if line in PHASES or not line:
+                phase = PHASES.get(line, phase)
                 say(f"  {time.monotonic() - started_s:3.0f} s  {phase}")
         return process.wait()
-
-
-def _spawn(argv: Sequence[str]) -> subprocess.Popen[bytes]:
-    return subprocess.Popen(
-        argv,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        env=command_environment(),
-        umask=0o022,
-    )
-
-
-def _iter_output_lines(process: subprocess.Popen[bytes]) -> Iterator[str]:
-    """Yield a process's output lines as they arrive, and an empty line after each `HEARTBEAT_S` of silence."""
-    assert process.stdout is not None
-    partial_line = b""
-    with selectors.DefaultSelector() as selector:
-        selector.register(process.stdout, selectors.EVENT_READ)
-        while True:
-            if not selector.select(HEARTBEAT_S):
-                yield ""
-                continue
-            chunk = os.read(process.stdout.fileno(), 65536)
-            if not chunk:
-                break
-            *lines, partial_line = (partial_line + chunk).split(b"\n")
-            yield from (text for line in lines if (text := line.decode(errors="replace").strip()))
-    if partial_line.strip():
-        yield partial_line.decode(errors="replace").strip()

@@ -5,7 +5,6 @@ import hashlib
 import json
 import os
 import platform
-import selectors
 import shutil
 import stat
 import subprocess
@@ -343,26 +342,17 @@ def run_with_progress(argv: list[str], label: str) -> None:
 
 def report_progress(process: "subprocess.Popen[bytes]") -> deque[str]:
     """Report a command's latest line periodically until its output ends, and return the last lines."""
-    assert process.stdout
     last_lines: deque[str] = deque(maxlen=LAST_LINES)
-    reported_s, started_s, partial_line = 0.0, time.monotonic(), b""
-    with selectors.DefaultSelector() as selector:
-        selector.register(process.stdout, selectors.EVENT_READ)
-        while True:
-            if selector.select(MAX_REPORT_INTERVAL_S):
-                if not (data := os.read(process.stdout.fileno(), 65536)):
-                    if partial_line.strip():
-                        last_lines.append(partial_line.decode(errors="replace").rstrip())
-                    return last_lines
-                *lines, partial_line = (partial_line + data).replace(b"\r", b"\n").split(b"\n")
-                last_lines.extend(text for line in lines if (text := line.decode(errors="replace").rstrip()))
-            if time.monotonic() - reported_s > MIN_REPORT_INTERVAL_S:
-                reported_s = time.monotonic()
-                # Send the whole line: a truncated secret would escape redaction.
-                emit_event(
-                    event="progress",
-                    text=f"{reported_s - started_s:.0f} s  {last_lines[-1] if last_lines else ''}".rstrip(),
-                )
+    reported_s, started_s = 0.0, time.monotonic()
+    for line in commands.follow_output(process, MAX_REPORT_INTERVAL_S):
+        if line:
+            last_lines.append(line)
+        if time.monotonic() - reported_s > MIN_REPORT_INTERVAL_S:
+            reported_s = time.monotonic()
+            # Send the whole line: a truncated secret would escape redaction.
+            latest_line = last_lines[-1] if last_lines else ""
+            emit_event(event="progress", text=f"{reported_s - started_s:.0f} s  {latest_line}".rstrip())
+    return last_lines
 
 
 def send_directory(name: str, folder: Path, excluded_names: Iterable[str], first_file: Path | None = None) -> None:
