@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from holdfast.host.waiting import holds_within
 from holdfast.lab.plan import LabError
 
 STATE = Path("/var/lib/holdfast")
@@ -43,6 +44,7 @@ if [ ! -w /sys/fs/cgroup/cgroup.subtree_control ]; then
 fi
 """
 INTERFACES_DIR = Path("/sys/class/net")
+START_TIMEOUT_S, POLL_S = 20.0, 0.02
 
 Say = Callable[[str], None]
 
@@ -77,6 +79,24 @@ def detach(argv: Sequence[str]) -> None:
         env=command_environment(),
         check=True,
     )
+
+
+def start_daemon(argv: Sequence[str], is_ready: Callable[[], object], description: str) -> None:
+    """Start a process with `detach`, unless ``is_ready`` is true already, and wait until it is. Raises LabError."""
+    if not is_ready():
+        detach(argv)
+        if not holds_within(is_ready, START_TIMEOUT_S, POLL_S):
+            raise LabError(f"{description} did not start within {START_TIMEOUT_S:g} s")
+
+
+def script_argv(script: str, *arguments: str) -> tuple[str, ...]:
+    """Return the command that runs a shell script with ``arguments`` as ``$1`` and so on."""
+    return ("sh", "-c", script, "holdfast-lab", *arguments)
+
+
+def isolated_argv(script: str, *arguments: str) -> tuple[str, ...]:
+    """Return the command that runs a shell script as `script_argv` does, but in a private mount namespace."""
+    return (*PRIVATE_MOUNTS, *script_argv(script, *arguments))
 
 
 def command_environment() -> dict[str, str]:
@@ -125,7 +145,7 @@ def lab_obstacle() -> str | None:
 
 def require_lab() -> None:
     """Raise LabError if this computer cannot run a lab."""
-    if (obstacle := lab_obstacle()) is not None:
+    if obstacle := lab_obstacle():
         raise LabError(obstacle)
 
 

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from holdfast.host.waiting import holds_within
-from holdfast.lab.computer import LABS, find_program, run
+from holdfast.lab.computer import LABS, find_program, run, script_argv
 from holdfast.lab.plan import LabError
 
 DEFAULT_SIZE_GB = 8
@@ -100,7 +100,7 @@ def plain_dir(machine_dir: Path) -> Path:
 
 def mount_prefix(machine_dir: Path) -> tuple[str, ...]:
     """Return the argv prefix that mounts the machine's disk before running a command."""
-    return ("sh", "-c", MOUNT_DISK, "holdfast-lab", str(machine_dir)) if has_image(machine_dir) else ()
+    return script_argv(MOUNT_DISK, str(machine_dir)) if has_image(machine_dir) else ()
 
 
 @contextmanager

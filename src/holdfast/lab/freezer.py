@@ -6,7 +6,7 @@ VERB is ``freeze``, ``thaw``, or ``show``, which prints the state as the kernel 
 from collections.abc import Sequence
 from pathlib import Path
 
-from holdfast.lab.computer import MOUNT_CGROUPS, PRIVATE_MOUNTS, is_systemd_host, run, run_main, run_unchecked
+from holdfast.lab.computer import MOUNT_CGROUPS, is_systemd_host, isolated_argv, run, run_main, run_unchecked
 from holdfast.lab.processes import find_running_machines, machine_directory
 
 # Arguments: the cgroup, then 1 to freeze, 0 to thaw or "" to query. Waits up to 5 s for the change, then prints the
@@ -34,14 +34,14 @@ def unsupported_reason() -> str:
     """Return the reason why this computer cannot freeze machines, or "" if it can."""
     if "cgroup2" not in Path("/proc/filesystems").read_text().split():
         return "the kernel of this computer has no cgroup v2"
-    result = run_unchecked([*PRIVATE_MOUNTS, "sh", "-c", MOUNT_CGROUPS])
+    result = run_unchecked(isolated_argv(MOUNT_CGROUPS))
     return "" if result.returncode == 0 else f"cgroup v2 cannot be mounted: {result.stderr.strip()}"
 
 
 def run_freezer(verb: str, lab: str, host: str) -> str:
     """Freeze, thaw or query a machine. Returns its freezer state, or "" if it is off. Raises LabError."""
     group = machine_cgroup(lab, host)
-    return run([*PRIVATE_MOUNTS, "sh", "-c", FREEZE, "holdfast-lab", group, FREEZE_VALUES[verb]]) if group else ""
+    return run(isolated_argv(FREEZE, group, FREEZE_VALUES[verb])) if group else ""
 
 
 def thaw_all(lab: str, hosts: Sequence[str]) -> list[str]:

@@ -24,29 +24,27 @@ class LabHypervisor:
 
     def unavailable_reason(self, capability: str) -> str:
         """Return the reason why this computer lacks a capability, or "" if it has it. The result is cached."""
+        if capability not in _OBSTACLE_FINDERS:
+            return f"the lab does not support {capability!r}"
         if capability not in self._obstacles:
-            self._obstacles[capability] = _capability_obstacle(self.plan, capability)
+            self._obstacles[capability] = lab_obstacle() or _OBSTACLE_FINDERS[capability](self.plan)
         return self._obstacles[capability]
 
     def power_off(self, *hosts: str) -> Injection:
         """Cut the power of machines simultaneously. Healing starts them and waits until they answer SSH."""
-        for host in hosts:
-            find_machine(self.plan, host)
-        name, subject = self.plan.name, f"{', '.join(hosts)} {'have' if hosts[1:] else 'has'}"
-        evidence = Evidence(
-            module_argv("power", "show", name, *hosts),
-            _expect_stdout("off", f"{subject} no process and no network link"),
-        )
+        subject = f"{', '.join(hosts)} {'have' if hosts[1:] else 'has'}"
+        read_evidence = _expect_stdout("off", f"{subject} no process and no network link")
+        evidence = Evidence(self._argv("power", "show", *hosts), read_evidence)
         heal = module_argv("power_on", serialize_plan(self.plan), *hosts)
-        return _make_injection(module_argv("power", "off", name, *hosts), heal, evidence)
+        return _make_injection(self._argv("power", "off", *hosts), heal, evidence)
 
     def snapshot(self, host: str) -> Injection:
         """Cut a machine's power, and save its disk; healing starts it again."""
-        return replace(self.power_off(host), inject=(module_argv("power", "snapshot", self.plan.name, host),))
+        return replace(self.power_off(host), inject=(self._argv("power", "snapshot", host),))
 
     def revert(self, host: str) -> Injection:
         """Cut a machine's power, and reset its disk to the last snapshot; healing starts it again."""
-        return replace(self.power_off(host), inject=(module_argv("power", "revert", self.plan.name, host),))
+        return replace(self.power_off(host), inject=(self._argv("power", "revert", host),))
 
     def freeze(self, host: str) -> Injection:
         """Freeze a machine like a paused virtual machine; healing thaws it.
@@ -54,17 +52,10 @@ class LabHypervisor:
         Its frames are dropped too: the machine shares this computer's kernel, which would keep answering for the
         frozen processes.
         """
-        name, frame_drop = self.plan.name, partitions.drop_all_frames(self.plan, host)
-        evidence = Evidence(
-            module_argv("freezer", "show", name, host),
-            _expect_stdout(freezer.FROZEN, f"all processes of {host} are frozen"),
-        )
-        return Injection(
-            HYPERVISOR,
-            (frame_drop.inject, module_argv("freezer", "freeze", name, host)),
-            (frame_drop.heal, module_argv("freezer", "thaw", name, host)),
-            (evidence,),
-        )
+        frame_drop = partitions.drop_all_frames(self.plan, host)
+        freeze, thaw, check = (self._argv("freezer", verb, host) for verb in ("freeze", "thaw", "show"))
+        evidence = Evidence(check, _expect_stdout(freezer.FROZEN, f"all processes of {host} are frozen"))
+        return Injection(HYPERVISOR, (frame_drop.inject, freeze), (frame_drop.heal, thaw), (evidence,))
 
     def cut(self, directions: tuple[tuple[str, str], ...]) -> Injection:
         """Drop all frames from the first host of each pair to the second. "" stands for all other hosts and clients.
@@ -82,40 +73,30 @@ class LabHypervisor:
 
         If the host has two interfaces, only the private one is delayed.
         """
-        find_machine(self.plan, host)
-        name, namespace_prefix = self.plan.name, partitions.bridge_prefix(self.plan)
-        evidence = Evidence((*namespace_prefix, *slow_link.slow_link_argv("show", name, host)), _describe_delay)
-        inject = (*namespace_prefix, *slow_link.slow_link_argv("start", name, host, delay_ms, jitter_ms))
-        return _make_injection(inject, (*namespace_prefix, *slow_link.slow_link_argv("stop", name, host)), evidence)
+        prefix = partitions.bridge_prefix(self.plan)
+        start, stop, check = ((*prefix, *self._argv("slow_link", verb, host)) for verb in ("start", "stop", "show"))
+        return _make_injection((*start, str(delay_ms), str(jitter_ms)), stop, Evidence(check, _describe_delay))
 
     def slow_disk(self, host: str, writes_per_s: int) -> Injection:
         """Throttle the writes to a machine's disk. Reads are unaffected."""
-        find_machine(self.plan, host)
-        name = self.plan.name
-        evidence = Evidence(
-            module_argv("slow_disk", "show", name, host),
-            lambda output: _describe_slow_disk(output, host),
-            timeout_s=20.0,
-        )
-        inject = module_argv("slow_disk", "slow", name, host, str(writes_per_s))
-        return _make_injection(inject, module_argv("slow_disk", "free", name, host), evidence)
+        inject, heal, check = (self._argv("slow_disk", verb, host) for verb in ("slow", "free", "show"))
+        evidence = Evidence(check, lambda output: _describe_slow_disk(output, host), timeout_s=20.0)
+        return _make_injection((*inject, str(writes_per_s)), heal, evidence)
 
     def hang_disk(self, host: str) -> Injection:
         """Block all writes to a machine's disk. Reads are unaffected."""
-        find_machine(self.plan, host)
-        inject, heal, check = (
-            module_argv("slow_disk", verb, self.plan.name, host) for verb in ("hang", "free", "hangs")
-        )
+        inject, heal, check = (self._argv("slow_disk", verb, host) for verb in ("hang", "free", "hangs"))
         evidence = Evidence(check, _expect_stdout("yes", f"no write reaches the disk of {host}"))
         return _make_injection(inject, heal, evidence)
 
     def limit_memory(self, host: str) -> Injection:
         """Limit a machine to the memory that its processes currently use."""
-        find_machine(self.plan, host)
-        inject, heal, check = (
-            module_argv("memory", verb, self.plan.name, host) for verb in ("limit", "free", "show")
-        )
+        inject, heal, check = (self._argv("memory", verb, host) for verb in ("limit", "free", "show"))
         return _make_injection(inject, heal, Evidence(check, lambda output: _describe_oom(output, host)))
+
+    def _argv(self, module: str, verb: str, *hosts: str) -> tuple[str, ...]:
+        """Return the command that has a module of the lab act on machines."""
+        return module_argv(module, verb, self.plan.name, *(find_machine(self.plan, host).name for host in hosts))
 
 
 def _make_injection(inject: tuple[str, ...], heal: tuple[str, ...], evidence: Evidence) -> Injection:
@@ -147,40 +128,19 @@ def _describe_oom(output: Output, host: str) -> str:
     return f"{host} ran out of memory {hits:,} times, and the OOM killer killed {kills} processes" if kills else ""
 
 
-def _capability_obstacle(plan: LabPlan, capability: str) -> str:
-    if reason := lab_obstacle():
-        return reason
-    if capability == "power":
-        return ""
-    if capability == "freeze":
-        return freezer.unsupported_reason()
-    if capability in ("cut", "loss"):
-        return _nft_obstacle(plan)
-    if capability == "delay":
-        return slow_link.unsupported_reason()
-    if capability in ("full_disk", "snapshot"):
-        return _disk_obstacle(plan)
-    if capability == "slow_disk":
-        return _disk_obstacle(plan) or slow_disk.unsupported_reason()
-    if capability == "memory":
-        return next(
-            filter(None, (memory.unsupported_reason(plan.name, machine.name) for machine in plan.machines)), ""
-        )
-    return f"the lab does not support {capability!r}"
+def _memory_obstacle(plan: LabPlan) -> str:
+    reasons = (memory.unsupported_reason(plan.name, machine.name) for machine in plan.machines)
+    return next(filter(None, reasons), "")
 
 
 def _disk_obstacle(plan: LabPlan) -> str:
     """Require a disk image for every machine. Without one, a disk fault would hit this computer's disk."""
     if reason := disk.unsupported_reason():
         return reason
-    diskless_hosts = [
-        machine.name for machine in plan.machines if not disk.has_image(machine_directory(plan.name, machine.name))
-    ]
-    return (
-        f"{diskless_hosts[0]} has no disk of its own: run `holdfast lab down`, then `holdfast lab up`"
-        if diskless_hosts
-        else ""
-    )
+    for machine in plan.machines:
+        if not disk.has_image(machine_directory(plan.name, machine.name)):
+            return f"{machine.name} has no disk of its own: run `holdfast lab down`, then `holdfast lab up`"
+    return ""
 
 
 def _nft_obstacle(plan: LabPlan) -> str:
@@ -188,3 +148,17 @@ def _nft_obstacle(plan: LabPlan) -> str:
     rules = partitions.drop_random_frames(plan, (plan.machines[0].name,), 50).rules
     result = run_unchecked(DropTable(plan.name, "try", rules).check_argv)
     return "" if result.returncode == 0 else f"nft refuses rules for bridges: {result.stderr.strip().splitlines()[0]}"
+
+
+# For each capability, the function that returns why this computer lacks it, or "".
+_OBSTACLE_FINDERS: dict[str, Callable[[LabPlan], str]] = {
+    "power": lambda _plan: "",
+    "freeze": lambda _plan: freezer.unsupported_reason(),
+    "cut": _nft_obstacle,
+    "loss": _nft_obstacle,
+    "delay": lambda _plan: slow_link.unsupported_reason(),
+    "full_disk": _disk_obstacle,
+    "snapshot": _disk_obstacle,
+    "slow_disk": lambda plan: _disk_obstacle(plan) or slow_disk.unsupported_reason(),
+    "memory": _memory_obstacle,
+}

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.host.commands import DEVNULL, PIPE, STDOUT, follow_output
-from holdfast.lab.computer import IMAGES, Say, command_environment, is_lock_held, locked
+from holdfast.lab.computer import IMAGES, Say, command_environment, is_lock_held, locked, script_argv
 from holdfast.lab.plan import IMAGE_NAME_LENGTH, LabError, LabPlan
 
 SUITE = "trixie"
@@ -247,7 +247,7 @@ def _build_layer(target: ImageContents, parent: ImageContents, say: Say) -> None
     plain_options = "index=off,metacopy=off,redirect_dir=off"
     options = f"{lowerdir(parent.name)},upperdir={draft}/rootfs,workdir={draft}/work,{plain_options}"
     arguments = [str(draft / "mount"), options, "\n".join(commands), DISABLE_HOOK, *packages]
-    _build(target, parent.name, ["sh", "-c", LAYER_SCRIPT, "holdfast-lab", *arguments], say)
+    _build(target, parent.name, script_argv(LAYER_SCRIPT, *arguments), say)
 
 
 def _make_draft_dir(target: ImageContents) -> Path:

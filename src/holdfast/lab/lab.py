@@ -4,10 +4,12 @@ import json
 import os
 import shutil
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
 
+from holdfast.host import files
+from holdfast.host.waiting import polls
 from holdfast.lab import (
     disk,
     freezer,
@@ -26,7 +28,7 @@ from holdfast.lab import (
 )
 from holdfast.lab.computer import IMAGES, LABS, LOCKS, STATE, Say, lab_obstacle, locked, require_lab
 from holdfast.lab.plan import LabError, LabPlan, MachinePlan, MachineState, check_plan, layout, refuse_change
-from holdfast.lab.processes import Processes, find_running_machines, machine_directory
+from holdfast.lab.processes import find_running_machines, machine_directory
 
 __all__ = ["Lab", "LabError", "LabPlan", "MachinePlan", "MachineState", "lab_obstacle", "remove_images"]
 
@@ -95,9 +97,15 @@ class Lab:
         """Return the current state of each machine in the plan."""
         require_lab()
         created_names, running_machines = machine.machine_names(self.plan.name), find_running_machines(self.plan.name)
-        return tuple(
-            self._state(machine_plan, created_names, running_machines) for machine_plan in self.plan.machines
-        )
+
+        def state_of(name: str, address: str) -> MachineState:
+            if name not in created_names:
+                return MachineState(name, address, "absent", None)
+            if name not in running_machines:
+                return MachineState(name, address, "off", None)
+            return MachineState(name, address, "on", running_machines[name].init)
+
+        return tuple(state_of(machine_plan.name, machine_plan.address) for machine_plan in self.plan.machines)
 
     def power_off(self, *names: str) -> None:
         """Cut the power of machines simultaneously. Data not yet written to their disks is lost."""
@@ -135,20 +143,15 @@ class Lab:
         require_lab()
         if not machine.machine_names(self.plan.name):
             raise LabError("there is no lab yet: holdfast lab up")
-        namespace_prefix = (
-            namespaces.network_prefix(namespaces.outside_namespace(self.plan.name))
-            if self.plan.simulates_provider
-            else ()
-        )
-        return [*namespace_prefix, *command]
+        if not self.plan.simulates_provider:
+            return list(command)
+        return [*namespaces.network_prefix(namespaces.outside_namespace(self.plan.name)), *command]
 
     def outside(self) -> AbstractContextManager[None]:
         """Move this thread into the network of the operator and the customers; see `namespaces.enter_namespace`."""
-        return (
-            namespaces.enter_namespace(namespaces.outside_namespace(self.plan.name))
-            if self.plan.simulates_provider
-            else nullcontext()
-        )
+        if not self.plan.simulates_provider:
+            return nullcontext()
+        return namespaces.enter_namespace(namespaces.outside_namespace(self.plan.name))
 
     def _ensure_network(self) -> None:
         if self.plan.simulates_provider:
@@ -158,12 +161,13 @@ class Lab:
 
     def _heal(self) -> None:
         name, hosts = self.plan.name, machine.machine_names(self.plan.name)
-        process_faults = [
+        undone_faults = [
             *slow_link.stop_all_delays(name, hosts),
             *freezer.thaw_all(name, hosts),
             *memory.lift_all_limits(name, hosts),
+            *slow_disk.unthrottle_all(name, hosts),
+            *partitions.remove_all(name),
         ]
-        undone_faults = [*process_faults, *slow_disk.unthrottle_all(name, hosts), *partitions.remove_all(name)]
         if undone_faults:
             self._say(f"undid faults that were still active: {', '.join(undone_faults)}")
 
@@ -195,12 +199,8 @@ class Lab:
                 key: value for key, value in json.loads(state_file.read_text()).items() if key not in stopped_keys
             }
             refuse_change(self.plan.name, previous_layout, layout(self.plan))
-        self._directory().mkdir(parents=True, exist_ok=True)
-        draft = state_file.with_suffix(".tmp")
-        draft.write_text(
-            json.dumps(previous_layout | layout(self.plan) | {owner.FOLDER_KEY: self.plan.folder}, indent=2) + "\n"
-        )
-        draft.rename(state_file)
+        state = previous_layout | layout(self.plan) | {owner.FOLDER_KEY: self.plan.folder}
+        files.replace(state_file.resolve(), json.dumps(state, indent=2) + "\n")
 
     def _warn_of_limitations(self) -> None:
         if "nameserver" not in network.resolv_conf():
@@ -209,11 +209,8 @@ class Lab:
             self._say(f"power cuts in this lab keep unflushed data, unlike real ones: {reason}")
 
     def _create_missing(self, disk_gb: int) -> None:
-        missing_machines = [
-            machine_plan
-            for machine_plan in self.plan.machines
-            if machine_plan.name not in machine.machine_names(self.plan.name)
-        ]
+        created_names = machine.machine_names(self.plan.name)
+        missing_machines = [host for host in self.plan.machines if host.name not in created_names]
         if missing_machines:
             image_name = image.ensure_image(self.plan, self._say)
             if not self.plan.authorized_key:
@@ -229,46 +226,20 @@ class Lab:
                 self._say(f"starting {machine_plan.name} ({machine_plan.external_address})")
                 machine.start(self.plan, machine_plan)
         with self.outside():
-            self._wait_ready(machines)
+            for machine_plan in machines:
+                self._wait_for_ssh(machine_plan)
 
-    def _wait_ready(self, machines: Sequence[MachinePlan]) -> None:
-        started_s = time.monotonic()
-        pending_machines = list(machines)
-        while pending_machines := [
-            machine_plan
-            for machine_plan in pending_machines
-            if not machine.answers_ssh(machine_plan.external_address)
-        ]:
-            self._check_alive(pending_machines, time.monotonic() - started_s)
-            time.sleep(POLL_S)
-
-    def _check_alive(self, pending_machines: Sequence[MachinePlan], waited_s: float) -> None:
-        running_machines = find_running_machines(self.plan.name)
-        dead_machines = [
-            machine_plan for machine_plan in pending_machines if machine_plan.name not in running_machines
-        ]
-        if dead_machines:
-            failed_machine, reason = dead_machines[0], "died while starting"
-        elif pending_machines and waited_s > BOOT_TIMEOUT_S:
-            failed_machine = pending_machines[0]
-            reason = f"does not answer SSH at {failed_machine.external_address} after {waited_s:.0f} s"
-        else:
-            return
-        tail = machine.console_tail(self.plan.name, failed_machine.name)
-        raise LabError(f"machine {failed_machine.name} {reason}; the end of its console:\n{tail}")
-
-    def _state(
-        self, machine_plan: MachinePlan, created_names: Collection[str], running_machines: Mapping[str, Processes]
-    ) -> MachineState:
-        if machine_plan.name not in created_names:
-            return MachineState(machine_plan.name, machine_plan.address, "absent", None)
-        processes = running_machines.get(machine_plan.name)
-        return MachineState(
-            machine_plan.name,
-            machine_plan.address,
-            "on" if processes else "off",
-            processes.init if processes else None,
-        )
+    def _wait_for_ssh(self, machine_plan: MachinePlan) -> None:
+        name, address = machine_plan.name, machine_plan.external_address
+        reason = f"does not answer SSH at {address} after {BOOT_TIMEOUT_S:.0f} s"
+        for _ in polls(BOOT_TIMEOUT_S, POLL_S):
+            if machine.answers_ssh(address):
+                return
+            if name not in find_running_machines(self.plan.name):
+                reason = "died while starting"
+                break
+        tail = machine.console_tail(self.plan.name, name)
+        raise LabError(f"machine {name} {reason}; the end of its console:\n{tail}")
 
     def _find_existing(self, name: str) -> MachinePlan:
         plans_by_name = {machine_plan.name: machine_plan for machine_plan in self.plan.machines}

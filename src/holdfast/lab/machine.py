@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from holdfast.lab import disk, guest, image, memory, namespaces, network, topology
-from holdfast.lab.computer import LABS, MOUNT_CGROUPS, PRIVATE_MOUNTS, detach, is_systemd_host, run
+from holdfast.lab.computer import LABS, MOUNT_CGROUPS, PRIVATE_MOUNTS, detach, is_systemd_host, run, script_argv
 from holdfast.lab.plan import (
     LabError,
     LabPlan,
@@ -196,18 +196,8 @@ def _network_prefix(plan: LabPlan, machine: MachinePlan) -> list[str]:
     attach_lines = (
         f"link set {interface.link} mtu {interface.mtu} master {interface.bridge} up" for interface in interfaces
     )
-    return [
-        "unshare",
-        "--net",
-        "--",
-        "sh",
-        "-c",
-        CONNECT_SCRIPT,
-        "holdfast-lab",
-        namespace,
-        "\n".join(create_lines),
-        "\n".join(attach_lines),
-    ]
+    connect_argv = script_argv(CONNECT_SCRIPT, namespace, "\n".join(create_lines), "\n".join(attach_lines))
+    return ["unshare", "--net", "--", *connect_argv]
 
 
 def _render_network_file(plan: LabPlan, machine: MachinePlan) -> str:
@@ -222,24 +212,10 @@ def _launch_prefix(lab: str, host: str, image_name: str) -> list[str]:
     upper, work = disk.overlay_dirs(machine_dir)
     overlay = f"{image.lowerdir(image_name)},upperdir={upper},workdir={work}"
     group = "" if is_systemd_host() else f"holdfast/{lab}/{host}"
-    arguments = [
-        str(machine_dir / "console.log"),
-        overlay,
-        str(machine_dir / "root"),
-        str(disk.plain_dir(machine_dir)),
-        group,
-    ]
+    console_log, root, plain_dir = machine_dir / "console.log", machine_dir / "root", disk.plain_dir(machine_dir)
+    launch_argv = script_argv(LAUNCH_SCRIPT, str(console_log), overlay, str(root), str(plain_dir), group)
     cgroup_argv = () if is_systemd_host() else memory.cgroup_prefix(lab, host)
-    return [
-        *cgroup_argv,
-        *PRIVATE_MOUNTS,
-        *disk.mount_prefix(machine_dir),
-        "sh",
-        "-c",
-        LAUNCH_SCRIPT,
-        "holdfast-lab",
-        *arguments,
-    ]
+    return [*cgroup_argv, *PRIVATE_MOUNTS, *disk.mount_prefix(machine_dir), *launch_argv]
 
 
 def nspawn_argv(lab: str, host: str, has_interfaces: bool = False) -> list[str]:
@@ -286,7 +262,7 @@ def _unit_argv(lab: str, host: str) -> list[str]:
 def remove_cgroups(lab: str) -> None:
     """Remove the control groups of a lab whose machines are all off."""
     if not is_systemd_host():
-        run([*PRIVATE_MOUNTS, "sh", "-c", REMOVE_CGROUPS, "holdfast-lab", f"holdfast/{lab}"])
+        run([*PRIVATE_MOUNTS, *script_argv(REMOVE_CGROUPS, f"holdfast/{lab}")])
     for host in machine_names(lab):
         memory.remove_group(lab, host)
 
@@ -295,7 +271,6 @@ def answers_ssh(address: str, timeout_s: float = 0.5) -> bool:
     """Return whether an SSH server sends its banner at `address`."""
     try:
         with socket.create_connection((address, 22), timeout=timeout_s) as connection:
-            connection.settimeout(timeout_s)
             return connection.recv(4) == b"SSH-"
     except OSError:
         return False

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host.waiting import retry_call
-from holdfast.lab.computer import run_main
+from holdfast.lab.computer import run_main, script_argv
 from holdfast.lab.freezer import machine_cgroup
 from holdfast.lab.plan import LabError, machine_id
 from holdfast.lab.processes import machine_directory
@@ -39,7 +39,7 @@ def cgroup_prefix(lab: str, host: str) -> tuple[str, ...]:
             with suppress(OSError):
                 group.mkdir(exist_ok=True)
                 (machine_directory(lab, host) / CGROUP_FILE).write_text(str(group))
-                return ("sh", "-c", JOIN_CGROUP_SCRIPT, "holdfast-lab", str(group))
+                return script_argv(JOIN_CGROUP_SCRIPT, str(group))
     return ()
 
 

@@ -58,10 +58,7 @@ def set_links_down(lab: str, hosts: Sequence[str]) -> None:
 
 def remove_machine_links(lab: str, hosts: Sequence[str]) -> None:
     """Delete the links of machines, where they exist."""
-    if namespaces.links_prefix(lab):
-        _run_on_links(lab, hosts, "link delete {}\n")
-    for host in hosts:
-        remove_link(link_name(lab, host))
+    _run_on_links(lab, hosts, "link delete {}\n")
 
 
 def _run_on_links(lab: str, hosts: Sequence[str], command_template: str) -> None:

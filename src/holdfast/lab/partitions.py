@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass
 from ipaddress import IPv4Address, IPv4Network
 
 from holdfast.lab import namespaces, topology
@@ -22,8 +22,6 @@ from holdfast.lab.plan import (
 from holdfast.lab.plan import table_name as lab_table
 from holdfast.model.fault import Evidence
 from holdfast.model.probes import Output
-
-FORWARD, INPUT, OUTPUT = "forward", "input", "output"
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +49,7 @@ class DropTable:
 
     lab: str
     description: str
-    rules: Rules = field(default_factory=Rules)
+    rules: Rules
     argv_prefix: tuple[str, ...] = ()
 
     @property
@@ -62,11 +60,7 @@ class DropTable:
     @property
     def inject(self) -> tuple[str, ...]:
         """The command that installs the table atomically."""
-        return (
-            *self.argv_prefix,
-            "nft",
-            f"table bridge {self.table}\ndelete table bridge {self.table}\n{self._render_table()}",
-        )
+        return (*self.argv_prefix, "nft", self._render_removal() + self._render_table())
 
     @property
     def check_argv(self) -> tuple[str, ...]:
@@ -78,7 +72,7 @@ class DropTable:
     @property
     def heal(self) -> tuple[str, ...]:
         """The command that removes the table. It also succeeds if the table does not exist."""
-        return (*self.argv_prefix, "nft", f"table bridge {self.table}\ndelete table bridge {self.table}\n")
+        return (*self.argv_prefix, "nft", self._render_removal())
 
     @property
     def evidence(self) -> Evidence:
@@ -87,9 +81,12 @@ class DropTable:
             (*self.argv_prefix, "nft", "-j", "list", "table", "bridge", self.table), describe_dropped_frames
         )
 
+    def _render_removal(self) -> str:
+        # Declaring the table first keeps the deletion from failing if the table does not exist.
+        return f"table bridge {self.table}\ndelete table bridge {self.table}\n"
+
     def _render_table(self) -> str:
-        chains = ((FORWARD, self.rules.forward), (INPUT, self.rules.input), (OUTPUT, self.rules.output))
-        rendered_chains = "".join(_render_chain(name, rules) for name, rules in chains if rules)
+        rendered_chains = "".join(_render_chain(name, rules) for name, rules in asdict(self.rules).items() if rules)
         return f"table bridge {self.table} {{\n{rendered_chains}}}\n"
 
 
@@ -142,19 +139,17 @@ def cut_links(plan: LabPlan, directions: Sequence[tuple[str, str]]) -> DropTable
 
 
 def _drop_rules(plan: LabPlan, source: str, target: str) -> Rules:
-    if source and target:
-        sender, receiver = find_machine(plan, source), find_machine(plan, target)
-        bridge_rules = Rules(forward=(f"{_match_from(plan, sender)} {_match_to(plan, receiver)} counter drop",))
-        if plan.simulates_provider:
-            return bridge_rules + _provider_drop_rules(plan, sender, receiver)
-        if find_network(plan, sender) != find_network(plan, receiver):
-            return _router_drop_rules(plan, sender, receiver)
-        return bridge_rules
-    return (
-        _outbound_drop_rules(plan, find_machine(plan, source))
-        if source
-        else _inbound_drop_rules(plan, find_machine(plan, target))
-    )
+    if not source:
+        return _inbound_drop_rules(plan, find_machine(plan, target))
+    if not target:
+        return _outbound_drop_rules(plan, find_machine(plan, source))
+    sender, receiver = find_machine(plan, source), find_machine(plan, target)
+    bridge_rules = Rules(forward=(f"{_match_from(plan, sender)} {_match_to(plan, receiver)} counter drop",))
+    if plan.simulates_provider:
+        return bridge_rules + _provider_drop_rules(plan, sender, receiver)
+    if find_network(plan, sender) != find_network(plan, receiver):
+        return _router_drop_rules(plan, sender, receiver)
+    return bridge_rules
 
 
 def _router_drop_rules(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
@@ -196,16 +191,10 @@ def _inbound_drop_rules(plan: LabPlan, *machines: MachinePlan, match: str = "") 
 def drop_all_frames(plan: LabPlan, host: str) -> DropTable:
     """Drop all frames to and from a machine, including the operator's SSH."""
     machine = find_machine(plan, host)
-    drop_sent, drop_received = (
-        f"{_match_from(plan, machine)} counter drop",
-        f"{_match_to(plan, machine)} counter drop",
-    )
-    return DropTable(
-        plan.name,
-        f"silence {host}",
-        Rules((drop_sent, drop_received), (drop_sent,), (drop_received,)),
-        bridge_prefix(plan),
-    )
+    drop_sent = f"{_match_from(plan, machine)} counter drop"
+    drop_received = f"{_match_to(plan, machine)} counter drop"
+    rules = Rules(forward=(drop_sent, drop_received), input=(drop_sent,), output=(drop_received,))
+    return DropTable(plan.name, f"silence {host}", rules, bridge_prefix(plan))
 
 
 def drop_random_frames(plan: LabPlan, hosts: Sequence[str], percent: int) -> DropTable:
@@ -217,10 +206,8 @@ def drop_random_frames(plan: LabPlan, hosts: Sequence[str], percent: int) -> Dro
         raise LabError(f"cannot lose {percent} % of all frames: the percentage must be from 1 to 100")
     machines = [find_machine(plan, host) for host in hosts]
     random_match = f"numgen random mod 100 < {percent} "
-    outbound_rules, inbound_rules = (
-        _outbound_drop_rules(plan, *machines, match=random_match),
-        _inbound_drop_rules(plan, *machines, match=random_match),
-    )
+    outbound_rules = _outbound_drop_rules(plan, *machines, match=random_match)
+    inbound_rules = _inbound_drop_rules(plan, *machines, match=random_match)
     from_others = tuple(f"iifname != {_link_set(plan, *machines)} {rule}" for rule in inbound_rules.forward)
     rules = Rules(outbound_rules.forward + from_others, outbound_rules.input, inbound_rules.output)
     return DropTable(plan.name, f"lose {sorted(hosts)} {percent}", rules, bridge_prefix(plan))

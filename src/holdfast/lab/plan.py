@@ -161,12 +161,10 @@ def mac_address(prefix: str, name: str) -> str:
 
 def find_machine(plan: LabPlan, host: str) -> MachinePlan:
     """Return the machine of a host. Raises LabError if there is none."""
-    matches = [machine for machine in plan.machines if machine.name == host]
-    if not matches:
-        raise LabError(
-            f"no machine {host!r} in this lab; there are: {', '.join(machine.name for machine in plan.machines)}"
-        )
-    return matches[0]
+    machines = {machine.name: machine for machine in plan.machines}
+    if host not in machines:
+        raise LabError(f"no machine {host!r} in this lab; there are: {', '.join(machines)}")
+    return machines[host]
 
 
 def networks(plan: LabPlan) -> tuple[str, ...]:
@@ -243,7 +241,9 @@ def check_plan(plan: LabPlan) -> None:
     check_unique([machine.name for machine in plan.machines], "machine name")
     check_unique([machine.address for machine in plan.machines], "address")
     for machine in plan.machines:
-        _check_machine(plan, machine)
+        if not HOST_NAME.fullmatch(machine.name):
+            raise LabError(f"machine name {machine.name!r}: use a-z, 0-9 and '-', at most 63 characters")
+        find_network(plan, machine)
     if "\n" in plan.authorized_key.strip():
         raise LabError("the lab's SSH key must be one line, as in a .pub file")
     for network in networks(plan):
@@ -263,9 +263,3 @@ def check_unique(values: list[str], label: str) -> None:
     for value in values:
         if values.count(value) > 1:
             raise LabError(f"{label} {value} is used twice in this lab")
-
-
-def _check_machine(plan: LabPlan, machine: MachinePlan) -> None:
-    if not HOST_NAME.fullmatch(machine.name):
-        raise LabError(f"machine name {machine.name!r}: use a-z, 0-9 and '-', at most 63 characters")
-    find_network(plan, machine)

@@ -14,15 +14,12 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from holdfast.host import files
-from holdfast.host.waiting import holds_within
 from holdfast.lab import namespaces, network, provider_rules, topology
 from holdfast.lab.api import server
-from holdfast.lab.computer import LABS, Say, detach, module_argv, run, run_unchecked
-from holdfast.lab.plan import LabError, LabPlan, bridge_mac, bridge_name, link_name, router_name, serialize_plan
+from holdfast.lab.computer import LABS, Say, module_argv, run, run_unchecked, start_daemon
+from holdfast.lab.plan import LabPlan, bridge_mac, bridge_name, link_name, router_name, serialize_plan
 from holdfast.lab.provider_rules import OUTSIDE_LINK, UPLINK
 
-START_TIMEOUT_S = 20.0
-POLL_S = 0.05
 # New namespaces inherit some settings from this computer, so set them explicitly. A machine expects all addresses of
 # its public block to be on its link. With proxy_arp it can still reach those that are not in the lab, such as a
 # package mirror.
@@ -97,21 +94,14 @@ def _ensure_site_router(plan: LabPlan) -> None:
     def is_router_running() -> bool:
         return run([*namespace_prefix, "cat", f"/sys/class/net/{device}/carrier"]).strip() == "1"
 
-    if not is_router_running():
-        detach([*namespace_prefix, *module_argv("router", plan.name)])
-        if not holds_within(is_router_running, START_TIMEOUT_S, POLL_S):
-            raise LabError(
-                f"the router between the sites of lab {plan.name} did not start within {START_TIMEOUT_S:g} s"
-            )
+    description = f"the router between the sites of lab {plan.name}"
+    start_daemon([*namespace_prefix, *module_argv("router", plan.name)], is_router_running, description)
 
 
 def _ensure_api(plan: LabPlan) -> None:
     files.replace(LABS / plan.name / server.PLAN_FILE, serialize_plan(plan))
     with namespaces.enter_namespace(namespaces.provider_namespace(plan.name)):
-        if not server.is_listening():
-            detach(module_argv("api.server", plan.name))
-            if not holds_within(server.is_listening, START_TIMEOUT_S, POLL_S):
-                raise LabError(f"the provider's API of lab {plan.name} did not start within {START_TIMEOUT_S:g} s")
+        start_daemon(module_argv("api.server", plan.name), server.is_listening, f"the API of lab {plan.name}")
 
 
 def _add_ignoring_errors(namespace: str, lines: Iterable[str]) -> None:

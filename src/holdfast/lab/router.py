@@ -15,16 +15,13 @@ import sys
 import time
 from collections import deque
 
-from holdfast.host.waiting import holds_within
-from holdfast.lab.computer import INTERFACES_DIR, detach, run, run_unchecked
+from holdfast.lab.computer import INTERFACES_DIR, module_argv, run, run_unchecked, start_daemon
 from holdfast.lab.frames import FRAME_BYTES, MAX_QUEUED_FRAMES
-from holdfast.lab.plan import LabError, LabPlan, bridge_name, networks, router_name, short_hash
+from holdfast.lab.plan import LabPlan, bridge_name, networks, router_name, short_hash
 
 ROUND_TRIP_S = 0.020
 # Lets a test override the round-trip time. It is read when the lab is created.
 ROUND_TRIP_VARIABLE = "HOLDFAST_LAB_ROUND_TRIP_S"
-START_TIMEOUT_S = 10.0
-POLL_S = 0.01
 # From linux/if_tun.h; Python has no names for them.
 TUNSETIFF, TUNSETOFFLOAD = 0x400454CA, 0x400454D0
 IFF_TUN, IFF_NO_PI, IFF_VNET_HDR = 0x0001, 0x1000, 0x4000
@@ -37,8 +34,8 @@ def ensure_router(plan: LabPlan) -> None:
     if not (INTERFACES_DIR / device).exists():
         run(["ip", "tuntap", "add", "dev", device, "mode", "tun"])
     run(["ip", "link", "set", device, "up"])
-    if not _has_carrier(device):
-        _start_router(plan.name)
+    description = f"the router between the sites of lab {plan.name}"
+    start_daemon(module_argv("router", plan.name), lambda: _has_carrier(device), description)
     run(["ip", "route", "replace", "default", "dev", device, "table", table])
     for source, target in itertools.permutations(networks(plan), 2):
         rule = ["from", source, "to", target, "iif", bridge_name(plan.name), "table", table]
@@ -62,12 +59,6 @@ def _routing_table(lab: str) -> str:
 def _has_carrier(device: str) -> bool:
     """Return whether a TUN device has a carrier, which means that a process holds it open."""
     return (INTERFACES_DIR / device / "carrier").read_text().strip() == "1"
-
-
-def _start_router(lab: str) -> None:
-    detach((sys.executable, "-I", "-m", __name__, lab))
-    if not holds_within(lambda: _has_carrier(router_name(lab)), START_TIMEOUT_S, POLL_S):
-        raise LabError(f"the router between the sites of lab {lab} did not start within {START_TIMEOUT_S:g} s")
 
 
 def _open_tun(device: str) -> int:

@@ -11,7 +11,7 @@ import time
 from collections.abc import Sequence
 
 from holdfast.lab import disk
-from holdfast.lab.computer import PRIVATE_MOUNTS, run, run_main, run_unchecked
+from holdfast.lab.computer import isolated_argv, run, run_main, run_unchecked
 from holdfast.lab.plan import LabError
 from holdfast.lab.processes import find_running_machines, machine_directory
 
@@ -47,7 +47,7 @@ STATE_FILE = "slow"
 
 def unsupported_reason() -> str:
     """Return the reason why this computer cannot throttle disks, or "" if it can."""
-    result = run_unchecked([*PRIVATE_MOUNTS, "sh", "-c", MOUNT_SCRIPT])
+    result = run_unchecked(isolated_argv(MOUNT_SCRIPT))
     return "" if result.returncode == 0 else "this computer has no blkio control groups of version 1 to limit a disk"
 
 
@@ -83,7 +83,7 @@ def measure_disk(lab: str, host: str) -> str:
     device, process = disk.loop_device_number(machine_directory(lab, host)), find_running_machines(lab).get(host)
     if not device or process is None or process.init is None:
         return ""
-    limits = dict(line.split() for line in run([*PRIVATE_MOUNTS, "sh", "-c", LIST_IOPS_SCRIPT]).splitlines())
+    limits = dict(line.split() for line in run(isolated_argv(LIST_IOPS_SCRIPT)).splitlines())
     started_s = time.monotonic()
     run(["nsenter", f"--target={process.init}", "--mount", "--root", "--", "sh", "-c", WRITE_SCRIPT])
     return f"{limits.get(device, '0')} {time.monotonic() - started_s:.3f}"
@@ -95,7 +95,7 @@ def _throttled_devices(lab: str, host: str) -> list[str]:
 
 
 def _set_limits(devices: Sequence[str], writes_per_s: int, bytes_per_s: int) -> None:
-    run([*PRIVATE_MOUNTS, "sh", "-c", LIMIT_SCRIPT, "holdfast-lab", str(writes_per_s), str(bytes_per_s), *devices])
+    run(isolated_argv(LIMIT_SCRIPT, str(writes_per_s), str(bytes_per_s), *devices))
 
 
 def main(arguments: Sequence[str]) -> str:
@@ -106,7 +106,7 @@ def main(arguments: Sequence[str]) -> str:
     if verb == "show":
         return measure_disk(lab, host)
     if verb == "hangs":
-        hanging_limits = run([*PRIVATE_MOUNTS, "sh", "-c", LIST_BPS_SCRIPT]).split()
+        hanging_limits = run(isolated_argv(LIST_BPS_SCRIPT)).split()
         return "yes" if disk.loop_device_number(machine_directory(lab, host)) in hanging_limits else "no"
     if verb == "free":
         unthrottle_disk(lab, host)

@@ -13,21 +13,16 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 
+from holdfast.host.waiting import polls
 from holdfast.lab import frames, namespaces
-from holdfast.lab.computer import INTERFACES_DIR, detach, run, run_main, run_unchecked
+from holdfast.lab.computer import INTERFACES_DIR, detach, module_argv, run, run_main, run_unchecked
 from holdfast.lab.network import remove_link
 from holdfast.lab.plan import LabError, bridge_name, delayed_link_name, link_name, relay_link_name
 from holdfast.lab.processes import read_cmdline, read_process_table
 
-MODULE = "holdfast.lab.slow_link"
 RELAY_VERB = "carry"
 TIMEOUT_S = 10.0
 POLL_S = 0.01
-
-
-def slow_link_argv(verb: str, lab: str, host: str, *numbers: int) -> tuple[str, ...]:
-    """Return the command line that runs this module with ``verb``."""
-    return (sys.executable, "-I", "-m", MODULE, verb, lab, host, *map(str, numbers))
 
 
 def unsupported_reason() -> str:
@@ -46,13 +41,12 @@ def start_delay(lab: str, host: str, delay_ms: int, jitter_ms: int) -> None:
         raise LabError(f"machine {host} is off: it has no network link to delay")
     if not 0 <= jitter_ms <= delay_ms:
         raise LabError(f"cannot delay by {delay_ms} ms with a jitter of {jitter_ms} ms: the jitter exceeds the delay")
-    detach(slow_link_argv(RELAY_VERB, lab, host, delay_ms, jitter_ms))
-    started_s = time.monotonic()
-    while master_of(link_name(lab, host)) or not master_of(delayed_link_name(lab, host)):
-        if time.monotonic() - started_s > TIMEOUT_S:
-            stop_delay(lab, host)
-            raise LabError(f"the slow link of {host} did not start within {TIMEOUT_S:g} s")
-        time.sleep(POLL_S)
+    detach(module_argv("slow_link", RELAY_VERB, lab, host, str(delay_ms), str(jitter_ms)))
+    for _ in polls(TIMEOUT_S, POLL_S):
+        if not master_of(link_name(lab, host)) and master_of(delayed_link_name(lab, host)):
+            return
+    stop_delay(lab, host)
+    raise LabError(f"the slow link of {host} did not start within {TIMEOUT_S:g} s")
 
 
 def stop_delay(lab: str, host: str) -> None:
@@ -73,7 +67,7 @@ def stop_all_delays(lab: str, hosts: Sequence[str]) -> list[str]:
     slow_hosts = [host for host in hosts if link_exists(delayed_link_name(lab, host)) or relay_pids(lab, host)]
     for host in slow_hosts:
         if namespace_prefix := namespaces.links_prefix(lab):
-            run([*namespace_prefix, *slow_link_argv("stop", lab, host)])
+            run([*namespace_prefix, *module_argv("slow_link", "stop", lab, host)])
         else:
             stop_delay(lab, host)
     return [f"slow link of {host}" for host in slow_hosts]
@@ -143,8 +137,10 @@ def master_of(name: str) -> str:
 
 def relay_pids(lab: str, host: str) -> list[int]:
     """Return the PIDs of the processes that relay a machine's frames."""
-    expected_argv = [argument.encode() for argument in (MODULE, RELAY_VERB, lab, host)]
-    return [pid for pid in read_process_table() if pid != os.getpid() and read_cmdline(pid)[3:7] == expected_argv]
+    expected_argv = [argument.encode() for argument in module_argv("slow_link", RELAY_VERB, lab, host)]
+    # The path of the interpreter and its options may differ, so compare only the module and its arguments.
+    other_pids = (pid for pid in read_process_table() if pid != os.getpid())
+    return [pid for pid in other_pids if read_cmdline(pid)[3:7] == expected_argv[3:]]
 
 
 def main(arguments: Sequence[str]) -> None:

@@ -12,7 +12,6 @@ from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from http.server import BaseHTTPRequestHandler
 from socketserver import TCPServer, ThreadingMixIn
-from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 from holdfast.lab import provider_rules
@@ -21,10 +20,10 @@ from holdfast.lab.api.cloud import LATENCY_S, Cloud, Move, Request, Response
 from holdfast.lab.computer import LABS, run
 from holdfast.lab.plan import LabPlan, Topology, parse_plan
 from holdfast.lab.topology import METADATA_ADDRESS
+from holdfast.model.probes import parse_json_object
 
 PLAN_FILE, LOG_FILE = "plan.json", "api.log"
 MOVED = "moved"
-JSON = "application/json"
 POLL_S = 0.05
 DIALECTS: dict[Topology, Callable[[Cloud, Request], Response]] = {
     Topology.ROUTED: hetzner.handle_request,
@@ -109,13 +108,12 @@ class Handler(BaseHTTPRequestHandler):
     def respond(self) -> None:
         """Read the request, and send its answer."""
         url, (scheme, _, token) = urlsplit(self.path), self.headers.get("Authorization", "").partition(" ")
-        body = _parse_json_object(self.rfile.read(int(self.headers.get("Content-Length", 0))))
+        body = parse_json_object(self.rfile.read(int(self.headers.get("Content-Length", 0))))
         token = token if scheme == "Bearer" else ""
         request = Request(self.command, url.path, self.client_address[0], token, parse_qs(url.query), body)
         answer = self.server.answer(request)
-        content_type, text = (
-            ("text/plain", answer.body) if isinstance(answer.body, str) else (JSON, json.dumps(answer.body))
-        )
+        text = answer.body if isinstance(answer.body, str) else json.dumps(answer.body)
+        content_type = "text/plain" if isinstance(answer.body, str) else "application/json"
         self.send_response(answer.status)
         headers = answer.headers | {"Content-Type": content_type, "Content-Length": str(len(text))}
         for name, value in headers.items():
@@ -124,14 +122,6 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(text.encode())
 
     do_GET = do_POST = do_PUT = respond
-
-
-def _parse_json_object(body: bytes) -> dict[str, Any]:
-    try:
-        parsed = json.loads(body)
-    except ValueError:
-        return {}
-    return parsed if isinstance(parsed, dict) else {}
 
 
 if __name__ == "__main__":
