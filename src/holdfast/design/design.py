@@ -7,7 +7,7 @@ from enum import Enum
 from functools import cached_property
 from hashlib import sha256
 from types import MappingProxyType
-from typing import Any, TypeVar
+from typing import Any, TypeVar, TypeVarTuple
 
 from holdfast.components import registry
 from holdfast.design import bind
@@ -41,6 +41,7 @@ from holdfast.model.spec import Problem, Spec
 from holdfast.model.terms import Terms
 
 T = TypeVar("T")
+Args = TypeVarTuple("Args")
 
 
 @dataclass(frozen=True)
@@ -125,13 +126,22 @@ class Design:
         match = self.spec.layers.get(layer) or next(iter(self.spec.of_kind(layer)), None)
         return bind.member_name_of(match) if match else ""
 
+    def hook_results(
+        self, get_hook: Callable[[Component], Callable[[Context, *Args], T | None] | None], *arguments: *Args
+    ) -> dict[Member, T]:
+        """Call an optional hook of each member's component, and return the results that are not None.
+
+        The hook receives the member's context, followed by ``arguments``.
+        """
+        hooks = {member: get_hook(self.components[member.component]) for member in self.members}
+        results = {member: hook(self.contexts[member], *arguments) for member, hook in hooks.items() if hook}
+        return {member: result for member, result in results.items() if result is not None}
+
     def hook_results_by_host(
         self, get_hook: Callable[[Component], Callable[[Context], T | None] | None]
     ) -> dict[str, T]:
-        """Call an optional hook of each member's component, and return those results that are not None, by host."""
-        hooks = ((context, get_hook(self.components[member.component])) for member, context in self.contexts.items())
-        results = {context.host.name: hook(context) for context, hook in hooks if hook}
-        return {host: result for host, result in results.items() if result is not None}
+        """Return the `hook_results` of a hook that at most one member of each host has, by host."""
+        return {member.host: result for member, result in self.hook_results(get_hook).items()}
 
     def state_copies(self) -> tuple[StateCopy, ...]:
         """Return the off-site locations of the cluster's state."""

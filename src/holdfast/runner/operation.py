@@ -142,15 +142,9 @@ def plan_restore_tests(design: Design, requested_at: datetime, readings: Mapping
 
     Raises RunError if there are no backups.
     """
-    steps = []
-    for name, engine in design.components.items():
-        make_task = engine.backups.test_restore
-        if not make_task:
-            continue
-        candidates = (
-            (member.host, make_task(design.contexts[member], requested_at)) for member in design.members_of(name)
-        )
-        if tasks := {host: task for host, task in candidates if task}:
+    steps, all_tasks = [], design.hook_results(lambda engine: engine.backups.test_restore, requested_at)
+    for name in design.components:
+        if tasks := {member.host: task for member, task in all_tasks.items() if member.component == name}:
             # With several databases, it matters most that the host does not lead the one being tested.
             replica_hosts = [host for host, task in tasks.items() if not is_leader(design, task.member, readings)]
             steps.append(tasks[pick_least_busy_host(design, replica_hosts or tasks, readings)])
@@ -171,17 +165,8 @@ def plan_restored_copy(
 
     Raises RunError if there are no backups.
     """
-    candidates = (
-        (context, design.components[member.component].backups.open_copy)
-        for member, context in design.contexts.items()
-    )
-    copies = {
-        context.host.name: restored_copy
-        for context, make_copy in candidates
-        if make_copy
-        and context.host.name not in excluded_hosts
-        and (restored_copy := make_copy(context, database, target.arguments, requested_at))
-    }
+    results = design.hook_results(lambda engine: engine.backups.open_copy, database, target.arguments, requested_at)
+    copies = {member.host: copy for member, copy in results.items() if member.host not in excluded_hosts}
     if not copies:
         raise RunError(NO_BACKUPS)
     return copies[pick_least_busy_host(design, copies, readings)]
@@ -199,10 +184,7 @@ def plan_partial_restore(
 
     Raises RunError if there is no leader, or there are no backups.
     """
-    leaders = members_in_roles(
-        {member: readings[member] for member in design.members_of(database)},
-        design.components[database].leading.roles,
-    )
+    leaders = [member for member in design.members_of(database) if is_leader(design, member, readings)]
     if not leaders:
         raise RunError(f"{database} currently has no leader to restore into")
     for member in design.members_on(leaders[0].host):
@@ -216,14 +198,8 @@ def build_dump_commands(
     design: Design, database: str, target: RecoveryTarget, name: str
 ) -> dict[str, tuple[str, ...]]:
     """Return, by host, the command that dumps the database called ``name`` from the backups."""
-    candidates = (
-        (context, design.components[member.component].backups.dump) for member, context in design.contexts.items()
-    )
-    return {
-        context.host.name: argv
-        for context, make_argv in candidates
-        if make_argv and (argv := make_argv(context, database, target.arguments, name))
-    }
+    commands = design.hook_results(lambda engine: engine.backups.dump, database, target.arguments, name)
+    return {member.host: argv for member, argv in commands.items()}
 
 
 def plan_file_restore(
@@ -238,16 +214,10 @@ def plan_file_restore(
 
     ``restore_point`` is an ISO 8601 time, `LATEST` or `UNDO`. ``only_missing`` restores only files that are gone.
     """
-    candidates = (
-        (context, design.components[member.component].backups.restore_files)
-        for member, context in design.contexts.items()
+    tasks = design.hook_results(
+        lambda engine: engine.backups.restore_files, layer, restore_point, only_missing, requested_at
     )
-    tasks = (
-        make_task(context, layer, restore_point, only_missing, requested_at)
-        for context, make_task in candidates
-        if make_task and context.host.name not in excluded_hosts
-    )
-    return tuple(task for task in tasks if task)
+    return tuple(task for member, task in tasks.items() if member.host not in excluded_hosts)
 
 
 def pick_least_busy_host(design: Design, hosts: Iterable[str], readings: Mapping[Member, Reading]) -> str:
@@ -258,21 +228,11 @@ def pick_least_busy_host(design: Design, hosts: Iterable[str], readings: Mapping
     """
 
     def rank(host: str) -> tuple[int, bool, bool, str]:
-        host_readings = [
-            (design.components[member.component], reading)
-            for member, reading in readings.items()
-            if member.host == host
-        ]
-        led_engines = [engine for engine, reading in host_readings if reading.role in engine.leading.roles]
-        has_unhealthy_database = any(
-            engine.kind == "database" and reading.state is not State.OK for engine, reading in host_readings
-        )
-        return (
-            sum(engine.kind == "database" for engine in led_engines),
-            has_unhealthy_database,
-            bool(led_engines),
-            host,
-        )
+        engines = {member: design.components[member.component] for member in readings if member.host == host}
+        leaders = {member for member in engines if is_leader(design, member, readings)}
+        databases = {member for member, engine in engines.items() if engine.kind == "database"}
+        has_unhealthy_database = any(readings[member].state is not State.OK for member in databases)
+        return len(leaders & databases), has_unhealthy_database, bool(leaders), host
 
     return min(hosts, key=rank)
 
@@ -332,11 +292,9 @@ def refuse_changed_leader(
 def refuse_takeovers(plan: Plan, has_consent: bool) -> None:
     """Raise RunError if a plan would stop an unmanaged service without consent, or a process outside systemd."""
     unstoppable = [change for change in plan.takeovers if not change.key.endswith((".service", ".socket"))]
+    listing = "\n".join(f"{change.member.host}: {change.description}" for change in unstoppable or plan.takeovers)
     if unstoppable:
-        listing = "\n".join(f"{change.member.host}: {change.description}" for change in unstoppable)
         raise RunError(f"{listing}\nthis is not a systemd service, so stop it yourself; nothing was changed")
     if plan.takeovers and not has_consent:
-        listing = "\n".join(f"{change.member.host}: {change.description}" for change in plan.takeovers)
-        raise RunError(
-            f"{listing}\nnothing was changed; if it may be stopped and its data is safe, run apply --take-over"
-        )
+        remedy = "if it may be stopped and its data is safe, run apply --take-over"
+        raise RunError(f"{listing}\nnothing was changed; {remedy}")

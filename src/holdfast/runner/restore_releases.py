@@ -1,7 +1,7 @@
 """Plan the steps of a restore that give each application the release which matches its restored data."""
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from datetime import datetime
 
@@ -21,27 +21,20 @@ def release_steps(
     ``target_time`` is None for the newest state. With ``keep_release``, the live release is not rolled back; it
     migrates the data again instead.
     """
-    return tuple(
-        MatchRelease(
-            component,
-            release,
-            _make_rollback(cluster, layer, keep_release),
-            _describe_effect(cluster, component, layer, target_time, keep_release),
-        )
-        for component, layer in _find_applications(cluster.design, data_component)
-        if (release := cluster.design.spec.sources[layer].digest)
-    )
-
-
-def _find_applications(design: Design, data_component: str) -> Iterator[tuple[str, str]]:
-    """Yield the component name and layer name of each application whose data is in ``data_component``."""
-    layer_names = {}
-    for member, context in design.contexts.items():
-        make_query = design.components[member.component].releases.prepared_query
-        query = make_query(context) if make_query else None
-        if query and query.data_component == data_component:
-            layer_names[member.component] = context.layer.name
-    yield from layer_names.items()
+    design, steps = cluster.design, []
+    queries = design.hook_results(lambda engine: engine.releases.prepared_query)
+    layers_by_component = {
+        member.component: design.contexts[member].layer.name
+        for member, query in queries.items()
+        if query.data_component == data_component
+    }
+    for component, layer in layers_by_component.items():
+        if release := design.spec.sources[layer].digest:
+            migration_times = asyncio.run(cluster.fetch_migration_times(component)) if target_time else {}
+            history = Releases.beside(cluster.file).history(layer)
+            description = describe_release_match(layer, migration_times, target_time, history, keep_release)
+            steps.append(MatchRelease(component, release, _make_rollback(cluster, layer, keep_release), description))
+    return tuple(steps)
 
 
 def _make_rollback(cluster: Cluster, layer: str, keep_release: bool) -> Callable[[str], Design | None]:
@@ -59,16 +52,6 @@ def _make_rollback(cluster: Cluster, layer: str, keep_release: bool) -> Callable
     return roll_back_to
 
 
-def _describe_effect(
-    cluster: Cluster, component: str, layer: str, target_time: datetime | None, keep_release: bool
-) -> str:
-    """Describe how the restore affects an application's release."""
-    migration_times = asyncio.run(cluster.fetch_migration_times(component)) if target_time else {}
-    return describe_release_match(
-        layer, migration_times, target_time, Releases.beside(cluster.file).history(layer), keep_release
-    )
-
-
 def describe_release_match(
     layer: str,
     migration_times: Mapping[str, datetime],
@@ -78,13 +61,11 @@ def describe_release_match(
 ) -> str:
     """Describe which releases went live after ``target_time``, and which release matches the restored data."""
     migration_note = "its before_release runs again where needed"
-    later_releases = [
-        release for release in migration_times if target_time is not None and migration_times[release] > target_time
-    ]
-    if target_time is None or not later_releases:
+    releases = sorted(migration_times, key=lambda release: migration_times[release])
+    later_releases = [release for release in releases if target_time and migration_times[release] > target_time]
+    if not later_releases:
         return f"{layer} is matched to its data: {migration_note}"
-    later_releases.sort(key=lambda release: migration_times[release])
-    earlier_releases = [release for release in migration_times if migration_times[release] <= target_time]
+    earlier_releases = [release for release in releases if release not in later_releases]
     matching_release = max(earlier_releases, key=lambda release: migration_times[release], default="")
     later_text = " and ".join(
         f"{release[:12]} ({migration_times[release].astimezone():%Y-%m-%d %H:%M:%S})" for release in later_releases

@@ -50,17 +50,10 @@ def plan_site_switch(
     ``is_other_lost`` means that the other site is given up without waiting for its latest writes. At every poll,
     ``on_milestone`` is called with each milestone that has been reached so far.
     """
-    keeper_readings = {
-        member: readings[member]
-        for member in find_term_keepers(design)
-        if site_state.TERM_FACT in readings[member].facts
-    }
-    new_site = {
-        member: reading
-        for member, reading in keeper_readings.items()
-        if design.spec.host(member.host).site == target_site
-    }
-    old_site = {member: reading for member, reading in keeper_readings.items() if member not in new_site}
+    keepers = [member for member in find_term_keepers(design) if site_state.TERM_FACT in readings[member].facts]
+    keeper_readings = {member: readings[member] for member in keepers}
+    new_site = {member: readings[member] for member in keepers if design.spec.host(member.host).site == target_site}
+    old_site = {member: readings[member] for member in keepers if member not in new_site}
     other_site = next(site.name for site in design.spec.sites if site.name != target_site)
     if 2 * len(new_site) <= len(design.spec.at(target_site).hosts):
         raise RunError(
@@ -94,19 +87,16 @@ def plan_site_switch(
         interruption=_CACHES_NOTE if is_other_lost else f"writes pause for a few seconds; {_CACHES_NOTE}",
         pending=pending,
     )
-    fence_tasks = (
-        (_make_fence_task(old_site, make_argv(term), term, other_site),) if is_other_lost and old_site else ()
-    )
+    steps: tuple[Task, ...] = (promote_task,)
+    if is_other_lost and old_site:
+        steps = (_make_fence_task(old_site, make_argv(term), term, other_site), promote_task)
     lost_option = f" --lost {other_site}" if is_other_lost else ""
-    return Operation(f"site switch {target_site}{lost_option}", (*fence_tasks, promote_task))
+    return Operation(f"site switch {target_site}{lost_option}", steps)
 
 
 def build_backup_start_commands(site: Design) -> dict[Member, tuple[str, ...]]:
     """Return the commands that start the backups of a site that has taken over."""
-    candidates = ((member, site.components[member.component].backups.start_due) for member in site.members)
-    return {
-        member: argv for member, make_argv in candidates if make_argv and (argv := make_argv(site.contexts[member]))
-    }
+    return site.hook_results(lambda engine: engine.backups.start_due)
 
 
 async def start_backups(site: Design, connect: Connect, excluded_hosts: frozenset[str]) -> list[str]:
@@ -139,9 +129,8 @@ def list_removal_obstacles(design: Design, site: str, readings: Readings) -> Ite
 
 def _make_fence_task(old_site: Readings, argv: tuple[str, ...], term: Term, old_site_name: str) -> Task:
     def may_write(reading: Reading) -> bool:
-        return reading.facts.get(site_state.TERM_FACT) != str(term.number) or bool(
-            reading.facts[site_state.WRITING_FACT]
-        )
+        knows_term = reading.facts.get(site_state.TERM_FACT) == str(term.number)
+        return not knows_term or bool(reading.facts[site_state.WRITING_FACT])
 
     return Task(
         min(old_site),
@@ -154,18 +143,18 @@ def _make_fence_task(old_site: Readings, argv: tuple[str, ...], term: Term, old_
 
 
 def _milestones(reading: Reading, term: Term) -> Iterator[str]:
-    if reading.state is State.OK and reading.facts[site_state.TERM_FACT] == str(term.number):
+    if _has_entered(reading, term):
         yield "new term agreed"
         yield from (f"{layer} writable" for layer in reading.facts[site_state.WRITING_FACT].split(", ") if layer)
 
 
+def _has_entered(reading: Reading, term: Term) -> bool:
+    """Return whether a member is healthy and reports that ``term`` is in force."""
+    return reading.state is State.OK and reading.facts[site_state.TERM_FACT] == str(term.number)
+
+
 def _is_serving(reading: Reading, term: Term) -> bool:
-    facts = reading.facts
-    return (
-        reading.state is State.OK
-        and facts[site_state.TERM_FACT] == str(term.number)
-        and not facts[site_state.NOT_WRITING_FACT]
-    )
+    return _has_entered(reading, term) and not reading.facts[site_state.NOT_WRITING_FACT]
 
 
 def _list_switch_obstacles(design: Design, keeper_readings: Readings) -> Iterator[str]:
@@ -175,53 +164,38 @@ def _list_switch_obstacles(design: Design, keeper_readings: Readings) -> Iterato
     yield from sorted({reading.facts[site_state.NOT_READY_FACT] for reading in keeper_readings.values()} - {""})
 
 
+def _highest_by_layer(readings: Readings, prefix: str) -> dict[str, float]:
+    """Return, for each layer, the highest number that any member reports as the fact ``prefix`` + layer."""
+    facts = (fact for reading in readings.values() for fact in reading.facts.items())
+    numbers = sorted((float(text), name.removeprefix(prefix)) for name, text in facts if name.startswith(prefix))
+    return {layer: number for number, layer in numbers}
+
+
 def find_replicated_until(readings: Readings) -> dict[str, datetime]:
     """Return, by layer, the time up to which the standby site has all writes."""
-    facts = (fact for reading in readings.values() for fact in reading.facts.items())
-    timestamps = sorted(
-        (float(text), name) for name, text in facts if name.startswith(site_state.COMPLETE_UNTIL_PREFIX)
-    )
-    return {
-        name.removeprefix(site_state.COMPLETE_UNTIL_PREFIX): datetime.fromtimestamp(until, UTC)
-        for until, name in timestamps
-    }
-
-
-def _count_transactions(readings: Readings) -> dict[str, int]:
-    """Return a site's transaction count by layer."""
-    facts = (fact for reading in readings.values() for fact in reading.facts.items())
-    counts = sorted((int(text), name) for name, text in facts if name.startswith(site_state.TRANSACTIONS_PREFIX))
-    return {name.removeprefix(site_state.TRANSACTIONS_PREFIX): count for count, name in counts}
+    unix_times = _highest_by_layer(readings, site_state.COMPLETE_UNTIL_PREFIX)
+    return {layer: datetime.fromtimestamp(unix_time, UTC) for layer, unix_time in unix_times.items()}
 
 
 def _describe_data_loss(new_site: Readings, old_site: Readings, new_name: str, old_name: str) -> str:
-    complete_times = find_replicated_until(new_site) if find_site_in_charge(new_site) != new_name else {}
-    new_counts, old_counts = _count_transactions(new_site), _count_transactions(old_site)
-    coverage = [
-        f"{new_name} has {layer} until {until:%Y-%m-%d %H:%M:%S}.{until.microsecond // 1000:03} UTC, "
-        f"{(datetime.now(UTC) - until).total_seconds():.0f} s ago. "
-        for layer, until in complete_times.items()
-    ]
-    gaps = [
-        f"So far {old_name} has up to {max(old_counts[layer] - new_counts[layer], 0):,} "
-        f"more transactions in {layer}. "
-        for layer in complete_times
-        if layer in new_counts and layer in old_counts
-    ]
-    awaited_layers = {
-        layer
-        for reading in new_site.values()
-        for layer in reading.facts[site_state.NOT_WRITING_FACT].split(", ")
-        if layer
-    }
-    incomplete_layers = (
-        sorted(awaited_layers - complete_times.keys()) if find_site_in_charge(new_site) != new_name else []
-    )
-    gaps += [
-        f"{new_name} does not report a complete copy of {layer}: much of it may be missing. "
-        for layer in incomplete_layers
-    ]
-    return "".join(coverage + gaps) + (
+    warning = (
         f"Data that only {old_name} has is lost. If {old_name} still runs but neither {new_name} "
         "nor this computer reaches it, both sites will write: make sure that it is off"
     )
+    if find_site_in_charge(new_site) == new_name:
+        return warning
+    sentences, complete_times = [], find_replicated_until(new_site)
+    for layer, until in complete_times.items():
+        time_text = f"{until:%Y-%m-%d %H:%M:%S}.{until.microsecond // 1000:03} UTC"
+        age_s = (datetime.now(UTC) - until).total_seconds()
+        sentences.append(f"{new_name} has {layer} until {time_text}, {age_s:.0f} s ago")
+    new_counts = _highest_by_layer(new_site, site_state.TRANSACTIONS_PREFIX)
+    old_counts = _highest_by_layer(old_site, site_state.TRANSACTIONS_PREFIX)
+    for layer in complete_times:
+        if layer in new_counts and layer in old_counts:
+            lost_count = max(old_counts[layer] - new_counts[layer], 0)
+            sentences.append(f"So far {old_name} has up to {lost_count:,.0f} more transactions in {layer}")
+    layer_lists = (reading.facts[site_state.NOT_WRITING_FACT].split(", ") for reading in new_site.values())
+    for layer in sorted(set[str]().union(*layer_lists) - {"", *complete_times}):
+        sentences.append(f"{new_name} does not report a complete copy of {layer}: much of it may be missing")
+    return ". ".join((*sentences, warning))
