@@ -16,23 +16,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import IO
 
-from holdfast.host import commands
+from holdfast.host import commands, files
 from holdfast.host.errors import HostError
-from holdfast.host.files import (
-    copy,
-    digest_of,
-    discard,
-    flush,
-    hard_link,
-    is_file,
-    link,
-    make_folder,
-    move,
-    open_for_reading,
-    remove,
-    replace,
-    temporary_folder,
-)
 from holdfast.host.ledger import LEDGER, read_ledger
 from holdfast.host.locks import LockBusyError, hold_lock
 from holdfast.runner.onhost import packages as apt
@@ -82,7 +67,7 @@ def answer(request: Data) -> Data:
     - ``known_pieces``: the pieces of the release that need not be sent back.
     - ``pieces``: the pieces of the source, already stored beside ``source``. The rest arrives on standard input.
     """
-    make_folder(FOLDER, 0o700, 0, 0)
+    files.make_folder(FOLDER, 0o700, 0, 0)
     with receive_stdin(FOLDER, request["size_bytes"]) as source, ExitStack() as stack:
         try:
             # Wait briefly: an earlier build whose operator has disconnected ends within seconds.
@@ -91,12 +76,12 @@ def answer(request: Data) -> Data:
             raise HostError("another release is being built on this host") from None
         # Stop a build that a disconnected operator left running.
         run(["systemctl", "stop", f"{UNIT}.service"])
-        make_folder(SECRETS_FILE.parent, 0o700, 0, 0)
-        replace(SECRETS_FILE, request["secret_variables"].encode(), 0o600)
+        files.make_folder(SECRETS_FILE.parent, 0o700, 0, 0)
+        files.replace(SECRETS_FILE, request["secret_variables"].encode(), 0o600)
         try:
             run_recipe(request, source)
         finally:
-            remove(SECRETS_FILE.parent)
+            files.remove(SECRETS_FILE.parent)
     return {}
 
 
@@ -130,11 +115,11 @@ def ensure_build_root(packages: list[str], releases_dir: str) -> Path:
         mounts = [line.split()[1] for line in Path("/proc/self/mounts").read_text().splitlines()]
         for mount_point in reversed([mount for mount in mounts if mount.startswith(f"{unfinished_root}/")]):
             run_checked(["umount", "--lazy", mount_point])
-        remove(unfinished_root)
+        files.remove(unfinished_root)
     if root.exists() and time.time() - root.stat().st_mtime > MAX_ROOT_AGE_S:
         # Rename it first: a partly removed root must not pass for a fresh one.
-        move(root, root.with_suffix(".new"))
-        remove(root.with_suffix(".new"))
+        files.move(root, root.with_suffix(".new"))
+        files.remove(root.with_suffix(".new"))
     if not root.exists():
         emit_event(
             event="note", text=f"creating a Debian build root with {', '.join(packages) or 'no extras'} (once)"
@@ -145,22 +130,17 @@ def ensure_build_root(packages: list[str], releases_dir: str) -> Path:
         folder = Path("/etc/apt")
         sources = [folder / "sources.list", *sorted((folder / "sources.list.d").glob("*.[ls]*"))]
         proxies = [line for line in run_checked(["apt-config", "dump"]).splitlines() if "::Proxy" in line]
-        options = [
-            f"--include={','.join(['ca-certificates', *packages])}",
-            *(f"--aptopt={proxy}" for proxy in proxies),
-        ]
+        options = ["--variant=minbase", f"--include={','.join(['ca-certificates', *packages])}"]
+        options += [f"--aptopt={proxy}" for proxy in proxies]
         mirrors = [str(path) for path in sources if path.is_file() and path.read_text().strip()]
-        run_with_progress(
-            ["mmdebstrap", "--variant=minbase", *options, codename, str(new_root), *mirrors],
-            "creating the build root",
-        )
-        make_folder(path_in_root(new_root, HOME), 0o755, NOBODY, NOBODY)
-        move(new_root, root)
+        run_with_progress(["mmdebstrap", *options, codename, str(new_root), *mirrors], "creating the build root")
+        files.make_folder(path_in_root(new_root, HOME), 0o755, NOBODY, NOBODY)
+        files.move(new_root, root)
     # Use the server's settings for name resolution, trusted CAs and package sources.
     for path in ("/etc/resolv.conf", "/etc/ssl/certs/ca-certificates.crt", "/etc/pip.conf", "/etc/npmrc"):
-        if is_file(Path(path)):
-            with open_for_reading(Path(path)) as file:
-                replace(path_in_root(root, path), file.read(), 0o644)
+        if files.is_file(Path(path)):
+            with files.open_for_reading(Path(path)) as file:
+                files.replace(path_in_root(root, path), file.read(), 0o644)
     return root
 
 
@@ -171,27 +151,27 @@ def path_in_root(root: Path, path: str) -> Path:
 
 def install_dependencies(root: Path, dependencies_dir: Path, request: Data) -> None:
     """Install the application's dependencies, completely or not at all. Raises HostError."""
-    remove(dependencies_dir)
+    files.remove(dependencies_dir)
     oldest_first = sorted(dependencies_dir.parent.glob("*/"), key=lambda path: path.stat().st_mtime)
     for old_dir in oldest_first[: -DEPENDENCIES_KEPT + 1]:
-        replace(unfinished_marker(old_dir), "")
-        remove(old_dir)
-        remove(unfinished_marker(old_dir))
+        files.replace(unfinished_marker(old_dir), "")
+        files.remove(old_dir)
+        files.remove(unfinished_marker(old_dir))
     # Install in place instead of moving afterwards: installed programs contain their own path.
-    replace(unfinished_marker(dependencies_dir), "")
+    files.replace(unfinished_marker(dependencies_dir), "")
     try:
-        make_folder(dependencies_dir, 0o755, 0, 0)
+        files.make_folder(dependencies_dir, 0o755, 0, 0)
         for name, text in request["inputs"].items():
-            replace(dependencies_dir / name, text.encode(), 0o644)
+            files.replace(dependencies_dir / name, text.encode(), 0o644)
         chown_tree(dependencies_dir, NOBODY)
         run_build_commands(root, request["dependencies_dir"], request["install"], {}, SYSTEM_PATH)
         check_build_output(dependencies_dir)
     except BaseException:
-        remove(dependencies_dir)
-        remove(unfinished_marker(dependencies_dir))
+        files.remove(dependencies_dir)
+        files.remove(unfinished_marker(dependencies_dir))
         raise
-    flush(dependencies_dir)
-    remove(unfinished_marker(dependencies_dir))
+    files.flush(dependencies_dir)
+    files.remove(unfinished_marker(dependencies_dir))
 
 
 def unfinished_marker(folder: Path) -> Path:
@@ -202,13 +182,13 @@ def unfinished_marker(folder: Path) -> Path:
 def build_release(root: Path, dependencies_dir: Path | None, request: Data, source: IO[bytes]) -> None:
     """Run the release's build commands in its directory, and send the result. Raises HostError."""
     release_dir = path_in_root(root, request["release_dir"])
-    remove(release_dir)
-    make_folder(release_dir, 0o755, 0, 0)
+    files.remove(release_dir)
+    files.make_folder(release_dir, 0o755, 0, 0)
     try:
         unpack_source(source, request["pieces"], Path(request["source"]).with_name(PIECES), release_dir)
         links = [entry.name for entry in dependencies_dir.iterdir() if entry.is_dir()] if dependencies_dir else []
         for name in links:
-            link(release_dir / name, f"{request['dependencies_dir']}/{name}")
+            files.link(release_dir / name, f"{request['dependencies_dir']}/{name}")
         if not request["on_server"]:
             chown_tree(release_dir, NOBODY)
         programs = [f"{request['release_dir']}/{folder}" for folder in (".venv/bin", "node_modules/.bin")]
@@ -218,7 +198,7 @@ def build_release(root: Path, dependencies_dir: Path | None, request: Data, sour
         )
         send_release(release_dir, links, request["known_pieces"])
     finally:
-        remove(release_dir)
+        files.remove(release_dir)
 
 
 def unpack_source(source: IO[bytes], names: dict[str, str], pieces_dir: Path, release_dir: Path) -> None:
@@ -230,23 +210,23 @@ def unpack_source(source: IO[bytes], names: dict[str, str], pieces_dir: Path, re
         extract_with_bundles(tar, release_dir, names, pieces_dir)
     for name, piece in names.items():
         if not name.startswith(BUNDLES):
-            copy(pieces_dir / piece, release_dir / name)
+            files.copy(pieces_dir / piece, release_dir / name)
     for unused_piece in set(pieces_dir.glob("*")) - {pieces_dir / piece for piece in names.values()}:
-        remove(unused_piece)
+        files.remove(unused_piece)
 
 
 def send_release(release_dir: Path, excluded: Iterable[str], known_pieces: Iterable[str]) -> None:
     """Send the built release, and then its pieces except for ``known_pieces``. Raises HostError."""
     # Use a separate folder: never write where the untrusted commands have run.
-    with temporary_folder(FOLDER) as work_dir:
+    with files.temporary_folder(FOLDER) as work_dir:
         piece_paths = split_into_pieces(release_dir, work_dir)
-        names = {name: piece_name(digest_of(path), path.lstat().st_mode) for name, path in piece_paths.items()}
-        replace(work_dir / PIECES, json.dumps(names).encode(), 0o644)
+        names = {name: piece_name(files.digest_of(path), path.lstat().st_mode) for name, path in piece_paths.items()}
+        files.replace(work_dir / PIECES, json.dumps(names).encode(), 0o644)
         send_directory("release", release_dir, (*excluded, *piece_paths), work_dir / PIECES)
         paths = {piece: piece_paths[name] for name, piece in names.items()}
         for piece in sorted(paths.keys() - set(known_pieces)):
-            with temporary_folder(FOLDER) as piece_dir:
-                hard_link(piece_dir / piece, paths[piece])
+            with files.temporary_folder(FOLDER) as piece_dir:
+                files.hard_link(piece_dir / piece, paths[piece])
                 send_directory(piece, piece_dir, ())
 
 
@@ -259,18 +239,12 @@ def split_into_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
     piece_paths = {name: release_dir / name for name, size in sizes.items() if size >= LARGE_BYTES}
     for name, members in group_into_bundles(sizes).items():
         piece_paths[name] = folder / Path(name).name
-        argv = [
-            *TAR,
-            f"--file={piece_paths[name]}",
-            "--mtime=@0",
-            f"--directory={release_dir}",
-            "--null",
-            "--files-from=-",
-        ]
+        inputs = (f"--directory={release_dir}", "--null", "--files-from=-")
+        argv = [*TAR, f"--file={piece_paths[name]}", "--mtime=@0", *inputs]
         if not (result := commands.run(argv, TIMEOUT_S, stdin_data=b"\0".join(map(os.fsencode, members)))).ok:
             raise HostError(f"the build output could not be bundled ({result.failure})")
         for member in members:
-            discard(release_dir / member)
+            files.discard(release_dir / member)
     return piece_paths
 
 
@@ -303,20 +277,13 @@ def run_build_commands(
     root: Path, folder: str, lines: list[str], environment: Data, search_path: str, on_server: bool = False
 ) -> None:
     """Run shell commands in sequence in a directory of the build root. Raises HostError at the first that fails."""
-    sandbox = (
-        f"RootDirectory={root}",
-        f"WorkingDirectory={folder}",
-        f"User={NOBODY}",
-        f"Group={NOBODY}",
-        *SANDBOX_PROPERTIES,
-    )
-    properties = (f"WorkingDirectory={path_in_root(root, folder)}",) if on_server else sandbox
+    properties = [f"WorkingDirectory={path_in_root(root, folder) if on_server else folder}"]
+    if not on_server:
+        properties += [f"RootDirectory={root}", f"User={NOBODY}", f"Group={NOBODY}", *SANDBOX_PROPERTIES]
+    properties += [*LOW_PRIORITY_PROPERTIES, f"EnvironmentFile={SECRETS_FILE}"]
     variables = {"LANG": "C.UTF-8", **environment, "HOME": HOME, "PATH": search_path}
     argv = ["systemd-run", f"--unit={UNIT}", "--quiet", "--collect", "--wait", "--pipe", "--expand-environment=no"]
-    argv += [
-        f"--property={setting}"
-        for setting in (*properties, *LOW_PRIORITY_PROPERTIES, f"EnvironmentFile={SECRETS_FILE}")
-    ]
+    argv += [f"--property={setting}" for setting in properties]
     argv += [f"--setenv={name}={text}" for name, text in variables.items()]
     for command in lines:
         emit_event(event="note", text=command)

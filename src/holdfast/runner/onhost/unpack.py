@@ -15,22 +15,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import IO
 
+from holdfast.host import files
 from holdfast.host.errors import HostError
-from holdfast.host.files import (
-    digest_of,
-    flush,
-    hard_link,
-    is_file,
-    is_folder,
-    link,
-    link_mark,
-    make_folder,
-    move,
-    open_for_reading,
-    remove,
-    replacing,
-    temporary_folder,
-)
 from holdfast.host.ledger import Ledger, read_ledger, write_ledger
 from holdfast.runner.onhost import manifests
 from holdfast.runner.onhost.archives import extract, receive_stdin
@@ -53,8 +39,8 @@ def answer(request: Data) -> Data:
         return {"missing": [name for name in request["pieces"] if not is_intact_piece(pieces_dir / name)]}
     release_reserve_if_full()
     # The root folder of all releases. The design grants access later, once its user exists.
-    if not is_folder(path.parent.parent):
-        make_folder(path.parent.parent, 0o700, os.geteuid(), os.getegid())
+    if not files.is_folder(path.parent.parent):
+        files.make_folder(path.parent.parent, 0o700, os.geteuid(), os.getegid())
     with receive_stdin(path.parent, request["size_bytes"]) as file:
         if "piece" in request:
             store_piece(pieces_dir / request["piece"], file)
@@ -65,13 +51,13 @@ def answer(request: Data) -> Data:
     for piece in pieces_dir.glob("*"):
         # No release links to this piece any more.
         if piece.stat().st_nlink == 1:
-            remove(piece)
+            files.remove(piece)
     return {}
 
 
 def is_intact_piece(piece: Path) -> bool:
     """Return whether a piece matches its name; damage to a release also damages the pieces that it shares."""
-    return is_file(piece) and piece_name(digest_of(piece), piece.stat().st_mode) == piece.name
+    return files.is_file(piece) and piece_name(files.digest_of(piece), piece.stat().st_mode) == piece.name
 
 
 def store_piece(piece: Path, file: IO[bytes]) -> None:
@@ -82,9 +68,8 @@ def store_piece(piece: Path, file: IO[bytes]) -> None:
         data = archive.extractfile(member) if member and PIECE_NAME_PATTERN.fullmatch(piece.name) else None
         if member is None or data is None:
             raise HostError(f"{piece.name} is not a valid piece of a release")
-        with replacing(
-            piece, 0o755 if piece.name.endswith("x") else 0o644, os.geteuid(), os.getegid()
-        ) as destination:
+        mode = 0o755 if piece.name.endswith("x") else 0o644
+        with files.replacing(piece, mode, os.geteuid(), os.getegid()) as destination:
             while block := data.read(_BLOCK_BYTES):
                 digest.update(block)
                 destination.write(block)
@@ -96,15 +81,15 @@ def unpack(ledger: Ledger, archive_part: Data, file: IO[bytes]) -> None:
     """Unpack an archive beside its destination, then rename it into place. An intact existing copy is kept."""
     path = Path(archive_part["path"])
     pieces_dir = path.parent / PIECES
-    with temporary_folder(path.parent) as new_dir:
+    with files.temporary_folder(path.parent) as new_dir:
         with tarfile.open(fileobj=file) as archive:
             names = read_piece_index(archive)
             extract_with_bundles(archive, new_dir, names, pieces_dir, find_predecessor(ledger, path))
         for name, piece in names.items():
-            hard_link(new_dir / name, pieces_dir / piece)
+            files.hard_link(new_dir / name, pieces_dir / piece)
         for target in manifests.find_missing_links(new_dir, archive_part["beside"]):
-            link(new_dir / target.name, str(target))
-        make_folder(new_dir, 0o755, os.geteuid(), os.getegid())
+            files.link(new_dir / target.name, str(target))
+        files.make_folder(new_dir, 0o755, os.geteuid(), os.getegid())
         # Do not replace a live copy merely because it has no manifest: its host has not been drained. The next
         # inspection compares it with the new manifest.
         keeps_live_copy = manifests.state_of(path, "").get("unchecked") and manifests.is_live(path)
@@ -112,10 +97,8 @@ def unpack(ledger: Ledger, archive_part: Data, file: IO[bytes]) -> None:
         is_new = not keeps_live_copy and bool(manifests.state_of(path, ""))
         if is_new:
             swap_into_place(ledger, archive_part, new_dir)
-    ledger["archives"] = [
-        *(archive_path for archive_path in ledger["archives"] if archive_path != archive_part["path"]),
-        archive_part["path"],
-    ]
+    other_archives = [archive_path for archive_path in ledger["archives"] if archive_path != archive_part["path"]]
+    ledger["archives"] = [*other_archives, archive_part["path"]]
     prune_archives(ledger, path.parent.parent, archive_part["keep"])
     if is_new:
         # Do this last: a file looks changed when a hard link to it is added or removed.
@@ -129,11 +112,11 @@ def swap_into_place(ledger: Ledger, part: Data, new_dir: Path) -> None:
         ledger["owed"][part["unit"]] = "restart"
         write_ledger(ledger)
     # Flush first, so that the destination is missing only for a moment.
-    flush(new_dir)
-    with temporary_folder(path.parent) as old_dir:
+    files.flush(new_dir)
+    with files.temporary_folder(path.parent) as old_dir:
         if os.path.lexists(path):
-            move(path, old_dir / path.name)
-        move(new_dir, path)
+            files.move(path, old_dir / path.name)
+        files.move(new_dir, path)
 
 
 def find_predecessor(ledger: Ledger, path: Path) -> Path | None:
@@ -141,14 +124,9 @@ def find_predecessor(ledger: Ledger, path: Path) -> Path | None:
     others = [
         release for release in map(Path, ledger["archives"]) if release.parent == path.parent and release != path
     ]
-    return next(
-        (
-            release
-            for release in others[-1:]
-            if is_file(release / PIECES) and manifests.find_damaged_files(release) == []
-        ),
-        None,
-    )
+    if others and files.is_file(others[-1] / PIECES) and manifests.find_damaged_files(others[-1]) == []:
+        return others[-1]
+    return None
 
 
 def extract_with_bundles(
@@ -164,19 +142,15 @@ def extract_with_bundles(
     """
     former_pieces = set(json.loads((previous_release / PIECES).read_bytes()).values()) if previous_release else set()
     with ExitStack() as stack:
-        bundles = {
-            stack.enter_context(
-                tarfile.open(fileobj=stack.enter_context(open_for_reading(pieces_dir / piece)))
-            ): piece
-            for name, piece in names.items()
-            if name.startswith(BUNDLES)
-        }
-        unpacked = {
-            bundle: previous_release.resolve()
-            for bundle, piece in bundles.items()
-            if previous_release and piece in former_pieces
-        }
-        extract(archive, folder, *bundles, unpacked_dirs=unpacked)
+        bundles, unpacked_dirs = [], {}
+        for name, piece in names.items():
+            if name.startswith(BUNDLES):
+                file = stack.enter_context(files.open_for_reading(pieces_dir / piece))
+                bundle = stack.enter_context(tarfile.open(fileobj=file))
+                bundles.append(bundle)
+                if previous_release and piece in former_pieces:
+                    unpacked_dirs[bundle] = previous_release.resolve()
+        extract(archive, folder, *bundles, unpacked_dirs=unpacked_dirs)
 
 
 def read_piece_index(archive: tarfile.TarFile) -> dict[str, str]:
@@ -198,9 +172,9 @@ def prune_archives(ledger: Ledger, releases_dir: Path, keep_count: int) -> None:
     archives = [path for path in ledger["archives"] if Path(path).is_relative_to(releases_dir)]
     linked = {entry["sha256"] for entry in ledger["files"].values()}
     inner_links = [link for path in archives for link in Path(path).glob("*") if link.is_symlink()]
-    linked |= {link_mark(str(link.readlink().parent)) for link in inner_links}
+    linked |= {files.link_mark(str(link.readlink().parent)) for link in inner_links}
     for path in archives[:-keep_count]:
-        if link_mark(path) not in linked:
-            remove(Path(path))
+        if files.link_mark(path) not in linked:
+            files.remove(Path(path))
             manifests.remove_manifest(Path(path))
             ledger["archives"].remove(path)
