@@ -3,6 +3,8 @@
 from collections.abc import Iterable, Mapping
 from enum import Enum, unique
 
+from holdfast.model.grouping import group_by_key
+
 PASSWORD_LOGIN = "SSH accepts passwords, which attackers can guess"  # noqa: S105
 # The remedy for password logins. sshd uses the first value that it reads, so the file has a name that sorts first.
 KEYS_ONLY_REMEDY = (
@@ -102,8 +104,5 @@ Warnings = Mapping[Code, str]
 
 def by_code(warnings: Iterable[CodedWarning]) -> Warnings:
     """Group warning texts by code. Texts with the same code are joined, and empty texts are dropped."""
-    texts: dict[Code, list[str]] = {}
-    for code, text in warnings:
-        if text:
-            texts.setdefault(code, []).append(text)
+    texts = group_by_key((code, text) for code, text in warnings if text)
     return {code: "; ".join(code_texts) for code, code_texts in texts.items()}

@@ -159,9 +159,8 @@ class Cluster:
 
     async def alerts(self) -> tuple[ActiveAlert, ...]:
         """Return the active alerts, urgent ones first. Raises RunError if no host can list them."""
-        answers = await self._run_alert_command(lambda commands: commands.list_argv)
         reasons = []
-        for commands, host, output in answers:
+        for commands, host, output in await self._run_alert_command(lambda commands: commands.list_argv):
             try:
                 return tuple(sorted(commands.read(output), key=lambda alert: (not alert.urgent, alert.started_at)))
             except ValueError as error:
@@ -170,29 +169,27 @@ class Cluster:
 
     async def send_test_alert(self) -> str:
         """Send a test alert, and return the host that delivered it to all receivers. Raises RunError if none did."""
-        answers = await self._run_alert_command(lambda commands: commands.test_argv)
-        for _, host, output in answers:
+        reasons = []
+        for _, host, output in await self._run_alert_command(lambda commands: commands.test_argv):
             if not output.exit_code:
                 return host
-        raise RunError(
-            "; ".join(f"{host}: {output.stderr.strip()}" for _, host, output in answers) or NO_ALERT_RECEIVER
-        )
+            reasons.append(f"{host}: {output.stderr.strip()}")
+        raise RunError("; ".join(reasons) or NO_ALERT_RECEIVER)
 
     async def _run_alert_command(
         self, command: Callable[[AlertCommands], tuple[str, ...]]
     ) -> list[tuple[AlertCommands, str, Output]]:
-        """Run a command on the hosts that send alerts, one after the other, until it succeeds."""
-        answers = []
+        """Run a command on the hosts that send alerts until it succeeds; return the attempts, the last one first."""
+        attempts = []
+        commands_by_host = self.design.hook_results_by_host(lambda engine: engine.monitoring.alert_commands)
         async with self.reachable() as fleet:
-            for host, commands in self.design.hook_results_by_host(
-                lambda engine: engine.monitoring.alert_commands
-            ).items():
+            for host, commands in commands_by_host.items():
                 if host in fleet.wires and (argv := command(commands)):
-                    answers.append((commands, host, await fleet.wires[host].run(argv, timeout_s=ALERT_TIMEOUT_S)))
-                    if not answers[-1][2].exit_code:
+                    output = await fleet.wires[host].run(argv, timeout_s=ALERT_TIMEOUT_S)
+                    attempts.append((commands, host, output))
+                    if not output.exit_code:
                         break
-        # The successful attempt, if any, comes first.
-        return answers[::-1]
+        return attempts[::-1]
 
     async def find_recovery_targets(
         self, component: str, requested_target: str, readings: Mapping[Member, Reading]

@@ -1,12 +1,13 @@
 """Diagnose an outage from log lines alone: its cause, its consequences, and what customers noticed."""
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from itertools import pairwise
 
 from holdfast.model.diagnosis import Diagnosis, Event, Rank, Symptom
+from holdfast.model.grouping import group_by_key
 from holdfast.model.logs import LogLine
 
 # Events less than OUTAGE_GAP apart belong to one outage. The failure or silence of a machine or process is logged at
@@ -65,12 +66,9 @@ def _group_outages(reports: list[ReportedEvent]) -> list[tuple[ReportedEvent, li
         if not groups or burst[0].event.at - groups[-1][-1].event.at > pause:
             groups.append([])
         groups[-1] += burst
-    merged_groups = [_merge_duplicates(group) for group in groups]
-    return [
-        (_find_cause(group), group)
-        for group in merged_groups
-        if any(report.rank.can_start_outage for report in group)
-    ]
+    merged_groups = map(_merge_duplicates, groups)
+    outages = (group for group in merged_groups if any(report.rank.can_start_outage for report in group))
+    return [(_find_cause(outage), outage) for outage in outages]
 
 
 def _split_bursts(reports: list[ReportedEvent]) -> Iterator[list[ReportedEvent]]:
@@ -87,16 +85,12 @@ def _split_bursts(reports: list[ReportedEvent]) -> Iterator[list[ReportedEvent]]
 
 def _merge_duplicates(reports: Iterable[ReportedEvent]) -> list[ReportedEvent]:
     """Return each event of an outage once, with its count and all hosts that logged it."""
-    merged: dict[tuple[str, str], ReportedEvent] = {}
-    for report in reports:
-        earlier_report = merged.get(
-            (report.event.host, report.event.description), replace(report, event=replace(report.event, count=0))
-        )
-        event = replace(earlier_report.event, count=earlier_report.event.count + 1)
-        merged[event.host, event.description] = ReportedEvent(
-            earlier_report.rank, event, earlier_report.reporters | report.reporters
-        )
-    return list(merged.values())
+    groups = group_by_key(((report.event.host, report.event.description), report) for report in reports)
+    merged_reports = []
+    for duplicates in groups.values():
+        first, reporters = duplicates[0], frozenset(host for report in duplicates for host in report.reporters)
+        merged_reports.append(ReportedEvent(first.rank, replace(first.event, count=len(duplicates)), reporters))
+    return merged_reports
 
 
 def _find_cause(reports: Iterable[ReportedEvent]) -> ReportedEvent:
@@ -117,27 +111,20 @@ def _match_symptoms(lines: Sequence[LogLine], symptoms: Iterable[Symptom]) -> It
     patterns = [
         (symptom, re.compile(symptom.pattern)) for symptom in sorted(symptoms, key=lambda symptom: symptom.rank)
     ]
-    lines_by_host: dict[str, list[LogLine]] = {}
-    for line in lines:
-        lines_by_host.setdefault(line.host, []).append(line)
+    lines_by_host = group_by_key((line.host, line) for line in lines)
     for line in lines:
         for symptom, pattern in patterns:
             if symptom.unit not in ("", line.unit) or not (match := pattern.search(line.text)):
                 continue
             groups = {name: text for name, text in match.groupdict().items() if text}
-            event = _make_event(symptom, {"host": line.host, "unit": line.unit} | groups, line, lines_by_host)
-            if event.description:
+            values = {"host": line.host, "unit": line.unit} | groups
+            host, at, description = values["host"], line.at, symptom.description.format(**values)
+            if symptom.reports_silent_host:
+                at, description = _explain_host_silence(host, line.at, lines_by_host.get(host, ()))
+            if description:
+                event = Event(at, host, description, symptom.remedy.format(**values), line.text)
                 yield ReportedEvent(symptom.rank, event, frozenset({line.host}))
             break
-
-
-def _make_event(
-    symptom: Symptom, groups: dict[str, str], line: LogLine, lines_by_host: Mapping[str, Sequence[LogLine]]
-) -> Event:
-    host, at, description = groups["host"], line.at, symptom.description.format(**groups)
-    if symptom.reports_silent_host:
-        at, description = _explain_host_silence(host, line.at, lines_by_host.get(host, ()))
-    return Event(at, host, description, symptom.remedy.format(**groups), line.text)
 
 
 def _explain_host_silence(host: str, at: datetime, host_lines: Sequence[LogLine]) -> tuple[datetime, str]:
@@ -146,20 +133,16 @@ def _explain_host_silence(host: str, at: datetime, host_lines: Sequence[LogLine]
         # This is the host's first start.
         return at, ""
     for previous_line, next_line in pairwise(host_lines):
-        if (
-            previous_line.at <= at + FREEZE_THRESHOLD
-            and next_line.at >= at
-            and next_line.text.startswith(JOURNAL_STARTED)
-        ):
+        has_journal_started = next_line.at >= at and next_line.text.startswith(JOURNAL_STARTED)
+        if has_journal_started and previous_line.at <= at + FREEZE_THRESHOLD:
             if previous_line.text.startswith(JOURNAL_STOPPED) and next_line.at - previous_line.at < FREEZE_THRESHOLD:
                 # Only the journal was restarted, for new settings.
                 return at, ""
             template = RESTARTED if previous_line.text.startswith(JOURNAL_STOPPED) else LOST_POWER
             return previous_line.at, template.format(host=host, start_time=f"{next_line.at:%H:%M:%S}")
         if previous_line.at <= at <= next_line.at and next_line.at - at > FREEZE_THRESHOLD:
-            return previous_line.at, WAS_FROZEN.format(
-                host=host, seconds=round((next_line.at - previous_line.at).total_seconds())
-            )
+            frozen_s = round((next_line.at - previous_line.at).total_seconds())
+            return previous_line.at, WAS_FROZEN.format(host=host, seconds=frozen_s)
     if not host_lines or host_lines[-1].at <= at + FREEZE_THRESHOLD:
         return host_lines[-1].at if host_lines else at, SILENT.format(host=host)
     return at, NETWORK_FAILED.format(host=host)

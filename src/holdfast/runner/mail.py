@@ -1,6 +1,7 @@
 """Query and control the mail relays of all hosts."""
 
 import asyncio
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
@@ -97,23 +98,17 @@ async def find_mail_left_behind(plan: Plan, fleet: Fleet) -> list[str]:
 
 
 async def _describe_unsent(relays: Relays) -> list[str]:
-    unsent = group_by_key(
-        (host, mail) for host, mail in await relays.list_queued() if mail.state is not MailState.CAUGHT
-    )
+    counts = Counter(host for host, mail in await relays.list_queued() if mail.state is not MailState.CAUGHT)
     return [
-        f"{host} has mail in its queue ({len(mails)}) that would never be sent. With the previous file, run "
+        f"{host} has mail in its queue ({count}) that would never be sent. With the previous file, run "
         "holdfast mail list, then mail retry or mail drop"
-        for host, mails in sorted(unsent.items())
+        for host, count in sorted(counts.items())
     ]
 
 
 def _hosts_with_relay(design: Design) -> tuple[str, ...]:
-    offered = (
-        (member.host, offer.terms)
-        for member, declaration in design.declarations.items()
-        for offer in declaration.offers
-    )
-    return tuple(host for host, terms in offered if isinstance(terms, MailTerms))
+    offers = ((member, offer) for member, declaration in design.declarations.items() for offer in declaration.offers)
+    return tuple(member.host for member, offer in offers if isinstance(offer.terms, MailTerms))
 
 
 def _failure_reason(output: Output) -> str:

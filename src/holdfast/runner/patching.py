@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from holdfast.design.design import Design
 from holdfast.host import records
+from holdfast.host.commands import NOT_FOUND
 from holdfast.model.event import Event
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, parse_json_object
@@ -27,7 +28,6 @@ REBOOT_TIMEOUT_S = 900.0
 # apt may have to wait for its lock, and then for a slow mirror.
 ANSWER_TIMEOUT_S = 900.0
 PAUSE_S = 2.0
-NOT_FOUND = 127
 
 
 async def call_patch_tool(wire: Wire, verb: str, request: object) -> str:
@@ -47,11 +47,8 @@ def plan_patch_steps(
     order: PatchOrder,
 ) -> tuple[Patch, ...]:
     """Return a step for each host that needs one: first those with an unfinished patch, last those with leaders."""
-    hosts = (
-        find_hosts_to_roll_back(status_by_host)
-        if order.roll_back
-        else [host for host, status in status_by_host.items() if status.is_due]
-    )
+    due_hosts = [host for host, status in status_by_host.items() if status.is_due]
+    hosts = find_hosts_to_roll_back(status_by_host) if order.roll_back else due_hosts
     # A resumed run keeps its ID, so that a rollback covers all of it.
     run_id = next(
         (status.last_turn.run_id for status in status_by_host.values() if status.last_turn.unfinished), order.run_id
@@ -61,21 +58,14 @@ def plan_patch_steps(
     def step(host: str) -> Patch:
         status = status_by_host[host]
         package_versions = tuple(update.apt_argument for update in status.updates if update.new)
-        description = (
-            f"{host}: roll back to the previous versions" if order.roll_back else f"{host}: patch and restart"
-        )
-        reason = (
-            _format_updates(Update(update.name, update.new, update.old) for update in status.last_turn.updates)
-            if order.roll_back
-            else _explain_patch(status)
-        )
-        return Patch(
-            host,
-            replace(order, run_id=run_id, package_versions=package_versions),
-            description,
-            reason,
-            "; ".join(interruptions[host]),
-        )
+        if order.roll_back:
+            description = f"{host}: roll back to the previous versions"
+            reversed_updates = (Update(update.name, update.new, update.old) for update in status.last_turn.updates)
+            reason = _format_updates(reversed_updates)
+        else:
+            description, reason = f"{host}: patch and restart", _explain_patch(status)
+        host_order = replace(order, run_id=run_id, package_versions=package_versions)
+        return Patch(host, host_order, description, reason, "; ".join(interruptions[host]))
 
     def sort_key(host: str) -> tuple[bool, int, str]:
         return not status_by_host[host].last_turn.unfinished, len(interruptions[host]), host
@@ -165,12 +155,10 @@ async def follow(fleet: Fleet, host: str, connect: Connect, report: Callable[[Ev
                 if "text" in event:
                     message_count += 1
                     report(Event(f"{host}: {event['text']}"))
+                elif event.get("failure"):
+                    return f"{host}: {event['failure']}\nThe run has stopped. {event['remedy']}"
                 elif "failure" in event:
-                    return (
-                        f"{host}: {event['failure']}\nThe run has stopped. {event['remedy']}"
-                        if event["failure"]
-                        else ""
-                    )
+                    return ""
         await fleet.wires[host].close()
         fleet.wires[host] = await _reconnect(host, connect, report, last_event_s)
 
@@ -178,11 +166,8 @@ async def follow(fleet: Fleet, host: str, connect: Connect, report: Callable[[Ev
 async def _reconnect(host: str, connect: Connect, report: Callable[[Event], None], since_s: float) -> Wire:
     is_repeat = False
     while (elapsed_s := time.monotonic() - since_s) < REBOOT_TIMEOUT_S:
-        report(
-            Event(
-                f"waiting for {host} to answer again  {elapsed_s:.0f} s / {REBOOT_TIMEOUT_S:.0f} s", waiting=is_repeat
-            )
-        )
+        text = f"waiting for {host} to answer again  {elapsed_s:.0f} s / {REBOOT_TIMEOUT_S:.0f} s"
+        report(Event(text, waiting=is_repeat))
         is_repeat = True
         await asyncio.sleep(PAUSE_S)
         with suppress(WireError):

@@ -173,10 +173,8 @@ class Releases:
 
     def history_before_rollback(self, layer: str) -> tuple[str, ...]:
         """Return a layer's release history, including the last release if an unfinished rollback has removed it."""
-        history, recorded_history = (
-            self.history(layer),
-            _history_of(_read_record(self.folder / f"{ROLLBACK_PREFIX}{layer}")),
-        )
+        history = self.history(layer)
+        recorded_history = _history_of(_read_record(self.folder / f"{ROLLBACK_PREFIX}{layer}"))
         return recorded_history if recorded_history[:-1] == history else history
 
     def begin_rollback(self, layer: str) -> None:
@@ -202,12 +200,10 @@ class Releases:
 
     def prune(self) -> None:
         """Remove the archives that neither a layer's release history nor an unfinished rollback needs."""
-        histories = [
-            _history_of(_read_record(path)) for path in (*self._files(), *self.folder.glob(f"{ROLLBACK_PREFIX}*"))
-        ]
-        needed_digests = {
-            digest for history in histories for release in history for digest in split_release_name(release)
-        } & self.stored_digests()
+        history_files = (*self._files(), *self.folder.glob(f"{ROLLBACK_PREFIX}*"))
+        releases = (release for path in history_files for release in _history_of(_read_record(path)))
+        needed_digests = {digest for release in releases for digest in split_release_name(release)}
+        needed_digests &= self.stored_digests()
         needed_digests |= {piece for digest in needed_digests for piece in pieces_of(self._path(digest))}
         for unused_digest in self.stored_digests() - needed_digests:
             self._checksum_file(unused_digest).unlink(missing_ok=True)
@@ -249,10 +245,10 @@ def pieces_of(archive_path: Path) -> frozenset[str]:
 def is_piece(name: str, archive_path: Path) -> bool:
     """Return whether an archive holds exactly one file, whose name and content both match the piece ``name``."""
     with tarfile.open(archive_path) as tar:
-        members, content_hash = [member for member in tar if not member.isdir()], sha256()
+        members = [member for member in tar if not member.isdir()]
         if [(PurePath(member.name), member.isfile()) for member in members] != [(PurePath(name), True)]:
             return False
-        file = tar.extractfile(members[0])
+        file, content_hash = tar.extractfile(members[0]), sha256()
         while file and (block := file.read(_BLOCK_BYTES)):
             content_hash.update(block)
     return piece_name(content_hash.hexdigest(), members[0].mode) == name
@@ -270,11 +266,8 @@ def split_tree(tree: Tree, folder: Path) -> SplitTree:
             _add_to_tar([remaining_files.pop(member) for member in members], tar)
         separate_files.append((name, bundle_path, 0o644))
     names = {name: piece_name(_sha256(path), mode) for name, path, mode in separate_files}
-    return SplitTree(
-        names,
-        {names[name]: (names[name], path, mode) for name, path, mode in separate_files},
-        tuple(remaining_files.values()),
-    )
+    pieces = {names[name]: (names[name], path, mode) for name, path, mode in separate_files}
+    return SplitTree(names, pieces, tuple(remaining_files.values()))
 
 
 def _sha256(path: Path) -> str:

@@ -23,13 +23,9 @@ async def carry_out(ctx: RunContext, task: Task) -> bool:
     if not task.always_runs and not tuple(task.pending(await observe_members(ctx, members))):
         return False
     ctx.report(task.description)
-    request = {
-        "argv": task.argv,
-        "what": task.description,
-        "timeout_s": task.timeout_s,
-        "low_priority": task.low_priority,
-    }
-    await _run_task(ctx, task.member.host, request)
+    await _run_task(
+        ctx, task.member.host, task.description, task.argv, timeout_s=task.timeout_s, low_priority=task.low_priority
+    )
     await wait_for(ctx, members, task.pending)
     return True
 
@@ -38,23 +34,20 @@ async def run_once(ctx: RunContext, member: Member, part: Once) -> None:
     """Run a `Once` command on a member's host, reporting every line of its output. Raises RunError."""
     ctx.report(f"{member.host}: {part.argv[-1]}")
     description = f"{part.argv[-1]} (once for all hosts, on {member.host})"
-    request = {
-        "argv": part.argv,
-        "what": description,
-        "timeout_s": part.timeout_s,
-        "low_priority": False,
-        "stream_output": True,
-    }
-    await _run_task(ctx, member.host, request)
+    await _run_task(
+        ctx, member.host, description, part.argv, timeout_s=part.timeout_s, low_priority=False, stream_output=True
+    )
 
 
 async def follow(ctx: RunContext, host: str, task: Data) -> None:
     """Wait for a task that an interrupted run of the same operation left running on a host. Raises RunError."""
     ctx.report(f"{host}: an interrupted run started this at {task['since']}, and it is still running: {task['what']}")
-    await _run_task(ctx, host, {"argv": (), "what": task["what"], "timeout_s": 0})
+    await _run_task(ctx, host, task["what"], ())
 
 
-async def _run_task(ctx: RunContext, host: str, request: Data) -> None:
+async def _run_task(ctx: RunContext, host: str, description: str, argv: tuple[str, ...], **options: object) -> None:
+    """Start ``argv`` unless it is empty, and follow the task to its end. For ``options``, see `onhost/task.py`."""
+    request = {"argv": argv, "what": description, **options}
     answer: Data = {}
     meter = ProgressMeter()
     try:
@@ -72,11 +65,11 @@ async def _run_task(ctx: RunContext, host: str, request: Data) -> None:
         raise RunError(f"{host}: {error}") from error
     except WireError as error:
         hint = f"still running there. Run the same command to follow it, or add --without {host} for a dead server"
-        raise WireError(f"{error}\n{request['what']}: {hint}") from error
+        raise WireError(f"{error}\n{description}: {hint}") from error
     if answer["exit_code"]:
         await ctx.fleet.wires[host].run(RESET_FAILED_ARGV)
-        raise RunError(f"{request['what']} failed: {without_secrets(ctx, answer['summary'])}")
-    if not request.get("stream_output"):
+        raise RunError(f"{description} failed: {without_secrets(ctx, answer['summary'])}")
+    if not options.get("stream_output"):
         for line in answer["last_lines"]:
             ctx.report(f"{host}: {without_secrets(ctx, line)}")
 

@@ -1,6 +1,6 @@
 """Find out from the servers why a member is unhealthy, and state the cause in a sentence an operator can act on."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
@@ -8,6 +8,7 @@ from typing import Any
 from holdfast.design.cluster_status import with_warning
 from holdfast.design.design import Design
 from holdfast.model.finding import Finding
+from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.parts import Directory, File, Package, Unit, User, key_of
 from holdfast.model.probes import Reading, State
@@ -61,15 +62,11 @@ async def with_root_causes(
 
     async def inspect_host(host: str, wire: Wire) -> tuple[Data, Data]:
         host_members = [member for member in design.members_on(host) if member in unhealthy]
-        parts = [
-            serialize_for_look(part, part_values)
-            for member in host_members
-            for part in _diagnostic_parts(design, member)
-        ]
-        observed = await agent.ask(wire, "look", {"parts": parts, "partial": True}) if parts else {}
-        return observed, await agent.ask(
-            wire, "evidence", build_evidence_request(design, host_members, host, frozenset(fleet.wires))
-        )
+        parts = (part for member in host_members for part in _diagnostic_parts(design, member))
+        look_request = {"parts": [serialize_for_look(part, part_values) for part in parts], "partial": True}
+        look_answer = await agent.ask(wire, "look", look_request) if look_request["parts"] else {}
+        evidence_request = build_evidence_request(design, host_members, host, frozenset(fleet.wires))
+        return look_answer, await agent.ask(wire, "evidence", evidence_request)
 
     answers, _ = await run_on_hosts(fleet, inspect_host)
     names = {host.address: host.name for host in design.spec.hosts}
@@ -81,28 +78,20 @@ async def with_root_causes(
     explained_readings = dict(readings)
     for member in unhealthy:
         if member.host in answers:
-            reading, (observed, evidence) = readings[member], answers[member.host]
-            causes = (
-                *causes_of(design, member, observed, evidence),
-                *find_connection_causes(design, member, failed_connections, readings),
-            )
-            explained_readings[member] = prepend_causes(
-                reading, causes, find_logged_reason(design, member, evidence, reading.state)
-            )
-    return _add_port_warnings(design, explained_readings, failed_connections, readings)
+            look_answer, evidence = answers[member.host]
+            causes = causes_of(design, member, look_answer, evidence)
+            causes += find_connection_causes(design, member, failed_connections, readings)
+            log_reason = find_logged_reason(design, member, evidence, readings[member].state)
+            explained_readings[member] = prepend_causes(readings[member], causes, log_reason)
+    return _add_port_warnings(design, explained_readings, failed_connections)
 
 
 def build_evidence_request(
-    design: Design, members: Iterable[Member], host: str, reachable_hosts: frozenset[str]
+    design: Design, members: Sequence[Member], host: str, reachable_hosts: frozenset[str]
 ) -> Data:
     """Return the request for evidence about a host's members and its connections to services on other hosts."""
-    host_members = tuple(members)
-    folders = {
-        part.path: part.owner
-        for member in host_members
-        for part in design.parts[member]
-        if isinstance(part, Directory)
-    }
+    parts = (part for member in members for part in design.parts[member])
+    folders = {part.path: part.owner for part in parts if isinstance(part, Directory)}
     addresses = {host_spec.name: host_spec.address for host_spec in design.spec.hosts}
     ports = {
         (addresses[flow.target], flow.port)
@@ -112,7 +101,7 @@ def build_evidence_request(
         if flow.source == host != flow.target and flow.protocol == "tcp" and not (flow.sender or flow.transient)
         if flow.target in reachable_hosts
     }
-    units = sorted({name for member in host_members for name in units_of(design, member)})
+    units = sorted({name for member in members for name in units_of(design, member)})
     return {"units": units, "folders": folders, "ports": sorted(ports)}
 
 
@@ -134,15 +123,11 @@ def causes_of(design: Design, member: Member, look_answer: Data, evidence: Data)
     full_folders = {
         problems["full"]: path for path, problems in reversed(problem_folders.items()) if "full" in problems
     }
-    causes = [
-        *(Finding(f"the disk of {path} is full", remedy=_DISK_FULL_REMEDY) for path in full_folders.values()),
-        *(
-            Finding(f"the disk of {path} is read-only", remedy="check that disk")
-            for path in problem_folders
-            if "read_only" in problem_folders[path]
-        ),
-        *_find_drift_causes(design, member, look_answer),
-    ]
+    causes = [Finding(f"the disk of {path} is full", remedy=_DISK_FULL_REMEDY) for path in full_folders.values()]
+    for path, problems in problem_folders.items():
+        if "read_only" in problems:
+            causes.append(Finding(f"the disk of {path} is read-only", remedy="check that disk"))
+    causes += _find_drift_causes(design, member, look_answer)
     # A service may have files owned by root on purpose; ownership matters only after a permission error.
     if any(keyword in log_reason for keyword in ("denied", "owner", "permi")):
         for problems in problem_folders.values():
@@ -151,11 +136,9 @@ def causes_of(design: Design, member: Member, look_answer: Data, evidence: Data)
             entry_path, actual_owner, owner = problems["wrong_owner"]
             remedy = f"on {member.host}: chown -R {owner}: {entry_path}; then {_APPLY}"
             causes.append(Finding(f"{entry_path} belongs to {actual_owner}, not to {owner}", remedy=remedy))
-    causes += [
-        cause
-        for name in units_of(design, member)
-        if (cause := unit_cause(member.host, name, evidence["units"].get(name, {}), _journal_of(evidence, name)))
-    ]
+    for name in units_of(design, member):
+        if cause := unit_cause(member.host, name, evidence["units"].get(name, {}), _journal_of(evidence, name)):
+            causes.append(cause)
     return tuple(dict.fromkeys(causes))
 
 
@@ -207,11 +190,8 @@ def find_logged_reason(design: Design, member: Member, evidence: Data, state: St
     is_running = all(evidence["units"].get(name, {}).get("ActiveState") == "active" for name in names)
     # A running service has recovered from its old errors, so only recent lines count. If it is degraded, only fatal
     # errors count, because it also logs errors that concern its peers.
-    return failure_reason(
-        journal,
-        evidence["now_s"] - RECENT_S if is_running else 0.0,
-        only_fatal=is_running and state is State.DEGRADED,
-    )
+    since_s = evidence["now_s"] - RECENT_S if is_running else 0.0
+    return failure_reason(journal, since_s, only_fatal=is_running and state is State.DEGRADED)
 
 
 def _diagnostic_parts(design: Design, member: Member) -> list[Directory | File | Package | User]:
@@ -234,10 +214,8 @@ def _find_drift_causes(design: Design, member: Member, look_answer: Data) -> Ite
             if written_sha256 and state["state"] == "absent":
                 yield Finding(f"{part.path} is missing", remedy=f"{_APPLY} writes it again")
             elif written_sha256 and state.get("sha256") != written_sha256:
-                yield Finding(
-                    f"{part.path} was changed by hand",
-                    remedy=f"holdfast check drift shows the change, {_APPLY} undoes it",
-                )
+                remedy = f"holdfast check drift shows the change, {_APPLY} undoes it"
+                yield Finding(f"{part.path} was changed by hand", remedy=remedy)
             elif written_sha256 and state.get("reason") != "content":
                 yield Finding(f"{part.path} is {state.get('reason')}", remedy=_APPLY)
         elif is_design_applied:
@@ -261,10 +239,9 @@ def find_connection_causes(
             # A service that is down refuses connections too; that is not a blocked port.
             if affects_member and (not connection.refused or readings[listener].state is State.OK):
                 relevant.append(connection)
-    return tuple(
-        Finding(sentence, remedy=_format_firewall_remedy(relevant))
-        for sentence in describe_blocked_connections(relevant)
-    )
+    hosts = _format_list(sorted({connection.target for connection in relevant}))
+    remedy = f"a firewall rule or the network blocks the connection: nft list ruleset on {hosts} shows the rules"
+    return tuple(Finding(sentence, remedy=remedy) for sentence in describe_blocked_connections(relevant))
 
 
 def find_listening_members(design: Design, connection: BlockedConnection) -> tuple[Member, ...]:
@@ -274,11 +251,6 @@ def find_listening_members(design: Design, connection: BlockedConnection) -> tup
         for member in design.members_on(connection.target)
         if connection.port in design.declarations[member].listening_ports
     )
-
-
-def _format_firewall_remedy(connections: Iterable[BlockedConnection]) -> str:
-    hosts = _format_list(sorted({connection.target for connection in connections}))
-    return f"a firewall rule or the network blocks the connection: nft list ruleset on {hosts} shows the rules"
 
 
 def describe_blocked_connections(blocked: Iterable[BlockedConnection]) -> tuple[str, ...]:
@@ -318,21 +290,16 @@ def prepend_causes(reading: Reading, causes: tuple[Finding, ...], log_reason: st
 
 
 def _add_port_warnings(
-    design: Design,
-    readings: dict[Member, Reading],
-    connections: Iterable[BlockedConnection],
-    original_readings: Mapping[Member, Reading],
+    design: Design, readings: dict[Member, Reading], connections: Iterable[BlockedConnection]
 ) -> dict[Member, Reading]:
     """Add a warning to each healthy member whose port is blocked for another host."""
-    for member, reading in readings.items():
-        if reading.state is State.OK:
-            blocked = [
-                connection
-                for connection in connections
-                if not connection.refused and member in find_listening_members(design, connection)
-            ]
-            if blocked and original_readings[member].state is State.OK:
-                readings[member] = with_warning(
-                    reading, Code.PORT_UNREACHABLE, "; ".join(describe_blocked_connections(blocked))
-                )
+    timed_out_connections = group_by_key(
+        (member, connection)
+        for connection in connections
+        for member in find_listening_members(design, connection)
+        if not connection.refused and readings[member].state is State.OK
+    )
+    for member, blocked in timed_out_connections.items():
+        warning = "; ".join(describe_blocked_connections(blocked))
+        readings[member] = with_warning(readings[member], Code.PORT_UNREACHABLE, warning)
     return readings

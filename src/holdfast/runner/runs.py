@@ -115,19 +115,15 @@ def runs_folder(cluster_file: Path) -> Path:
 
 def past_runs(cluster_file: Path) -> tuple[RunSummary, ...]:
     """Return all runs, oldest first."""
-    return tuple(_past_runs(runs_folder(cluster_file)))
-
-
-def _past_runs(folder: Path) -> Iterator[RunSummary]:
-    if not folder.is_dir():
-        return
-    for run_dir in sorted(folder.glob("*-*-*")):
+    summaries = []
+    for run_dir in sorted(runs_folder(cluster_file).glob("*-*-*")):
         start_record, end_record = read_json(run_dir / "run.json"), read_json(run_dir / "result.json")
         if start_record:
             short_id = sha256(run_dir.name.encode()).hexdigest()[:6]
             fields = {name: start_record.get(name, "") for name in ("begun", "verb", "digest", "by", "command")}
             fields |= {name: end_record.get(name, "") for name in ("result", "ended")}
-            yield RunSummary(str(run_dir), id=short_id, lab=start_record.get("lab"), **fields)
+            summaries.append(RunSummary(str(run_dir), id=short_id, lab=start_record.get("lab"), **fields))
+    return tuple(summaries)
 
 
 def read_json(path: Path) -> dict[str, Any]:

@@ -53,21 +53,14 @@ def transition_to(
     refuse_unsafe_change(site_obstacles(layout, design, excluded_hosts))
     if layout.sites and not design.spec.sites:
         phase = removal_phase(layout, design)
-        return SiteRemoval(
-            folder,
-            plan_phases(remaining_site_layout(phase), design, excluded_hosts),
-            excluded_hosts,
-            connect_former_host,
-            phase,
-        )
+        remaining_phases = plan_phases(remaining_site_layout(phase), design, excluded_hosts)
+        return SiteRemoval(folder, remaining_phases, excluded_hosts, connect_former_host, phase)
     if design.spec.sites and not layout.sites:
         return SiteAddition(folder, (), excluded_hosts, connect_former_host, layout, design)
     phases = plan_phases(layout, design, excluded_hosts)
-    return (
-        TwoSiteTransition(folder, phases, excluded_hosts, connect_former_host, layout)
-        if layout.sites
-        else Transition(folder, phases, excluded_hosts, connect_former_host)
-    )
+    if layout.sites:
+        return TwoSiteTransition(folder, phases, excluded_hosts, connect_former_host, layout)
+    return Transition(folder, phases, excluded_hosts, connect_former_host)
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,11 +157,9 @@ class SiteRemoval(Transition):
     @property
     def _combined_transition(self) -> Transition:
         """The transition that covers all hosts which have yet to leave, at either site."""
-        phase = (
-            replace(self.clearing_phase, released=())
-            if self.clearing_phase.start.removed_site
-            else self.clearing_phase
-        )
+        phase = self.clearing_phase
+        if phase.start.removed_site:
+            phase = replace(phase, released=())
         return Transition(self.folder, (phase, *self.phases), self.excluded_hosts, self.connect_former_host)
 
     async def carry_out(
@@ -189,18 +180,14 @@ class SiteRemoval(Transition):
                 self.record_layout(remaining_site_layout(phase))
                 await push_state(ctx)
             fleet = _extend_fleet(ctx.fleet, former_wires)
-            for member in (
-                member for member in find_term_keepers(phase.before.at(remaining_site)) if member.host in fleet.wires
-            ):
-                # A host that has rebooted since an interrupted apply would wait for the other site for ever.
-                await fleet.run(
-                    member.host, phase.before.components[member.component].leading.open_gate, COMMAND_TIMEOUT_S
-                )
+            for member in find_term_keepers(phase.before.at(remaining_site)):
+                if member.host in fleet.wires:
+                    # A host that has rebooted since an interrupted apply would wait for the other site for ever.
+                    open_gate_argv = phase.before.components[member.component].leading.open_gate
+                    await fleet.run(member.host, open_gate_argv, COMMAND_TIMEOUT_S)
         await Transition.carry_out(self, ctx, plan, command, values, push_state)
-        await _forget_sites(
-            ctx,
-            removal_phase(layout_during_removal(phase, layout_of(ctx.design)), ctx.design).before.at(remaining_site),
-        )
+        two_site_design = removal_phase(layout_during_removal(phase, layout_of(ctx.design)), ctx.design).before
+        await _forget_sites(ctx, two_site_design.at(remaining_site))
         # Make a new backup: the newest one may be older than the last site switch, of which no record remains now.
         for task in backup_tasks(ctx.design, datetime.now(UTC), self.excluded_hosts):
             await remote_tasks.carry_out(ctx, task)

@@ -19,6 +19,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from holdfast.design.design import Design
+from holdfast.host import records
 from holdfast.host.files import move, replace
 from holdfast.model.aliases import respell_command
 from holdfast.model.backup import STATE_FOLDER, StateCopy
@@ -160,12 +161,8 @@ def _list_small_files(folder: Path, interim: bool) -> Iterator[tuple[str, Path, 
     journals = [run / name for run in runs for name in SUMMARY_FILES]
     journals += [run / name for run in runs[-DETAILED_RUNS:] for name in DETAIL_FILES]
     rollbacks = sorted(folder.glob(f"{ROLLBACK_PREFIX}*")) if interim else []
-    for path in (
-        *(folder / name for name in _TOP_LEVEL_FILES),
-        *sorted(folder.glob("release*")),
-        *rollbacks,
-        *journals,
-    ):
+    top_level_files = (folder / name for name in _TOP_LEVEL_FILES)
+    for path in (*top_level_files, *sorted(folder.glob("release*")), *rollbacks, *journals):
         if path.is_file():
             yield str(path.relative_to(folder)), path, 0o600
 
@@ -248,23 +245,15 @@ async def pull_from_storage(
     fetched_copies, reasons = [], []
     for state_copy in copies:
         files = {path: fill_values(text, values) for path, text in state_copy.files.items()}
-        request = {
-            "package": state_copy.package,
-            "files": files,
-            "argv": list(state_copy.argv),
-            "target": state_copy.target,
-        }
+        request = records.dump(state_copy) | {"files": files}
         try:
             stored_files = await agent.ask(wire, "storage", request)
         except agent.HelperError as error:
             reasons.append(f"{state_copy.location}: {error}")
             continue
         if CURRENT in stored_files:
-            fetched_copies.append(
-                _make_copy(
-                    state_copy.location, {name: _decode_base64(data) for name, data in stored_files.items()}, key
-                )
-            )
+            sealed_files = {name: _decode_base64(data) for name, data in stored_files.items()}
+            fetched_copies.append(_make_copy(state_copy.location, sealed_files, key))
         else:
             reasons.append(f"{state_copy.location} has no state of this cluster")
     if not fetched_copies:
@@ -300,9 +289,8 @@ def _select_newest(copies: Sequence[_Copy]) -> CurrentFile:
     newest = max(opened_states, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
     # A server that missed a rotation has a state that the former key opens. Refuse that key, unless the copies that
     # it opens outnumber those that claim to be newer.
-    if newest and sum(
-        not copy.current and copy.claimed_stamp.has_changes_beyond(newest.stamp) for copy in copies
-    ) < len(opened_states):
+    claimed_stamps = [copy.claimed_stamp for copy in copies if not copy.current]
+    if newest and sum(stamp.has_changes_beyond(newest.stamp) for stamp in claimed_stamps) < len(opened_states):
         return newest
     raise WrongKeyError("that is not this cluster's recovery key: it is mistyped, or it was replaced")
 
@@ -324,8 +312,11 @@ async def _install_newest(
         raise RunError(f"{folder} is newer than the stored state of {current.stamp.at}: nothing was changed")
     _refuse_other_origin(current, folder)
     releases, warnings = Releases(folder), list(_warn_about_copies(copies, current.stamp))
-    for digest, fetch in sorted(_find_missing_releases(copies, current, key, releases).items()):
-        if archive := await fetch():
+    local_digests = releases.stored_digests()
+    for digest, checksum in sorted(current.manifest.items()):
+        if digest in local_digests and releases.checksum(digest) == checksum:
+            continue
+        if archive := await _fetch_verified_release(copies, key, checksum):
             with releases.open_new_archive(digest) as file:
                 file.write(archive)
         else:
@@ -348,18 +339,6 @@ def _refuse_other_origin(current: CurrentFile, folder: Path) -> None:
         raise RunError(f"that is the state of real servers, and {folder} belongs to a lab: join in another folder")
     if not is_real and has_changed_real_servers(folder):
         raise RunError(f"that is the state of a lab, and {folder} belongs to real servers: nothing was changed")
-
-
-def _find_missing_releases(
-    copies: Sequence[_Copy], current: CurrentFile, key: str, releases: Releases
-) -> dict[str, Callable[[], Awaitable[bytes | None]]]:
-    """Map the digest of each release that is missing or differs locally to a function that fetches its archive."""
-    local_digests = releases.stored_digests()
-    return {
-        digest: partial(_fetch_verified_release, copies, key, checksum)
-        for digest, checksum in current.manifest.items()
-        if digest not in local_digests or releases.checksum(digest) != checksum
-    }
 
 
 async def _fetch_verified_release(copies: Sequence[_Copy], key: str, checksum: str) -> bytes | None:

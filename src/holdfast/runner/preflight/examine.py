@@ -96,14 +96,14 @@ class _Examination:
                 refusal(Check.LOGIN, host, reason, "check its address, the firewalls, and your SSH key")
             )
         system_infos = await self._run_on_hosts(self.fleet.wires, lambda _, wire: system.fetch_system_info(wire))
-        unusable = {
-            host: obstacle
-            for host, system_info in system_infos.items()
-            if (obstacle := system.check_usable(host, system_info))
-        }
-        self.findings += unusable.values()
+        usable_hosts = []
+        for host, system_info in system_infos.items():
+            if obstacle := system.check_usable(host, system_info):
+                self.findings.append(obstacle)
+            else:
+                usable_hosts.append(host)
         identities = await self._run_on_hosts(
-            system_infos.keys() - unusable, lambda _, wire: _request_record(wire, "identity", Identity)
+            usable_hosts, lambda _, wire: _request_record(wire, "identity", Identity)
         )
         new_hosts = [host for host, identity in identities.items() if not identity.vault]
         for host in (host for host, identity in identities.items() if identity.vault not in ("", vault)):
@@ -149,19 +149,16 @@ class _Examination:
         all_targets = {*public_targets, *(target for _, target in paths)}
         # The engines on running hosts keep connecting to a host that is being replaced, so hide the test's ports from
         # them. After a failed TLS handshake, GlusterFS would also disconnect from a healthy brick.
-        hidden_ports = (
-            {target.port for target in all_targets} - {target.port for target in public_targets}
-            if identities.keys() - new_hosts
-            else ()
-        )
+        private_ports = {target.port for target in all_targets} - {target.port for target in public_targets}
+        hidden_ports = private_ports if identities.keys() - new_hosts else ()
         finished = asyncio.Event()
         async with AsyncExitStack() as stack:
             echoes = {
-                host: _EchoListener(self._listen(host, all_targets, hidden_ports, finished, stack))
+                host: self._listen(host, all_targets, hidden_ports, finished, stack)
                 for host in {target.host for target in all_targets}
             }
             stack.callback(finished.set)
-            open_ports = await self._run_on_hosts(echoes, lambda host, _: echoes[host].read_open_ports())
+            open_ports = await self._run_on_hosts(echoes, lambda host, _: _read_open_ports(echoes[host]))
             listening_targets = {
                 target for target in all_targets if [target.protocol, target.port] in open_ports.get(target.host, ())
             }
@@ -174,16 +171,11 @@ class _Examination:
                 return await _request_record(wire, "reach", Connectivity, slowness=slowness, **request)
 
             prober = Prober(self.token.encode(), PUBLIC_TRY_TIMEOUT_S * slowness, PUBLIC_TRIES)
-            public_probe = prober.collect_echoes(
-                [
-                    target
-                    for target in public_targets
-                    if target in listening_targets and target.address not in self.skipped_addresses
-                ]
-            )
+            candidates = (target for target in public_targets if target.address not in self.skipped_addresses)
+            public_probe = prober.collect_echoes([target for target in candidates if target in listening_targets])
             reaches, public_echoes = await asyncio.gather(self._run_on_hosts(testable_hosts, reach), public_probe)
             finished.set()
-            seen_sources = await self._run_on_hosts(open_ports, lambda host, _: echoes[host].read_source_addresses())
+            seen_sources = await self._run_on_hosts(open_ports, lambda host, _: _read_source_addresses(echoes[host]))
         self.findings += judge_network(spec, identities, reaches, public_echoes)
         for vip in set(vips.values()):
             senders = {host: host_reach for host, host_reach in reaches.items() if vips.get(host) == vip}
@@ -219,17 +211,14 @@ class _Examination:
         return answers
 
 
-@dataclass(frozen=True, slots=True)
-class _EchoListener:
-    """The two events of a listening host: its open ports, then the source addresses it saw; see `onhost.echo`."""
+async def _read_open_ports(echo_events: AsyncIterator[Data]) -> list[list[str | int]]:
+    """Return the ports that `onhost.echo` listens on, from its first event."""
+    return list((await anext(echo_events))["ports"])
 
-    events: AsyncIterator[Data]
 
-    async def read_open_ports(self) -> list[list[str | int]]:
-        return list((await anext(self.events))["ports"])
-
-    async def read_source_addresses(self) -> list[str]:
-        return [address async for event in self.events for address in event["answer"]["source_addresses"]]
+async def _read_source_addresses(echo_events: AsyncIterator[Data]) -> list[str]:
+    """Return the source addresses that `onhost.echo` has seen, from its last event."""
+    return [address async for event in echo_events for address in event["answer"]["source_addresses"]]
 
 
 def judge_network(

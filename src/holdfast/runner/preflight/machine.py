@@ -62,6 +62,20 @@ CONFLICTING_SERVICES = {
     "cloud-final.service": ("the server is still being set up", "wait for it: cloud-init status --wait"),
 }
 _SYSTEMD_CONFIG_HINT = "/etc/systemd/system.conf and system.conf.d, and reboot"
+# The problem and the remedy for each field of `Alterations`.
+_ALTERATION_TEXTS = {
+    "overrides": ("units of the cluster are overridden by", "remove them, then: systemctl daemon-reload"),
+    "environment": ("services or commands inherit", f"unset them in /etc/environment or {_SYSTEMD_CONFIG_HINT}"),
+    "limits": ("systemd's default limits are too low", f"remove them from {_SYSTEMD_CONFIG_HINT}"),
+    "damaged_files": ("files of packages are missing or changed", "find them with dpkg --search, and reinstall"),
+    "shadowing_files": ("Debian's programs or Python modules are shadowed by", "remove them from /usr/local"),
+    "preloaded_libraries": ("every program preloads", "remove them from /etc/ld.so.preload"),
+    "misowned_folders": ("an engine's user does not own its folder", "correct the owner with chown"),
+    "static_arp_addresses": (
+        "a permanent ARP entry would not follow a failover",
+        "ip neighbour delete ADDRESS dev NAME",
+    ),
+}
 # chrony replaces this package by design.
 _EXPECTED_REMOVALS = {"systemd-timesyncd"}
 
@@ -279,37 +293,8 @@ def check_leftovers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
 
 def check_alterations(host: str, alterations: Alterations) -> Iterator[Finding]:
     """Check for system modifications that the engines would inherit. They may be intentional, so they only warn."""
-    for names, problem, remedy in (
-        (
-            alterations.overrides,
-            "units of the cluster are overridden by",
-            "remove them, then: systemctl daemon-reload",
-        ),
-        (
-            alterations.environment,
-            "services or commands inherit",
-            f"unset them in /etc/environment or {_SYSTEMD_CONFIG_HINT}",
-        ),
-        (alterations.limits, "systemd's default limits are too low", f"remove them from {_SYSTEMD_CONFIG_HINT}"),
-        (
-            alterations.damaged_files,
-            "files of packages are missing or changed",
-            "find them with dpkg --search, and reinstall",
-        ),
-        (
-            alterations.shadowing_files,
-            "Debian's programs or Python modules are shadowed by",
-            "remove them from /usr/local",
-        ),
-        (alterations.preloaded_libraries, "every program preloads", "remove them from /etc/ld.so.preload"),
-        (alterations.misowned_folders, "an engine's user does not own its folder", "correct the owner with chown"),
-        (
-            alterations.static_arp_addresses,
-            "a permanent ARP entry would not follow a failover",
-            "ip neighbour delete ADDRESS dev NAME",
-        ),
-    ):
-        if names:
+    for field_name, (problem, remedy) in _ALTERATION_TEXTS.items():
+        if names := getattr(alterations, field_name):
             yield warning(Check.SYSTEM, host, f"{problem}: {', '.join(names[:5])}", remedy)
 
 
