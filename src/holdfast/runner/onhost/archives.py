@@ -95,11 +95,8 @@ def _extract_file(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path,
     # An archive may contain a name twice: never write into a file that is hard-linked to another release.
     path.unlink(missing_ok=True)
     # The unpacked copy is untrusted, too: the file or one of its parents may be a link.
-    if (
-        unpacked_dir
-        and (existing_file := unpacked_dir / member.name).resolve() == existing_file
-        and existing_file.is_file()
-    ):
+    existing_file = unpacked_dir / member.name if unpacked_dir else None
+    if existing_file and existing_file.resolve() == existing_file and existing_file.is_file():
         os.link(existing_file, path)
     elif data := archive.extractfile(member):
         with path.open("wb") as file:

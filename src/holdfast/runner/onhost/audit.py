@@ -6,7 +6,6 @@ import os
 import pwd
 import re
 import stat
-import struct
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -62,9 +61,7 @@ def answer(request: Data) -> Data:
         "failed": {name: result.failure for name, result in results.items() if result.exit_code},
         "listening": parse_listeners(lines["sockets"]),
         "ssh": ssh,
-        "secrets": {
-            path: permissions for path in request["secrets"] if (permissions := read_permissions(Path(path)))
-        },
+        "secrets": {path: access for path in request["secrets"] if (access := read_permissions(Path(path)))},
         "open_keys": keys,
         "searched": is_complete,
         "accounts": list_login_accounts(ssh.get("authorizedkeysfile", ".ssh/authorized_keys").split()),
@@ -120,15 +117,11 @@ def find_readable_files() -> Iterator[Path]:
                 subfolders.clear()
                 continue
             for name in names:
-                path = Path(folder, name)
                 with suppress(OSError):
-                    status = path.lstat()
-                    if (
-                        stat.S_ISREG(status.st_mode)
-                        and status.st_mode & stat.S_IROTH
-                        and status.st_size < KEY_MAX_BYTES
-                    ):
-                        yield path
+                    status = Path(folder, name).lstat()
+                    is_readable = stat.S_ISREG(status.st_mode) and status.st_mode & stat.S_IROTH
+                    if is_readable and status.st_size < KEY_MAX_BYTES:
+                        yield Path(folder, name)
 
 
 def is_private_key(path: Path) -> bool:
@@ -148,12 +141,9 @@ def list_login_accounts(key_files: list[str]) -> list[Data]:
         # Report only whether there is a password, and whether it is empty.
         password_hash = passwords.get(user.pw_name, "*")
         keys = [key for name in key_files for key in read_authorized_keys(authorized_keys_path(name, user))]
-        credentials = {
-            "password": not password_hash.startswith(("!", "*")),
-            "no_password": not password_hash,
-            "keys": keys,
-        }
-        if any(credentials.values()) or not user.pw_uid:
+        has_password = not password_hash.startswith(("!", "*"))
+        if has_password or keys or not user.pw_uid:
+            credentials = {"password": has_password, "no_password": not password_hash, "keys": keys}
             logins.append({"user": user.pw_name, "uid": user.pw_uid} | credentials)
     return logins
 
@@ -183,20 +173,15 @@ def parse_authorized_key(line: str) -> Data:
     except ValueError:
         return {}
     digest = base64.b64encode(hashlib.sha256(blob).digest()).decode().rstrip("=")
-    comment = " ".join(fields[kind_index + 2 :])
-    return {
-        "kind": fields[kind_index],
-        "bits": rsa_bits(blob),
-        "fingerprint": f"SHA256:{digest}",
-        "comment": comment[:100],
-    }
+    kind, comment = fields[kind_index], " ".join(fields[kind_index + 2 :])
+    return {"kind": kind, "bits": rsa_bits(blob), "fingerprint": f"SHA256:{digest}", "comment": comment[:100]}
 
 
 def rsa_bits(blob: bytes) -> int:
     """Return the length of an RSA key in bits; 0 for other keys, whose kind implies their length."""
     fields = []
     while len(blob) >= 4:
-        size = struct.unpack(">I", blob[:4])[0]
+        size = int.from_bytes(blob[:4])
         fields.append(blob[4 : 4 + size])
         blob = blob[4 + size :]
     return int.from_bytes(fields[2]).bit_length() if len(fields) == 3 and fields[0] == b"ssh-rsa" else 0

@@ -33,17 +33,16 @@ WRITE_ONCE = (Verdict.PROTECTED, "the canary could be neither deleted nor overwr
 def answer(request: Data) -> Data:
     """Return the ``verdict`` on whether backups can be destroyed, and the ``reason`` for it. Raises HostError.
 
-    The request has the options of the ``storage``, the ``folder`` of the backups in it, and in ``key_prefix`` the
+    The request has the options of the ``storage``, the ``folder`` of the backups in it, and in ``keys`` the
     path prefix of the storage's key files on this server.
     """
     storage, key_prefix = request["storage"], request["keys"]
     name = f"{request['folder']}/canary-{secrets.token_hex(8)}"
     try:
-        verdict, reason = (
-            try_destroy_in_bucket(S3Object(storage, key_prefix, name))
-            if "bucket" in storage
-            else try_destroy_by_sftp(storage, key_prefix, name)
-        )
+        if "bucket" in storage:
+            verdict, reason = try_destroy_in_bucket(S3Object(storage, key_prefix, name))
+        else:
+            verdict, reason = try_destroy_by_sftp(storage, key_prefix, name)
     except FileNotFoundError as error:
         raise HostError(f"{error.filename or 'a key'} is missing: run holdfast apply") from None
     except (OSError, HTTPException) as error:
@@ -103,10 +102,8 @@ class S3Object:
         key = b"AWS4" + Path(f"{self.key_prefix}secret_key").read_bytes().strip()
         for message in (*scope.split("/"), text):
             key = hmac.digest(key, message.encode(), "sha256")
-        authorization = (
-            f"Credential={self.storage['access_key']}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
-        )
-        return headers | {"authorization": f"AWS4-HMAC-SHA256 {authorization}"}
+        authorization = f"AWS4-HMAC-SHA256 Credential={self.storage['access_key']}/{scope}, SignedHeaders={names}"
+        return headers | {"authorization": f"{authorization}, Signature={key.hex()}"}
 
 
 def try_destroy_in_bucket(canary: S3Object) -> Outcome:
@@ -136,20 +133,9 @@ def try_destroy_in_bucket(canary: S3Object) -> Outcome:
 def try_destroy_by_sftp(storage: Data, key_prefix: str, name: str) -> Outcome:
     """Try to delete a file, and to overwrite it. Raises HostError."""
     server, _, port = storage["server"].partition(":")
-    host_key_options = ("IdentitiesOnly=yes", "StrictHostKeyChecking=yes", "UpdateHostKeys=no")
-    login_options = (
-        f"User={storage['user']}",
-        f"IdentityFile={key_prefix}key",
-        f"UserKnownHostsFile={key_prefix}known_hosts",
-    )
-    argv = (
-        "sftp",
-        "-F/dev/null",
-        "-b-",
-        f"-P{port or 22}",
-        *(f"-o{option}" for option in (*host_key_options, *login_options)),
-        server,
-    )
+    options = ["IdentitiesOnly=yes", "StrictHostKeyChecking=yes", "UpdateHostKeys=no", f"User={storage['user']}"]
+    options += [f"IdentityFile={key_prefix}key", f"UserKnownHostsFile={key_prefix}known_hosts"]
+    argv = ("sftp", "-F/dev/null", "-b-", f"-P{port or 22}", *(f"-o{option}" for option in options), server)
     path = PurePath(storage["path"], name)
     with TemporaryDirectory() as folder:
 

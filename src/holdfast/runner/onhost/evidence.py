@@ -28,10 +28,9 @@ def answer(request: Data) -> Data:
     The request's ``folders`` maps paths to their expected owners; the units' data folders are checked as well. Its
     ``ports`` lists the (address, port) of each service to connect to.
     """
-    units: dict[str, Data] = {
-        name: properties | read_suspended_state(properties)
-        for name, properties in read_unit_properties(request["units"], UNIT_PROPERTIES).items()
-    }
+    units: dict[str, Data] = dict(read_unit_properties(request["units"], UNIT_PROPERTIES))
+    for properties in units.values():
+        properties["is_suspended"] = is_suspended(properties.get("MainPID") or "0")
     data_folders = {name: data_folders_of(properties) for name, properties in units.items()}
     folders = {path: units[name].get("User") or "root" for name, paths in data_folders.items() for path in paths}
     return {
@@ -48,12 +47,11 @@ def answer(request: Data) -> Data:
     }
 
 
-def read_suspended_state(properties: Data) -> Data:
-    """Return ``is_suspended``: whether the main process of a unit has been stopped by a signal such as SIGSTOP."""
+def is_suspended(pid: str) -> bool:
+    """Return whether a process has been stopped by a signal such as SIGSTOP."""
     with suppress(OSError):
-        state = Path(f"/proc/{properties.get('MainPID') or 0}/stat").read_text().rpartition(")")[2].split()[0]
-        return {"is_suspended": state in "Tt"}
-    return {"is_suspended": False}
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] in "Tt"
+    return False
 
 
 def data_folders_of(properties: Data) -> list[str]:

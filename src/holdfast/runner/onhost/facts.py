@@ -53,12 +53,10 @@ def answer(request: Data) -> Data:
     # Measure first, before apt and the other checks load the disk and the memory.
     flush_s, (memory_bytes, available_bytes) = measure_flush_s("/var/lib"), read_memory()
     installed = installed_packages()
+    missing_packages = tuple(sorted(set(inspection.packages) - installed))
+    public_paths = (path for path in map(Path, inspection.public_paths) if path.exists())
     with ThreadPoolExecutor(max_workers=16) as pool:
-        packages = pool.submit(
-            sources.examine_packages,
-            tuple(sorted(set(inspection.packages) - installed)),
-            find_scratch_folder(path_statuses),
-        )
+        packages = pool.submit(sources.examine_packages, missing_packages, find_scratch_folder(path_statuses))
         found_alterations = pool.submit(alterations.find_alterations, inspection, installed)
         resolved_names = pool.submit(resolve_names, inspection.names)
         time_servers = pool.submit(check_time_servers, inspection.time_servers, is_container)
@@ -84,11 +82,7 @@ def answer(request: Data) -> Data:
             accepts_passwords="passwordauthentication yes" in sshd_settings,
             masked_units=tuple(unit for unit in inspection.units if Path(UNITS, unit).resolve() == Path(os.devnull)),
             used_data_folders=tuple(filter(has_data, inspection.data_folders)),
-            modes={
-                path: stat.S_IMODE(Path(path).stat().st_mode)
-                for path in inspection.public_paths
-                if Path(path).exists()
-            },
+            modes={str(path): stat.S_IMODE(path.stat().st_mode) for path in public_paths},
             alterations=found_alterations.result(),
             time_servers=time_servers.result(),
             macs_by_address=dict(zip(inspection.addresses, arp_claimants, strict=True)),
@@ -228,12 +222,9 @@ def find_arp_claimants(address: str) -> tuple[str, ...]:
     for _ in range(ARP_PROBES):
         prober.send_probe(0.0)
         deadline_s = time.monotonic() + ARP_TIMEOUT_S
-        while (
-            prober.fd
-            and (remaining_s := deadline_s - time.monotonic()) > 0
-            and select.select([prober.fd], [], [], remaining_s)[0]
-        ):
-            prober.read_reply(0.0)
+        while prober.fd and (remaining_s := deadline_s - time.monotonic()) > 0:
+            if select.select([prober.fd], [], [], remaining_s)[0]:
+                prober.read_reply(0.0)
         macs |= set(report[2] if (report := prober.result(0.0)) else ())
     return tuple(sorted(macs - {prober.mac, *map(read_text_or_empty, Path("/sys/class/net").glob("*/address"))}))
 

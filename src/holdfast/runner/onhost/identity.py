@@ -34,19 +34,13 @@ def answer(_request: Data) -> Data:
 
 def list_interfaces() -> tuple[InterfaceInfo, ...]:
     """Return the network interfaces that are up. Raises HostError."""
-    return tuple(
-        InterfaceInfo(
-            interface["ifname"],
-            interface["mtu"],
-            tuple(
-                f"{address['local']}/{address['prefixlen']}"
-                for address in interface["addr_info"]
-                if address["family"] == "inet"
-            ),
-        )
-        for interface in json.loads(run_checked(["ip", "-json", "address"]))
-        if "UP" in interface["flags"]
-    )
+    interfaces = []
+    for interface in json.loads(run_checked(["ip", "-json", "address"])):
+        if "UP" in interface["flags"]:
+            addresses = (address for address in interface["addr_info"] if address["family"] == "inet")
+            cidrs = tuple(f"{address['local']}/{address['prefixlen']}" for address in addresses)
+            interfaces.append(InterfaceInfo(interface["ifname"], interface["mtu"], cidrs))
+    return tuple(interfaces)
 
 
 def find_fenced_ports(ruleset: str) -> tuple[str, ...]:

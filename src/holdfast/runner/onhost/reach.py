@@ -72,28 +72,20 @@ class Prober:
         """Measure round-trip time, loss and the largest packet that reaches a responding target."""
         round_trips_s: list[float] = []
         lost_count = 0
-        while (
-            len(round_trips_s) < MAX_SAMPLES
-            and lost_count < MAX_LOSSES
-            and len(round_trips_s) * min(round_trips_s, default=0) < MAX_SAMPLING_S
-        ):
+        while len(round_trips_s) < MAX_SAMPLES and lost_count < MAX_LOSSES:
+            if len(round_trips_s) * min(round_trips_s, default=0) >= MAX_SAMPLING_S:
+                break
             if (round_trip_s := (await self.exchange(target))[1]) is None:
                 lost_count += 1
             else:
                 round_trips_s.append(round_trip_s)
-        mtu = passes_bytes = _route_mtu(target.address)
+        mtu = max_packet_bytes = _route_mtu(target.address)
         if (await self.exchange(target, mtu))[0].error:
             sizes = [mtu, *(size for size in USUAL_MTUS if size < mtu)]
             echoes = await asyncio.gather(*(self.exchange_with_retries(target, size) for size in sizes))
-            passes_bytes = next((size for size, echo in zip(sizes, echoes, strict=True) if not echo.error), 0)
-        return Route(
-            target.host,
-            mtu,
-            passes_bytes,
-            min(round_trips_s, default=0.0),
-            len(round_trips_s) + lost_count,
-            lost_count,
-        )
+            max_packet_bytes = next((size for size, echo in zip(sizes, echoes, strict=True) if not echo.error), 0)
+        sent_count = len(round_trips_s) + lost_count
+        return Route(target.host, mtu, max_packet_bytes, min(round_trips_s, default=0.0), sent_count, lost_count)
 
     async def exchange_with_retries(self, target: Target, size_bytes: int = 0) -> Echo:
         """Repeat the exchange until it succeeds or the tries run out; return the last reply."""
@@ -111,14 +103,13 @@ class Prober:
         try:
             with open_socket(target.protocol) as sock:
                 payload_bytes = size_bytes - _HEADER_BYTES[target.protocol]
-                if has_tcp_size := size_bytes and target.protocol == "tcp":
+                if is_sized_segment := size_bytes and target.protocol == "tcp":
                     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, min(payload_bytes, 2**15 - 1))
                 await self._connect(sock, target)
                 # Send exactly one full segment. The kernel would merge several into one large packet, which virtual
                 # interfaces pass regardless of the MTU.
-                payload_bytes = (
-                    sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG) if has_tcp_size else payload_bytes
-                )
+                if is_sized_segment:
+                    payload_bytes = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG)
                 async with asyncio.timeout(self.timeout_s):
                     started_s = time.monotonic()
                     await loop.sock_sendall(sock, self._build_query(payload_bytes))

@@ -84,11 +84,8 @@ def clear_server(ledger: Ledger, system_members: list[str], masked_units: list[s
     if masked_units:
         run_checked(["systemctl", "unmask", "--quiet", "--", *masked_units])
     run_checked(["systemctl", "daemon-reload"])
-    for path in (
-        *OWN_FOLDERS,
-        *(child for child in LEDGER.parent.iterdir() if child not in (LEDGER, FORMER_FILES_DIR)),
-        LEDGER,
-    ):
+    state_paths = [path for path in LEDGER.parent.iterdir() if path not in (LEDGER, FORMER_FILES_DIR)]
+    for path in (*OWN_FOLDERS, *state_paths, LEDGER):
         files.remove(path)
     if not modified:
         files.remove(LEDGER.parent)

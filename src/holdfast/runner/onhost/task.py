@@ -51,12 +51,8 @@ def answer(request: Data) -> Data:
 
 def current_task() -> Data:
     """Return the owner, description and start time of the running task, or {} if none is running."""
-    task: Data = (
-        json.loads(INFO_FILE.read_text())
-        if INFO_FILE.exists() and read_task_unit()["ActiveState"] in RUNNING_STATES
-        else {}
-    )
-    return task
+    is_running = INFO_FILE.exists() and read_task_unit()["ActiveState"] in RUNNING_STATES
+    return dict(json.loads(INFO_FILE.read_text())) if is_running else {}
 
 
 def read_task_unit() -> Data:
@@ -76,17 +72,11 @@ def start_task(request: Data) -> None:
     task_info = json.loads(owner) | {"what": request["what"], "aloud": request.get("stream_output", False)}
     replace(INFO_FILE, json.dumps(task_info).encode(), 0o600)
     remove(OUTPUT_FILE)
-    priority_properties = LOW_PRIORITY_PROPERTIES if request["low_priority"] else ()
-    properties = (
-        f"RuntimeMaxSec={request['timeout_s']:g}",
-        f"StandardOutput=append:{OUTPUT_FILE}",
-        *priority_properties,
-    )
-    options = [
-        f"--unit={UNIT}",
-        f"--description={request['what']}",
-        *(f"--property={unit_property}" for unit_property in properties),
-    ]
+    properties = [f"RuntimeMaxSec={request['timeout_s']:g}", f"StandardOutput=append:{OUTPUT_FILE}"]
+    if request["low_priority"]:
+        properties += LOW_PRIORITY_PROPERTIES
+    options = [f"--unit={UNIT}", f"--description={request['what']}"]
+    options += [f"--property={unit_property}" for unit_property in properties]
     # Pass arguments literally: $NAME is for the command's own shell to expand.
     run_checked(["systemd-run", "--quiet", "--expand-environment=no", *options, "--", *request["argv"]])
 
@@ -146,12 +136,9 @@ def wait_for_exit(pid: int, timeout_s: float) -> None:
 def task_result(unit_state: Data) -> Data:
     """Return the task's result, given the final state of its unit."""
     exit_code = TIMED_OUT if unit_state["Result"] == "timeout" else int(unit_state["ExecMainStatus"])
-    output_tail = " / ".join(read_output_lines()[-LAST_LINES:]) or "no output"
-    return {
-        "exit_code": exit_code,
-        "last_lines": read_output_lines()[-1:],
-        "summary": f"exit code {exit_code}: {output_tail}",
-    }
+    lines = read_output_lines()
+    summary = f"exit code {exit_code}: {' / '.join(lines[-LAST_LINES:]) or 'no output'}"
+    return {"exit_code": exit_code, "last_lines": lines[-1:], "summary": summary}
 
 
 def read_output_lines() -> list[str]:

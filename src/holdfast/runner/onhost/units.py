@@ -45,11 +45,8 @@ def find_autostart_units(ledger: Ledger) -> dict[str, list[str]]:
         and not properties.get("FragmentPath", "").startswith("/etc/")
         and properties.get("Id", name) == name
     }
-    return {
-        package: sorted(autostart_units & package_units)
-        for package, package_units in units_by_package.items()
-        if autostart_units & package_units
-    }
+    by_package = {package: sorted(autostart_units & units) for package, units in units_by_package.items()}
+    return {package: units for package, units in by_package.items() if units}
 
 
 def list_package_units(package: str) -> set[str]:
@@ -95,15 +92,12 @@ def find_outdated_units(
 
 def parse_start_times(properties_by_unit: Mapping[str, Data]) -> dict[str, float]:
     """Return the start time (Unix time) of the main process of each active unit."""
-    timestamps = {
-        name: properties.get("ExecMainStartTimestamp", "").removeprefix("@")
-        for name, properties in properties_by_unit.items()
-    }
-    return {
-        name: float(text)
-        for name, text in timestamps.items()
-        if text and properties_by_unit[name]["ActiveState"] == "active"
-    }
+    start_times = {}
+    for name, properties in properties_by_unit.items():
+        timestamp = properties.get("ExecMainStartTimestamp", "").removeprefix("@")
+        if timestamp and properties["ActiveState"] == "active":
+            start_times[name] = float(timestamp)
+    return start_times
 
 
 def list_pids() -> list[str]:
