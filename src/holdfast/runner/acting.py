@@ -50,14 +50,14 @@ async def act_on_hosts(
 async def run_concurrently(work: Mapping[str, Awaitable[None]]) -> None:
     """Await each host's work. Failures raise RunError only after all have finished, so no host is interrupted."""
     results = await asyncio.gather(*work.values(), return_exceptions=True)
-    reasons: dict[str, list[str]] = {}
+    hosts_by_reason: dict[str, list[str]] = {}
     for host, result in zip(work, results, strict=True):
         if isinstance(result, RunError):
-            reasons.setdefault(str(result).removeprefix(f"{host}: "), []).append(host)
+            hosts_by_reason.setdefault(str(result).removeprefix(f"{host}: "), []).append(host)
         elif result is not None:
             raise result
-    if reasons:
-        raise RunError("\n".join(f"{', '.join(hosts)}: {reason}" for reason, hosts in reasons.items()))
+    if hosts_by_reason:
+        raise RunError("\n".join(f"{', '.join(hosts)}: {reason}" for reason, hosts in hosts_by_reason.items()))
 
 
 async def _unpack(ctx: RunContext, host: str, archive: Archive) -> None:
@@ -82,10 +82,8 @@ async def act(ctx: RunContext, host: str, wire: Wire, request: dict[str, Any]) -
         async for event in agent.events(wire, "act", full_request):
             starting_unit = event.get("unit", "")
             if event["event"] in ("unit", "step", "note"):
-                message = (
-                    event.get("text") or f"{event.get('action', 'step')} {event.get('unit') or event.get('name')}"
-                )
-                ctx.report(f"{host}: {message}")
+                action = f"{event.get('action', 'step')} {event.get('unit') or event.get('name')}"
+                ctx.report(f"{host}: {event.get('text') or action}")
     except HelperError as error:
         cause = await gate.fetch_last_error(ctx, host, starting_unit) if starting_unit else ""
         raise RunError(f"{host}: {error}" + (f"\nlast error of {starting_unit}: {cause}" if cause else "")) from error

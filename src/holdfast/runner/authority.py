@@ -85,11 +85,8 @@ def constrain_authority(
     if current_pem:
         current = _load_certificate(current_pem)
         same_constraints = current.extensions.get_extension_for_class(x509.NameConstraints).value == constraints
-        if (
-            same_constraints
-            and current.public_key() == ca.public_key()
-            and current.not_valid_after_utc >= ca.not_valid_after_utc
-        ):
+        same_key = current.public_key() == ca.public_key()
+        if same_constraints and same_key and current.not_valid_after_utc >= ca.not_valid_after_utc:
             return current_pem
     return _self_signed_ca(ca.subject, _private_key(authority), now, constraints).certificate
 

@@ -51,9 +51,8 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
     digests = {"release": release_digest, "dependencies": dependencies_digest}
     missing = [name for name, digest in digests.items() if digest in releases.missing_digests(job.release)]
     selection = {"outputs": missing, "known_pieces": sorted(job.known_pieces)}
-    folders = dict(
-        zip(("release_dir", "dependencies_dir"), release_directories(job.recipe.home, job.release), strict=True)
-    )
+    release_dir, dependencies_dir = release_directories(job.recipe.home, job.release)
+    folders = {"release_dir": release_dir, "dependencies_dir": dependencies_dir}
     environment = "".join(f"{name}={systemd_value(text)}\n" for name, text in job.secret_variables.items())
     secret_names = {text: name for name, text in job.secret_variables.items()}
     request = asdict(job.recipe) | folders | selection | {"secret_variables": environment}
@@ -70,18 +69,13 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
             request |= {"source": source_folder, "pieces": split_source.names, "size_bytes": len(source_archive)}
             async for event in agent.events(wire, "build", request, single_chunk(source_archive)):
                 if event["event"] == "data":
-                    output_name: str = event["part"]
-                    if output_name not in files:
-                        if output_name not in missing and (
-                            output_name in digests.values() or not _is_valid_piece_name(output_name, releases)
-                        ):
-                            raise RunError(
-                                f"{host} sent {output_name!r}, which was not requested: {COMPROMISE_WARNING}"
-                            )
-                        files[output_name] = stack.enter_context(
-                            releases.open_new_archive(digests.get(output_name, output_name))
-                        )
-                    files[output_name].write(base64.b64decode(event["data"]))
+                    name: str = event["part"]
+                    if name not in files:
+                        may_be_piece = name not in digests.values() and _is_valid_piece_name(name, releases)
+                        if name not in missing and not may_be_piece:
+                            raise RunError(f"{host} sent {name!r}, which was not requested: {COMPROMISE_WARNING}")
+                        files[name] = stack.enter_context(releases.open_new_archive(digests.get(name, name)))
+                    files[name].write(base64.b64decode(event["data"]))
                 elif event["event"] in ("note", "progress"):
                     text, is_progress = redact_secrets(event["text"], secret_names), event["event"] == "progress"
                     report(Event(f"{host}: {text[:150] if is_progress else text}", waiting=is_progress))

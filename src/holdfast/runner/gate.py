@@ -102,15 +102,11 @@ async def wait_for(
         if gate_clock.has_timed_out:
             raise GateError(await _explain_timeout(ctx, pending, gate_clock.timeout_message))
         summary = _describe_pending(pending)
-        ctx.on_event(
-            Event(f"waiting for {summary}  {gate_clock.describe(progress_by_member)}", {}, summary == last_summary)
-        )
+        text = f"waiting for {summary}  {gate_clock.describe(progress_by_member)}"
+        ctx.on_event(Event(text, waiting=summary == last_summary))
         last_summary = summary
-        await asyncio.sleep(
-            FIRST_PAUSE_S
-            if time.monotonic() - started_s < FAST_POLLING_S and not members_receiving_copy(pending)
-            else PAUSE_S
-        )
+        polls_fast = time.monotonic() - started_s < FAST_POLLING_S and not members_receiving_copy(pending)
+        await asyncio.sleep(FIRST_PAUSE_S if polls_fast else PAUSE_S)
 
 
 async def _measure_progress(ctx: RunContext, pending: Mapping[Member, Reading]) -> dict[str, Progress]:
@@ -152,17 +148,15 @@ async def wait_until_idle(ctx: RunContext, member: Member) -> None:
     while True:
         elapsed_s = time.monotonic() - started_s
         reading = (await observe_members(ctx, (member,)))[member]
-        # A probe that timed out does not prove that a job has ended.
-        job_timeouts_s = (
-            {**job_timeouts_s, **reading.restart_waits_s} if reading.timed_out else reading.restart_waits_s
-        )
-        if not (
-            running_jobs := {job: timeout_s for job, timeout_s in job_timeouts_s.items() if timeout_s > elapsed_s}
-        ):
+        # A probe that timed out does not prove that a job has ended, so the jobs that were seen before still count.
+        earlier_timeouts_s = job_timeouts_s if reading.timed_out else {}
+        job_timeouts_s = {**earlier_timeouts_s, **reading.restart_waits_s}
+        running_jobs = {job: timeout_s for job, timeout_s in job_timeouts_s.items() if timeout_s > elapsed_s}
+        if not running_jobs:
             return
         summary = f"waiting for {', '.join(running_jobs)} to finish on {member.host}"
         text = f"{summary}  {elapsed_s:.0f} s / {max(running_jobs.values()):.0f} s"
-        ctx.on_event(Event(text, {}, summary == last_summary))
+        ctx.on_event(Event(text, waiting=summary == last_summary))
         last_summary = summary
         await asyncio.sleep(PAUSE_S)
 

@@ -68,14 +68,10 @@ async def _announce_new_members(
     )
     # Host by host, so that the others keep serving while one reloads.
     for host in ctx.fleet.wires:
-        member_parts = [
-            (
-                member,
-                non_interrupting_parts(ctx.design, member, member_changes, member.component in regrouped_components),
-            )
-            for member, member_changes in changes.items()
-            if member.host == host
-        ]
+        member_parts = []
+        for member in (member for member in changes if member.host == host):
+            is_growing = member.component in regrouped_components
+            member_parts.append((member, non_interrupting_parts(ctx.design, member, changes[member], is_growing)))
         await act_on_hosts(ctx, {host: member_parts})
 
 
@@ -140,10 +136,8 @@ def list_forget_commands(phase: Phase) -> Iterator[tuple[str, tuple[str, ...]]]:
     """
     for member in sorted(phase.leaving):
         if make_argv := phase.before.components[member.component].membership.forget:
-            yield from (
-                (member.host, make_argv(phase.before.contexts[member], released_host))
-                for released_host in phase.released
-            )
+            for released_host in phase.released:
+                yield member.host, make_argv(phase.before.contexts[member], released_host)
 
 
 async def _step_down(ctx: RunContext, phase: Phase, member: Member) -> None:

@@ -25,12 +25,9 @@ async def remove_cluster(ctx: RunContext) -> None:
     for name in stop_order(ctx.design):
         engine = ctx.design.components[name]
         members = tuple(member for member in ctx.design.members_of(name) if member.host in ctx.fleet.wires)
-        leaders = (
-            members_in_roles(await observe_members(ctx, members), engine.leading.roles)
-            if engine.leading.roles
-            else ()
-        )
-        for member in sorted(members, key=leaders.__contains__):
+        readings = await observe_members(ctx, members) if engine.leading.roles else {}
+        leaders = members_in_roles(readings, engine.leading.roles)
+        for member in sorted(members, key=lambda member: member in leaders):
             suffix = ", which has the newest data" if member in leaders and engine.leading.switchover else ""
             ctx.report(f"stopping {member.name}{suffix}")
             await stop_member(ctx, member)

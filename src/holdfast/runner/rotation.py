@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from itertools import pairwise
 
 from holdfast.design.design import Design, make_design
 from holdfast.model.event import Event
@@ -65,18 +66,12 @@ def list_restarts_by_phase(design: Design) -> dict[Phase, tuple[str, ...]]:
     ca_names = {f"{certificate.authority}.crt" for certificate in design.certificates()}
     credential_names = {f"{certificate.name}.key" for certificate in design.certificates()}
     credential_names |= {secret.name for secret in design.secrets() if secret.rotates}
-    restarts_by_phase = {
-        phase.next_phase: _find_restarted_components(
-            before, designs[phase.next_phase], credential_names if phase is Phase.ACCEPT else ca_names
-        )
-        for phase, before in designs.items()
-    }
-    phases = list(Phase)
-    return {
-        phase: restarts_by_phase[phase]
-        for phase in phases[phases.index(design.spec.rotation) :]
-        if phase in PHASE_DESCRIPTIONS
-    }
+    restarts_by_phase, phases = {}, list(Phase)
+    for previous_phase, phase in pairwise(phases):
+        if phases.index(phase) >= phases.index(design.spec.rotation):
+            new_values = credential_names if phase is Phase.SWITCH else ca_names
+            restarts_by_phase[phase] = _find_restarted_components(designs[previous_phase], designs[phase], new_values)
+    return restarts_by_phase
 
 
 def _find_restarted_components(before: Design, after: Design, changed_values: set[str]) -> tuple[str, ...]:

@@ -80,10 +80,8 @@ async def abandon_partial_copies(ctx: RunContext, start_layout: Layout, transfer
     """Discard the partial copies of new keepers whose source has died during seeding. Raises RunError."""
     end = layout_of(ctx.design)
     for component, repositories in start_layout.archives.items():
-        hosts_with_history = {
-            *repositories,
-            *(transfer.target for transfer in transfers if transfer.component == component),
-        }
+        new_keepers = {transfer.target for transfer in transfers if transfer.component == component}
+        hosts_with_history = new_keepers.union(repositories)
         for host in sorted(set(history_hosts(end, component)).intersection(ctx.fleet.wires) - hosts_with_history):
             for _, history in _list_histories(ctx, component, host):
                 store = HistoryStore(host, ctx.fleet.wires[host], history)
@@ -165,10 +163,8 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
     for transfer in transfers:
         final_keepers = history_hosts(layout_of(ctx.design), transfer.component)
         is_forward = transfer.target in final_keepers
-        other_keepers = set(final_keepers) - {
-            transfer.source,
-            *(other.target for other in transfers if other.component == transfer.component),
-        }
+        new_keepers = {other.target for other in transfers if other.component == transfer.component}
+        other_keepers = set(final_keepers) - new_keepers - {transfer.source}
         keeper = transfer.target if is_forward else next(iter(final_keepers), "")
         for _, history in _list_histories(ctx, transfer.component, keeper):
             target = HistoryStore(transfer.target, ctx.fleet.wires[transfer.target], history)
@@ -213,10 +209,8 @@ async def copy_missing_files(ctx: RunContext, source: HistoryStore, target: Hist
     skipped_folders = tuple(
         f"{PurePosixPath(name).parent}/" for name in source_keys if target_keys.get(name) != source_keys[name]
     )
-    source_files, target_files = (
-        await source.list_files(history.immutable),
-        await target.list_files(history.immutable),
-    )
+    source_files = await source.list_files(history.immutable)
+    target_files = await target.list_files(history.immutable)
     missing = {
         name: metadata
         for name, metadata in source_files.items()

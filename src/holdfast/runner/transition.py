@@ -127,10 +127,8 @@ class Transition:
                 old_fleet = make_phase_fleet(self.phases[0].before, fleet, former_wires)
                 for phases in phases_by_site(self.phases).values():
                     site = replace(self, phases=phases)
-                    reasons += [
-                        *await site._find_unhealthy_members(old_fleet),
-                        *await site._find_endangered_backups(old_fleet),
-                    ]
+                    reasons += await site._find_unhealthy_members(old_fleet)
+                    reasons += await site._find_endangered_backups(old_fleet)
                 reasons += await find_stranded_mail(self.phases[0].before, self.phases[-1].after, old_fleet)
         refuse_unsafe_change(reasons)
         return describe_transition(self.phases, self.excluded_hosts)
@@ -164,11 +162,9 @@ class Transition:
         repositories = dict(
             enumerate((repository for name in names for repository in first_phase.start.archives[name]), start=1)
         )
-        # During a transfer, hosts are configured with different repositories.
-        if (
-            first_phase.start.transfers
-            or not set(repositories.values()) - surviving_repositories - self.excluded_hosts
-        ):
+        dropped_repositories = set(repositories.values()) - surviving_repositories - self.excluded_hosts
+        # During a transfer the listings cannot be compared, because hosts are configured with different repositories.
+        if first_phase.start.transfers or not dropped_repositories:
             return []
         if await is_standby_site(first_phase.before, fleet):
             # A standby site cannot make backups, and starts with a full one when it takes over.
@@ -182,11 +178,9 @@ class Transition:
         }
         # A database is missing from the inventories if its listing failed. After an interrupted apply that is
         # expected, because a half-changed member cannot list its backups.
-        unlisted_names = (
-            ()
-            if first_phase.start.unsettled
-            else find_unlisted_backups(first_phase.before, self.excluded_hosts, inventories)
-        )
+        unlisted_names = []
+        if not first_phase.start.unsettled:
+            unlisted_names = find_unlisted_backups(first_phase.before, self.excluded_hosts, inventories)
         return [
             f"no remaining repository has a backup of {name}. Run holdfast backup run with the previous file first"
             + ("; if it is new, add it with another apply" if name in unlisted_names else "")
@@ -197,11 +191,10 @@ class Transition:
     async def _connect_former_hosts(self, fleet: Fleet) -> AsyncIterator[dict[Host, Wire]]:
         """Yield wires to the live hosts whose name and address are no longer in the cluster file."""
         displaced = displaced_hosts(self.phases[0].start, self.phases[-1].after)
+        released_hosts = (host for phase in self.phases for host in phase.released)
         wires: dict[Host, Wire] = {}
         async with AsyncExitStack() as stack:
-            for host in (
-                host for phase in self.phases for host in phase.released if host.name not in self.excluded_hosts
-            ):
+            for host in (host for host in released_hosts if host.name not in self.excluded_hosts):
                 try:
                     wires[host] = await self.connect_former_host(host)
                     stack.push_async_callback(wires[host].close)
@@ -238,10 +231,8 @@ class Transition:
                     ctx, design=phase.before, fleet=make_phase_fleet(phase.before, ctx.fleet, former_wires)
                 )
                 await self._shrink(old_ctx, phase, ctx, push_state)
-                fleet, successors = (
-                    make_phase_fleet(phase.after, ctx.fleet, former_wires),
-                    phase.successors(ctx.design),
-                )
+                fleet = make_phase_fleet(phase.after, ctx.fleet, former_wires)
+                successors = phase.successors(ctx.design)
                 new_ctx = replace(
                     ctx, design=phase.after, fleet=fleet, values=values(phase.after), successors=successors
                 )
@@ -294,10 +285,8 @@ class Transition:
             ]
             await transfers.abandon_partial_copies(site_ctx, site.start, site.transfers)
             transfers.warn_of_dead_targets(site_ctx, site.start, site.transfers)
-        interim_layout = replace(
-            interim_layout,
-            transfers=tuple(transfer for transfer in interim_layout.transfers if transfer not in lost_transfers),
-        )
+        intact_transfers = tuple(transfer for transfer in interim_layout.transfers if transfer not in lost_transfers)
+        interim_layout = replace(interim_layout, transfers=intact_transfers)
         self.record_layout(interim_layout)
         await push_state(ctx)
         if phase.joining or phase.transfers:

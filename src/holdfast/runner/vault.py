@@ -56,6 +56,8 @@ CLUSTER = "vault/cluster"
 RECOVERY = "vault/recovery"
 # Shorter secrets, such as a number that an operator has set, occur in many harmless texts and are not masked.
 MIN_SECRET_LENGTH = 6
+# Values under these prefixes are not secrets of a layer.
+_RESERVED_PREFIXES = ("pki/", "vault/", "rotation/", f"{PUBLIC_KEY_PREFIX}/", OPERATOR_SECRET_PREFIX, TOKEN_PREFIX)
 _ALPHABET = string.ascii_letters + string.digits
 # Crockford's base32, which has no look-alike characters.
 _RECOVERY_KEY_ALPHABET = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
@@ -129,16 +131,12 @@ class Vault:
         }
         empty_key_pairs = {key_pair.name: "" for key_pair in design.key_pairs()}
         stored_values = rotation_defaults | self._values
-        templated_secrets = (secret for secret in design.secrets() if secret.variables)
-        return (
-            empty_key_pairs
-            | stored_values
-            | computed_values
-            | {
-                secret.name: fill_variables(stored_values[secret.name], secret, stored_values)
-                for secret in templated_secrets
-            }
-        )
+        filled_templates = {
+            secret.name: fill_variables(stored_values[secret.name], secret, stored_values)
+            for secret in design.secrets()
+            if secret.variables
+        }
+        return empty_key_pairs | stored_values | computed_values | filled_templates
 
     def _certificates(self, design: Design, now: datetime) -> dict[str, str]:
         """Return the certificates and issuers that servers need, and the CAs that they trust."""
@@ -154,11 +152,8 @@ class Vault:
             main_ca, general_certs, self._values.get(browser_ca_name, ""), now
         )
         values: dict[str, str] = {}
-        old_authorities = (
-            {name: pair for name in names if (pair := self._pair(old_value_name(name)))}
-            if self.phase.overlaps
-            else {}
-        )
+        rotating_names = names if self.phase.overlaps else {}
+        old_authorities = {name: pair for name in rotating_names if (pair := self._pair(old_value_name(name)))}
         for name, old_ca in old_authorities.items():
             values[f"{name}.crt"] = old_ca.certificate + self._values[new_value_name(f"{name}.crt")]
         for certificate in certificates:
@@ -220,15 +215,7 @@ class Vault:
     def unused_secrets(self, design: Design) -> tuple[str, ...]:
         """Return the names of secrets left over from layers that are no longer in the design."""
         names = self._values.keys() - {secret.name for secret in design.secrets()}
-        reserved_prefixes = (
-            "pki/",
-            "vault/",
-            "rotation/",
-            f"{PUBLIC_KEY_PREFIX}/",
-            OPERATOR_SECRET_PREFIX,
-            TOKEN_PREFIX,
-        )
-        return tuple(sorted(name for name in names if not name.startswith(reserved_prefixes)))
+        return tuple(sorted(name for name in names if not name.startswith(_RESERVED_PREFIXES)))
 
     def set_operator_secret(self, name: str, text: str) -> None:
         """Set an operator-supplied secret; an empty ``text`` removes it."""
@@ -243,12 +230,10 @@ class Vault:
     def give_up_host(self, host: str, address: str, now: float) -> None:
         """Publish a host's lock-out token, if it still has one; see `LostHost`. ``now``: a Unix time."""
         name = f"{TOKEN_PREFIX}{host}"
-        if tokens := tuple(
-            self._values.pop(key) for key in (name, old_value_name(name), new_value_name(name)) if key in self._values
-        ):
-            self._values[f"{LOST_HOST_PREFIX}{now:.0f}/{host}"] = records.to_json(
-                LostHost(host, address, tokens, round(now))
-            )
+        token_names = (name, old_value_name(name), new_value_name(name))
+        if tokens := tuple(self._values.pop(key) for key in token_names if key in self._values):
+            lost_host = LostHost(host, address, tokens, round(now))
+            self._values[f"{LOST_HOST_PREFIX}{now:.0f}/{host}"] = records.to_json(lost_host)
 
     def record_import(self, layer: str) -> None:
         """Record a finished import, so that the next apply opens the application that was waiting for it."""

@@ -60,12 +60,8 @@ def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: 
     """Check that a host has its address, and that no other host has its public address."""
     identity = identities[host.name]
     if not spec.wireguard and not identity.interface_with(host.address):
-        addresses = [
-            address
-            for interface in identity.interfaces
-            for address in interface.addresses
-            if not IPv4Interface(address).is_loopback
-        ]
+        cidrs = (cidr for interface in identity.interfaces for cidr in interface.addresses)
+        addresses = [cidr for cidr in cidrs if not IPv4Interface(cidr).is_loopback]
         problem = f"no interface has its address {host.address}; it has {', '.join(addresses) or 'none'}"
         remedy = "bring that interface up, or correct the address option; a provider's NAT address goes under public"
         yield refusal(Check.ADDRESS, host.name, problem, remedy)
@@ -75,11 +71,8 @@ def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: 
             Check.ADDRESS, host.name, problem, "unless that is a router with proxy ARP, renumber one of them"
         )
     for name, other_identity in identities.items():
-        if (
-            host.public
-            and other_identity.interface_with(host.public)
-            and other_identity.instance != identity.instance
-        ):
+        is_other_machine = other_identity.instance != identity.instance
+        if host.public and is_other_machine and other_identity.interface_with(host.public):
             problem = f"its public address {host.public} belongs to {name}"
             yield refusal(Check.ADDRESS, host.name, problem, "correct the public option in the cluster file")
     if not spec.wireguard:
@@ -92,30 +85,24 @@ def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: 
 
 def find_interface_towards(identity: Identity, address: str) -> InterfaceInfo | None:
     """Return the interface whose subnet contains ``address``, where neighbours resolve the address by ARP."""
-    networks = (
-        (interface, IPv4Interface(cidr).network) for interface in identity.interfaces for cidr in interface.addresses
-    )
-    return next(
-        (interface for interface, subnet in networks if subnet.prefixlen < 32 and IPv4Address(address) in subnet),
-        None,
-    )
+    for interface in identity.interfaces:
+        subnets = (IPv4Interface(cidr).network for cidr in interface.addresses)
+        if any(subnet.prefixlen < 32 and IPv4Address(address) in subnet for subnet in subnets):
+            return interface
+    return None
 
 
 def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[Finding]:
     """Check that an edge host can take over the floating address."""
-    entry = site.edge
-    if (
-        entry.vip
-        and entry.interface
-        and entry.interface not in (names := [interface.name for interface in identity.interfaces])
-    ):
-        problem = f"it has no interface {entry.interface} that is up, only {', '.join(names)}"
+    edge, names = site.edge, [interface.name for interface in identity.interfaces]
+    if edge.vip and edge.interface and edge.interface not in names:
+        problem = f"it has no interface {edge.interface} that is up, only {', '.join(names)}"
         yield refusal(Check.VIP, host, problem, "correct or remove the interface option of the edge layer")
-    elif entry.vip and not entry.moved_by_provider and not find_interface_towards(identity, entry.vip):
-        problem = f"the floating address {entry.vip} is in none of its subnets, so ARP cannot resolve it"
+    elif edge.vip and not edge.moved_by_provider and not find_interface_towards(identity, edge.vip):
+        problem = f"the floating address {edge.vip} is in none of its subnets, so ARP cannot resolve it"
         # If the address lies outside the cluster's network, the provider may route it to this link. With a single
         # edge host it may be routed to that host. In both cases it can still work.
-        cannot_work = IPv4Address(entry.vip) in site.network and len(site.hosts_of("edge")) > 1
+        cannot_work = IPv4Address(edge.vip) in site.network and len(site.hosts_of("edge")) > 1
         yield (refusal if cannot_work else warning)(Check.VIP, host, problem, NO_ARP_REMEDY)
 
 
@@ -133,20 +120,14 @@ def check_vip_unused(site: Spec, host: str, identity: Identity, facts: Preflight
 
 def check_domains(spec: Spec, host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check that the resolved domains point to the cluster."""
-    cluster_addresses = {
-        *(site.edge.vip for site in spec.by_site),
-        *(cluster_host.external_address for cluster_host in spec.hosts),
-    }
-    # If the cluster is behind the user's own router, its public address is not in the cluster file.
-    has_public_address = (
-        any(IPv4Address(address).is_global for address in cluster_addresses if address)
-        and not spec.edge.is_behind_balancer
-    )
+    cluster_addresses = {cluster_host.external_address for cluster_host in spec.hosts}
+    cluster_addresses |= {site.edge.vip for site in spec.by_site if site.edge.vip}
+    # If the cluster is behind the user's own router or load balancer, its public address is not in the cluster file.
+    has_global_address = any(IPv4Address(address).is_global for address in cluster_addresses)
+    knows_public_address = has_global_address and not spec.edge.is_behind_balancer
     for name, addresses in (facts.resolved_names or {}).items():
-        if name in spec.domains and (
-            not addresses or (has_public_address and cluster_addresses.isdisjoint(addresses))
-        ):
+        points_elsewhere = knows_public_address and cluster_addresses.isdisjoint(addresses)
+        if name in spec.domains and (not addresses or points_elsewhere):
             problem = f"{name} points to {', '.join(addresses) or 'nothing'}, not to this cluster"
-            yield warning(
-                Check.DNS, host, problem, "set its A record: visitors and the certificate authority need it"
-            )
+            remedy = "set its A record: visitors and the certificate authority need it"
+            yield warning(Check.DNS, host, problem, remedy)

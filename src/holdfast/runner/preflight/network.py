@@ -117,20 +117,17 @@ def check_seen_addresses(spec: Spec, source: str, reach: Connectivity) -> Iterat
 def check_mtu_black_holes(spec: Spec, reaches: Mapping[str, Connectivity]) -> Iterator[Finding]:
     """Check for paths that deliver small packets but silently drop full-size ones."""
     holes = [(source, route) for source, route in _list_routes(reaches) if route.max_packet_bytes < route.mtu]
-    for (host, mtu), host_holes in group_by_key(
-        ((route.host, route.mtu), (source, route)) for source, route in holes
-    ).items():
-        problem = (
-            f"packets of {mtu} bytes from {', '.join(source for source, _ in host_holes)} are dropped, "
-            "so connections would hang"
-        )
-        passes_bytes = min(route.max_packet_bytes for _, route in host_holes)
+    holes_by_target = group_by_key(((route.host, route.mtu), (source, route)) for source, route in holes)
+    for (host, mtu), host_holes in holes_by_target.items():
+        sources = ", ".join(source for source, _ in host_holes)
+        problem = f"packets of {mtu} bytes from {sources} are dropped, so connections would hang"
+        max_packet_bytes = min(route.max_packet_bytes for _, route in host_holes)
         remedy = "set the MTU of the interfaces to that of their network"
-        if passes_bytes:
-            remedy += f": {passes_bytes} works"
+        if max_packet_bytes:
+            remedy += f": {max_packet_bytes} works"
         # On a lossy path, large packets may have been lost by chance, so that is only a warning. With a tunnel, it is
         # enough that the tunnel's smaller packets pass.
-        is_harmful = not spec.wireguard or passes_bytes < TUNNEL_PACKET_BYTES
+        is_harmful = not spec.wireguard or max_packet_bytes < TUNNEL_PACKET_BYTES
         is_certain = is_harmful and any(not route.lost for _, route in host_holes)
         yield (refusal if is_certain else warning)(Check.MTU, host, problem, remedy)
 
@@ -170,12 +167,9 @@ def _group_routes_by_pair(reaches: Mapping[str, Connectivity]) -> dict[tuple[str
 
 def check_mtus(site: Spec, identities: Mapping[str, Identity]) -> Iterator[Finding]:
     """Check that a site's interfaces share one MTU. TCP negotiates the smaller one, so a test would not show this."""
-    interfaces = (
-        (identities[host.name].interface_with(host.address), host.name)
-        for host in site.hosts
-        if host.name in identities
-    )
-    hosts = group_by_key((interface.mtu, name) for interface, name in interfaces if interface)
+    known_hosts = (host for host in site.hosts if host.name in identities)
+    interfaces = {host.name: identities[host.name].interface_with(host.address) for host in known_hosts}
+    hosts = group_by_key((interface.mtu, name) for name, interface in interfaces.items() if interface)
     if len(hosts) > 1 and not site.wireguard:
         problem = "their MTUs differ: " + "; ".join(
             f"{mtu} on {', '.join(host_names)}" for mtu, host_names in hosts.items()
@@ -188,9 +182,8 @@ def check_public_ports(
     identities: Mapping[str, Identity], echoes: Iterable[tuple[Target, Echo]]
 ) -> Iterator[Finding]:
     """Check the public ports as seen from the operator's computer, which may be blocked on purpose."""
-    for (host, address), results in group_by_key(
-        ((target.host, target.address), (target, echo)) for target, echo in echoes
-    ).items():
+    results_by_address = group_by_key(((target.host, target.address), (target, echo)) for target, echo in echoes)
+    for (host, address), results in results_by_address.items():
         others = {echo.host for _, echo in results} - {"", host}
         failed = [target for target, echo in results if echo.error]
         if others:
