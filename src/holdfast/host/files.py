@@ -53,12 +53,8 @@ def open_path(path: Path, create_folders: bool = False) -> Iterator[int]:
     """
     if not path.is_absolute() or ".." in path.parts:
         raise UnsafePathError(f"{path} is not an absolute path without '..': nothing was changed")
-    current_fd, remaining_names, link_count, is_trusted = (
-        os.open("/", _PATH_FLAGS),
-        [*reversed(path.parts[1:])],
-        0,
-        True,
-    )
+    remaining_names, link_count, is_trusted = [*reversed(path.parts[1:])], 0, True
+    current_fd = os.open("/", _PATH_FLAGS)
     try:
         while remaining_names:
             name = remaining_names.pop()

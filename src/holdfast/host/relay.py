@@ -84,15 +84,10 @@ def main(handshake: Handshake, ca_file: str, *routes: str) -> None:
 
 
 async def _serve(handshake: Handshake, ca_file: str, routes: tuple[str, ...]) -> None:
-    servers = [
-        await asyncio.start_server(
-            partial(relay_session, handshake, ca_file, int(router_port)),
-            LOOPBACK,
-            int(listen_port),
-            backlog=BACKLOG,
-        )
-        for listen_port, router_port in (route.split(":") for route in routes)
-    ]
+    servers = []
+    for listen_port, router_port in (route.split(":") for route in routes):
+        relay = partial(relay_session, handshake, ca_file, int(router_port))
+        servers.append(await asyncio.start_server(relay, LOOPBACK, int(listen_port), backlog=BACKLOG))
     notify("READY=1")
     await asyncio.gather(*(server.serve_forever() for server in servers))
 

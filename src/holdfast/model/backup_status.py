@@ -54,22 +54,16 @@ def archiving_warnings(
 ) -> Iterator[CodedWarning]:
     """Warn of WAL or binlog that has not reached a repository for too long."""
     if failing_since and now - failing_since > ARCHIVE_LAG_S:
-        yield (
-            Code.ARCHIVING_FAILING,
-            f"{log_name} has not reached {repository} since {format_utc_minute(failing_since)}"
-            + (reason and f": {reason}"),
-        )
+        message = f"{log_name} has not reached {repository} since {format_utc_minute(failing_since)}"
+        yield Code.ARCHIVING_FAILING, f"{message}: {reason}" if reason else message
 
 
 def restore_test_warnings(tests: RestoreTests) -> Iterator[CodedWarning]:
     """Warn of every repository whose last restore test has failed."""
     for subject, record in tests:
         if record["why"]:
-            tested_at = format_utc_minute(record["at"])
-            yield (
-                Code.RESTORE_TEST_FAILED,
-                f"the backup {subject} failed its restore test at {tested_at}: {record['why']}",
-            )
+            message = f"the backup {subject} failed its restore test at {format_utc_minute(record['at'])}"
+            yield Code.RESTORE_TEST_FAILED, f"{message}: {record['why']}"
 
 
 def restore_test_fact(tests: RestoreTests) -> dict[str, str]:

@@ -209,14 +209,12 @@ class Context:
 
         The second list starts with another server on each host, which spreads the load.
         """
-        local = [
-            f"127.0.0.1:{binding.offer.port}" for binding in self.bindings_of(terms) if binding.host == self.host
-        ]
-        remote = [
-            f"{binding.host.address}:{binding.offer.port}"
-            for binding in self.bindings_of(terms)
-            if binding.host != self.host
-        ]
+        local, remote = [], []
+        for binding in self.bindings_of(terms):
+            if binding.host == self.host:
+                local.append(f"127.0.0.1:{binding.offer.port}")
+            else:
+                remote.append(f"{binding.host.address}:{binding.offer.port}")
         offset = self.peers.index(self.host) % max(len(remote), 1)
         return local, [*remote[offset:], *remote[:offset]]
 

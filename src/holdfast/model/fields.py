@@ -201,11 +201,8 @@ def _check_program(program: str, arguments_placeholder: str) -> None:
     if not re.search("[A-Za-z]", program) or program[0] == "#" or not (program.isascii() or program[0] == "/"):
         raise FieldError("must begin with a program", example)
     if program[0] in _SYSTEMD_PREFIXES:
-        hint = (
-            example
-            if program.startswith("--")
-            else f"write {program.lstrip(_SYSTEMD_PREFIXES)}{arguments_placeholder}"
-        )
+        bare_program = program.lstrip(_SYSTEMD_PREFIXES)
+        hint = example if program.startswith("--") else f"write {bare_program}{arguments_placeholder}"
         raise FieldError(f"must begin with a program, not with {program[0]!r}", hint)
     if program.endswith("/") or re.fullmatch("/[^/]*/(s?bin|local|local/s?bin)|/(s?bin|etc|opt|usr|var)", program):
         raise FieldError(f"must begin with a program; {quote_input(program)} is a directory", example)
@@ -242,11 +239,8 @@ def size_validator(example: str, units: tuple[str, ...], special_value: str = ""
         # A long number without a unit probably counts bytes.
         unit = match and (match[2] or (example.lstrip("0123456789") if len(text) < 5 else ""))
         equivalent = _convert_size(float(match[1]), unit, units) if match and unit else ""
-        hint = (
-            f"write {equivalent}"
-            if equivalent
-            else f"give a whole number above 0 and one of the units {', '.join(units)}"
-        )
+        general_hint = f"give a whole number above 0 and one of the units {', '.join(units)}"
+        hint = f"write {equivalent}" if equivalent else general_hint
         raise FieldError(f"must be a size such as {example}{suffix}", hint)
 
     return check

@@ -37,15 +37,10 @@ class Identity:
 
     def interface_with(self, address: str) -> InterfaceInfo | None:
         """Return the interface that has ``address``, or None."""
-        return next(
-            (
-                interface
-                for interface in self.interfaces
-                for cidr in interface.addresses
-                if cidr.split("/")[0] == address
-            ),
-            None,
-        )
+        for interface in self.interfaces:
+            if any(cidr.startswith(f"{address}/") for cidr in interface.addresses):
+                return interface
+        return None
 
 
 @dataclass(frozen=True, slots=True)

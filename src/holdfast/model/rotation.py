@@ -35,11 +35,8 @@ class Phase(StrEnum):
 
     def accepted_passwords(self, secret: str) -> tuple[str, ...]:
         """Return the marks of all passwords that a server must accept for a secret."""
-        return (
-            (value_mark(old_value_name(secret)), value_mark(new_value_name(secret)))
-            if self.overlaps
-            else (value_mark(secret),)
-        )
+        names = (old_value_name(secret), new_value_name(secret)) if self.overlaps else (secret,)
+        return tuple(map(value_mark, names))
 
     @property
     def comment(self) -> str:

@@ -114,11 +114,7 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
 def translate_error(error: Exception) -> RefusedError | UnansweredError:
     """Convert a driver error into a wire error. Only a server's error number makes it a RefusedError."""
     error_code, message = error.args[0] if error.args else None, format_error(error)
-    if (
-        isinstance(error_code, int)
-        and error_code
-        and error_code not in _CLIENT_ERROR_CODES
-        and not isinstance(error, OSError)
-    ):
+    has_error_number = isinstance(error_code, int) and not isinstance(error, OSError)
+    if has_error_number and error_code and error_code not in _CLIENT_ERROR_CODES:
         return RefusedError(_SQLSTATES.get(error_code, _UNKNOWN_SQLSTATE), message)
     return UnansweredError(message)

@@ -78,14 +78,8 @@ def _jump_command(hops: str, hostname: str, port: int) -> tuple[str, ...]:
     """Return the command that OpenSSH derives from a ProxyJump, so that jump hosts work as they do for ``ssh``."""
     earlier_hops, _, last_hop = hops.rpartition(",")
     jump_options = ("-J", earlier_hops) if earlier_hops else ()
-    return (
-        "ssh",
-        *_UNATTENDED_OPTIONS,
-        *jump_options,
-        "-W",
-        f"[{hostname}]:{port}",
-        f"ssh://{last_hop.removeprefix('ssh://')}",
-    )
+    destination = f"ssh://{last_hop.removeprefix('ssh://')}"
+    return ("ssh", *_UNATTENDED_OPTIONS, *jump_options, "-W", f"[{hostname}]:{port}", destination)
 
 
 @contextlib.asynccontextmanager
