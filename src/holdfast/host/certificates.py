@@ -12,7 +12,7 @@ from pathlib import Path
 from holdfast.host.errors import HostError
 
 LIFETIME = timedelta(days=90)
-# A server renews a certificate this long before it expires. If less time is left, the renewal has failed.
+# A server renews a certificate this long before it expires. A certificate with less time left was not renewed.
 RENEW_BEFORE = timedelta(days=30)
 # A certificate is valid from this long before it was issued, because the verifier's clock may be behind.
 BACKDATE = timedelta(hours=1)

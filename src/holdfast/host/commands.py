@@ -1,4 +1,4 @@
-"""The only way to run a command: with a timeout, at which the command and its descendants are killed.
+"""Run commands on a server. Each has a timeout, at which the command and its descendants are killed.
 
 `run` returns the result, `output` requires success, `pipe` connects two commands, and `spawn` is for reading from
 or writing to a running command. By default a command does not inherit the caller's stdin.
@@ -29,7 +29,7 @@ PIPE, DEVNULL, STDOUT = subprocess.PIPE, subprocess.DEVNULL, subprocess.STDOUT
 USUAL_START_S = 0.05
 # The largest factor by which a timeout is extended on a slow server, so that every wait ends.
 MAX_SLOWNESS = 20.0
-# A process that hangs on a dead disk or mount survives even SIGKILL.
+# How long to wait for a killed process to exit. One that hangs on a dead disk or mount survives even SIGKILL.
 REAP_TIMEOUT_S = 2.0
 
 Argv = Sequence[str | Path]

@@ -20,8 +20,10 @@ MAX_RECORDS = 1000
 def read_fatal_output(unit: str, since_s: float = 0.0) -> list[str]:
     """Return the last lines of a unit's previous run, if its main process exited with an error.
 
-    Returns no lines if the process was stopped or killed, if it ended before this boot or before the Unix time
-    ``since_s``, or if the journal has no record of it. Call this from the unit's ExecStartPre. Raises TimedOutError.
+    The result is empty if the process was stopped or killed, or if the journal has no record of its exit. Exits
+    before this boot, or before the Unix time ``since_s``, are ignored.
+
+    Call this from the unit's ExecStartPre. Raises TimedOutError.
     """
     current_run = os.environ.get("INVOCATION_ID")
     events = _read_journal(since_s, "_PID=1", f"UNIT={unit}")

@@ -20,13 +20,14 @@ from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, UPLOADS_REFUSED_P
 
 MIB = 2**20
 # With less than FULL_MIB of free space, a database is about to get stuck. To avoid flapping, it may start again only
-# when START_FREE_MIB are free. That must exceed the 61 MiB that a dcs member releases when a full disk kills it.
+# when START_FREE_MIB are free. A dcs member that dies of a full disk releases 61 MiB, so START_FREE_MIB must be
+# larger than that: otherwise the death of that member would look like a repair of the disk.
 FULL_MIB, START_FREE_MIB = 16, 128
 FULL_INODES = 100
 # A small write is flushed every WRITE_EVERY_S, and counts as quick if it takes less than QUICK_WRITE_S.
 WRITE_EVERY_S, QUICK_WRITE_S = 2.0, 1.0
-# The times without a quick write after which a disk counts as suspect, and as stalled. A healthy rotating disk can
-# pause for 3 s under the load of a drill.
+# A disk counts as suspect after SUSPECT_AFTER_S without a quick write, and as stalled after STALLED_AFTER_S. A
+# healthy rotating disk can pause for 3 s under the load of a drill.
 SUSPECT_AFTER_S, STALLED_AFTER_S = 4.0, 7.0
 # The most time that one `DiskMonitor.tick` may count, so that a paused machine is not mistaken for a slow disk.
 MAX_TICK_S = 1.0

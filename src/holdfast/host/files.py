@@ -1,14 +1,14 @@
 """The only place that creates, replaces, moves and removes files: durably, and without following untrusted links.
 
-**Durability.** When a function here returns, its change survives a power cut; an earlier cut leaves the old file or
-the new one, never a partial file. A rename alone guarantees neither: it may reach the disk before the data, or not at
-all. So the file is flushed first, then renamed, and then its folder is flushed. On tmpfs this costs nothing.
+**Durability.** When a function here returns, its change survives a power cut. A power cut before that leaves the old
+file or the new one, never a partial file. A rename alone guarantees neither: it may reach the disk before the data,
+or not at all. So the file is flushed first, then renamed, and then its folder is flushed.
 
 **Links.** A service can write to its own folders, and so can third-party code that a build runs: at any moment a name
 there can become a link to /etc. So a path is opened one folder at a time, and each operation is relative to the open
 folder. A link is followed only if root (or the caller) owns it and nobody else can write to its folder. Debian has
-such links (/var/run), and so does an administrator who keeps data on another disk. On the operator's computer all
-links belong to the operator, so pass ``path.resolve()`` there.
+such links (/var/run), and an administrator may create one to keep data on another disk. On the operator's computer
+every link can be trusted, so callers there pass ``path.resolve()``.
 """
 
 import ctypes
@@ -35,7 +35,7 @@ DRAFT_NAME = re.compile(r"\.holdfast-[0-9a-f]{12}")
 ABANDONED_AFTER_S = 24 * 3600
 # The folders that change when packages, users and units are installed. Each may be a separate file system.
 SYSTEM_FOLDERS = tuple(map(Path, ("/boot", "/etc", "/usr", "/usr/local", "/var/cache", "/var/lib")))
-# The operator's computer may have no O_PATH.
+# O_PATH exists only on Linux, and the operator's computer may run another system.
 _PATH_FLAGS = getattr(os, "O_PATH", os.O_RDONLY | os.O_NONBLOCK)
 _CREATE_FLAGS = os.O_RDWR | os.O_CREAT | os.O_EXCL
 
@@ -204,7 +204,7 @@ def replacing(path: Path, mode: int = 0o644, owner: int = -1, group: int = -1) -
 
 
 def copy(source: Path, target: Path) -> None:
-    """Copy a file with owner, mode and times. Raises UnsafePathError, see `open_for_reading`."""
+    """Copy a file, preserving its owner, mode and times. Raises UnsafePathError, see `open_for_reading`."""
     with open_for_reading(source) as file:
         metadata = os.fstat(file.fileno())
         mode = stat.S_IMODE(metadata.st_mode)
@@ -305,7 +305,7 @@ def open_lock_file(path: Path) -> Iterator[TextIO]:
 @contextmanager
 def _reserve_draft(folder: int) -> Iterator[str]:
     """Remove abandoned drafts and yield an unused name in a folder; remove any file with that name afterwards."""
-    with _open_readable(folder) as readable, os.scandir(readable) as entries:
+    with _open_readable(folder) as readable_fd, os.scandir(readable_fd) as entries:
         drafts = [entry.name for entry in entries if DRAFT_NAME.fullmatch(entry.name)]
     for name in drafts:
         with suppress(OSError):
@@ -335,17 +335,17 @@ def _rename(folder: int, name: str, other_folder: int, new_name: str) -> None:
 @contextmanager
 def _open_readable(folder: int) -> Iterator[int]:
     """Reopen a folder as a descriptor that can be listed and flushed, unlike a descriptor from `open_path`."""
-    readable = os.open(".", os.O_RDONLY | os.O_DIRECTORY, dir_fd=folder)
+    readable_fd = os.open(".", os.O_RDONLY | os.O_DIRECTORY, dir_fd=folder)
     try:
-        yield readable
+        yield readable_fd
     finally:
-        os.close(readable)
+        os.close(readable_fd)
 
 
 def _fsync_folder(folder: int) -> None:
-    with _open_readable(folder) as readable:
+    with _open_readable(folder) as readable_fd:
         try:
-            os.fsync(readable)
+            os.fsync(readable_fd)
         except OSError as error:
             # Some network file systems cannot flush a folder.
             if error.errno != errno.EINVAL:
@@ -355,8 +355,8 @@ def _fsync_folder(folder: int) -> None:
 def _flush_disk(folder: int) -> None:
     """Flush a whole file system with syncfs(2). Falls back to sync(2), which waits for every mount."""
     syncfs = getattr(ctypes.CDLL(None, use_errno=True), "syncfs", None)
-    with _open_readable(folder) as readable:
+    with _open_readable(folder) as readable_fd:
         if syncfs is None:
             os.sync()
-        elif syncfs(readable):
+        elif syncfs(readable_fd):
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

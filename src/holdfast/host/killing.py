@@ -13,7 +13,8 @@ from pathlib import Path
 
 from holdfast.host.waiting import holds_within
 
-# A running process is suspended at once. The timeout is short so that one that hangs on its disk causes no delay.
+# A running process is suspended at once, but one that hangs on its disk is not. SUSPEND_TIMEOUT_S is short, so that
+# such a process does not delay the kill.
 SUSPEND_TIMEOUT_S, KILL_TIMEOUT_S = 0.3, 5.0
 
 
@@ -106,6 +107,6 @@ def _wait_for_exit(processes: dict[int, int], wait_s: float) -> list[int]:
         poll = select.poll()
         for pidfd in survivors.values():
             poll.register(pidfd, select.POLLIN)
-        ended = {fd for fd, _ in poll.poll(1000 * remaining_s)}
-        survivors = {pid: pidfd for pid, pidfd in survivors.items() if pidfd not in ended}
+        exited_pidfds = {fd for fd, _ in poll.poll(1000 * remaining_s)}
+        survivors = {pid: pidfd for pid, pidfd in survivors.items() if pidfd not in exited_pidfds}
     return sorted(survivors)

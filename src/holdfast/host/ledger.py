@@ -8,11 +8,12 @@ from typing import Any, NotRequired, TypedDict, cast
 from holdfast.host.files import digest_of, hard_link, replace
 
 LEDGER = Path("/var/lib/holdfast/ledger.json")
-# Every process that changes this server holds this lock. An operator's command records in it who runs it.
+# Every process that changes this server holds this lock. An operator's command writes its owner into the file.
 APPLY_LOCK = Path("/run/holdfast-apply.lock")
-# Two files beside the ledger. The first is its previous version. The second lists Holdfast's units, one per line,
-# for `/usr/sbin/policy-rc.d`.
-PREVIOUS_LEDGER_NAME, UNITS_FILE_NAME = "ledger-before.json", "units"
+# The file beside the ledger that holds its previous version.
+PREVIOUS_LEDGER_NAME = "ledger-before.json"
+# The file beside the ledger that lists Holdfast's units, one per line, for `/usr/sbin/policy-rc.d`.
+UNITS_FILE_NAME = "units"
 
 
 class LedgerEntry(TypedDict):
@@ -50,7 +51,7 @@ class Ledger(TypedDict):
 
 
 def read_ledger() -> Ledger:
-    """Return the ledger; an empty one on a machine that Holdfast never touched.
+    """Return the ledger, which is empty on a machine that Holdfast has never changed.
 
     A damaged ledger is replaced by its previous version; changes made since then show as drift.
     """

@@ -1,4 +1,4 @@
-"""The only way to lock against other processes on this host: flock(2), which is released when its holder exits."""
+"""Locks between the processes of one host. They use flock(2), so a lock is released when its holder exits."""
 
 import fcntl
 from collections.abc import Iterator

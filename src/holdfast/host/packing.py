@@ -6,7 +6,7 @@ from typing import TypeVar
 
 T = TypeVar("T")
 MAX_ATTEMPTS = 3
-# GlusterFS opens a file only when it is read, and another host may have deleted it by then.
+# tar's errors for a file that another host has deleted after tar opened it. GlusterFS notices that only at the read.
 DELETED_FILE_ERROR = re.compile(r"tar: .*(: Stale file handle|: Read error at byte .*: No such file or directory)")
 
 

@@ -1,4 +1,4 @@
-"""The only way for programs on different hosts to communicate: JSON over TLS, as lines or as an HTTP request.
+"""Communication between programs on different hosts: JSON over TLS, either line by line or as HTTP requests.
 
 Every ``folder`` parameter is a folder with the files ``ca.crt``, ``host.crt`` and ``host.key``. Certificates are
 renewed while programs run, so this module never caches them permanently.
@@ -142,7 +142,7 @@ class TlsServer:
 
     def _accept(self, listener: socket.socket) -> None:
         while True:
-            # RuntimeError: there are too many threads at the moment.
+            # Starting a thread raises RuntimeError while there are too many threads.
             with suppress(OSError, RuntimeError):
                 run_in_background(self.serve_connection, listener.accept()[0])
 

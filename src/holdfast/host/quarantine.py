@@ -62,7 +62,7 @@ def list_entries(quarantine: Path) -> list[Path]:
 
 
 def limit_bytes(quarantine: Path) -> int:
-    """Return the size above which an existing quarantine loses its oldest entries. Raises OSError."""
+    """Return the size above which a quarantine's oldest entries are deleted. Raises OSError."""
     return shutil.disk_usage(quarantine).total * MAX_DISK_PERCENT // 100
 
 

@@ -74,7 +74,8 @@ class PlaintextUpstream:
         return Stream(reader, writer)
 
 
-# Brings client and server to the same point in their protocol, and returns the server's stream. Raises HostError.
+# A function that performs the start of the protocol with the client and with the server, until the rest can be
+# forwarded unchanged. It returns the server's stream, or raises HostError.
 Handshake = Callable[[Stream, PlaintextUpstream], Awaitable[Stream]]
 
 
@@ -95,7 +96,7 @@ async def _serve(handshake: Handshake, ca_file: str, routes: tuple[str, ...]) ->
 async def relay_session(
     handshake: Handshake, ca_file: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
-    """Relay one client to a port, until either side ends."""
+    """Relay one client's session to a local port, until either side closes its connection."""
     client = Stream(reader, writer)
     with ExitStack() as cleanup, ExitStack() as upstream:
         cleanup.callback(writer.close)

@@ -10,11 +10,11 @@ from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.stored_keys import stored_keys
 
-# Tests are recorded by repository. This key is used instead when no repository has a backup to restore.
+# Each test is recorded under the name of its repository. This key records that no repository had a backup to test.
 NO_REPOSITORY = "0"
 ON_LEADER_MESSAGE = "this host is the leader, so a replica tests the backups"
 NO_BACKUP_YET = "there is no backup to test yet"
-# Like every backup fault, this completes the sentence "backup LABEL …".
+# Like every description of a backup's defect, this completes the sentence "backup LABEL …".
 FAILED_TEST = "failed its restore test"
 
 

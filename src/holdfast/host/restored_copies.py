@@ -38,7 +38,7 @@ def run(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
 
 
 def require_free_space(folder: Path, backup_bytes: int) -> None:
-    """Raise HostError unless a backup fits into a folder."""
+    """Raise HostError unless the disk of ``folder`` has space for a restored backup."""
     needed_bytes, free_bytes = backup_bytes + SPARE_BYTES, shutil.disk_usage(folder).free
     if free_bytes < needed_bytes:
         raise HostError(

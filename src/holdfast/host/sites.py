@@ -24,7 +24,10 @@ def read_view() -> SiteView:
 
 
 def publish_report(layer: str, layer_report: Report | None) -> None:
-    """Publish this host's report on a layer; it expires after `FRESH_S`. None withdraws it. Raises OSError."""
+    """Publish this host's report on a layer, or withdraw the report if ``layer_report`` is None.
+
+    A report expires after `FRESH_S`. Raises OSError.
+    """
     if layer_report:
         records.write(_report_path(layer), layer_report)
     else:

@@ -1,4 +1,4 @@
-"""The only way to wait: polling with a timeout, on a monotonic clock."""
+"""Wait for conditions by polling. Every wait has a timeout, which is measured on a monotonic clock."""
 
 import math
 import time
@@ -8,7 +8,8 @@ from typing import TypeVar
 from holdfast.host.errors import TimedOutError
 
 T = TypeVar("T")
-# No timeout: for a daemon's main loop, and for waits that end when systemd stops the unit. Callers must say why.
+# The timeout of a daemon's main loop, and of a wait that ends when systemd stops the unit. Explain each use in a
+# comment.
 FOREVER = math.inf
 
 
@@ -27,7 +28,7 @@ def holds_within(condition: Callable[[], object], timeout_s: float, interval_s: 
 
 
 def wait_until(description: str, condition: Callable[[], T | None], timeout_s: float, interval_s: float = 0.2) -> T:
-    """Return the first true value of a condition. Raises TimedOutError.
+    """Call ``condition`` until it returns a true value, and return that value. Raises TimedOutError.
 
     ``description`` completes the message "timed out after 30 s waiting for …".
     """
