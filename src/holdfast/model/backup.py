@@ -54,7 +54,7 @@ class BackupListing:
     - ``tested_at``: when a restore test last passed.
     - ``problem``: why this listing is missing or unreliable; "" if it is sound.
     - ``ends_at_gap``: whether missing WAL or binlog prevents a restore to any time after ``newest``.
-    - ``number``: the repository's number, if servers know the repository only by that.
+    - ``number``: the repository's number, for engines whose servers know a repository by its number only.
     - ``newest_backup_problem``: why the newest backup is unreliable. An older backup may still restore all data.
     """
 
@@ -163,19 +163,21 @@ class StateCopy:
 def merge_inventories(inventories: tuple[tuple[BackupListing, ...], ...]) -> tuple[BackupListing, ...]:
     """Merge the listings of several members into one for each database and repository.
 
-    Of two listings, one that has backups is preferred, because the other member may not have reached the repository.
-    After that, one that reports a problem is preferred. The last criterion is the earlier ``newest``, since both
-    members agree that this time can be restored.
+    If two members list the same repository, these rules choose between their listings, in this order:
+
+    1. A listing with backups wins, because the other member may not have reached the repository.
+    2. A listing that reports a problem wins.
+    3. The listing whose restorable range ends earlier wins, because both members can restore to that time.
     """
     by_repository: dict[tuple[str, str], BackupListing] = {}
     for listing in (entry for inventory in inventories for entry in inventory):
         key = (listing.database, listing.location)
         previous = by_repository.get(key, listing)
         # Each host records only its own restore tests.
-        proven = max((candidate.tested_at for candidate in (previous, listing) if candidate.tested_at), default=None)
+        tested_at = max(filter(None, (previous.tested_at, listing.tested_at)), default=None)
         by_repository[key] = replace(
             min(previous, listing, key=_merge_rank),
-            tested_at=proven,
+            tested_at=tested_at,
             newest_backup_problem=previous.newest_backup_problem or listing.newest_backup_problem,
         )
     return tuple(by_repository[key] for key in sorted(by_repository))

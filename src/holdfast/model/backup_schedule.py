@@ -13,8 +13,8 @@ MAX_PAUSE_S = DAY_S + HOUR_S
 # The timeout for work whose progress cannot be watched, such as waiting for a lock or for an SQL statement. It allows
 # a day for each terabyte. A command whose progress can be watched gets `DATA_STALL` of `host/activity.py` instead.
 DATA_TIMEOUT_S = 7 * DAY_S
-# After a retry has failed, the next one waits this many times as long as the failed one ran. Retries thus take at
-# most a tenth of the host's time.
+# After a failed retry, the pause before the next one is this multiple of the failed retry's duration. Retries thus
+# take at most a tenth of the host's time.
 RETRY_FACTOR = 10
 MIN_RETRY_S, MAX_RETRY_S = 60.0, DAY_S
 # The weekly restore test begins this many hours after the daily backup.
@@ -52,18 +52,19 @@ def retry_at(begun_at: float, failed_at: float, *, was_retry: bool) -> float:
 
 
 def retention_start(backup_times: Iterable[float], now: float, keep_s: float) -> float:
-    """Return the Unix time back to which backups must reach, given the times of the error-free backups.
+    """Return the earliest Unix time that must remain restorable.
 
-    A long pause between backups counts as one day, so that neither an outage nor a forward clock jump expires many
-    backups at once.
+    ``backup_times`` are the times of the backups that had no errors. Normally the result lies ``keep_s`` before
+    ``now``. However, a long pause between two backups counts as only one day, so that neither an outage nor a forward
+    jump of the clock expires many backups at once.
     """
     start = now - keep_s
-    later = now
-    for earlier in sorted((backup_time for backup_time in backup_times if backup_time <= now), reverse=True):
-        if later - MAX_PAUSE_S <= start:
+    next_time = now
+    for previous_time in sorted((moment for moment in backup_times if moment <= now), reverse=True):
+        if next_time - MAX_PAUSE_S <= start:
             break
-        start -= max(later - earlier - MAX_PAUSE_S, 0)
-        later = earlier
+        start -= max(next_time - previous_time - MAX_PAUSE_S, 0)
+        next_time = previous_time
     return start
 
 

@@ -1,7 +1,7 @@
 """The backup warnings of `holdfast status` and their thresholds, for every engine. Times are Unix times.
 
-A ``subject`` completes the phrase "the backup …", as in "of postgres" or "on b". A time of 0 means that the event has
-never happened, which causes no warning.
+The parameter ``subject`` says which backup is meant. It follows the words "the backup" in a message, so it is a
+phrase such as "of postgres" or "on b". A time of 0 means that the event has never happened, and causes no warning.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -11,17 +11,20 @@ from typing import Any
 from holdfast.model.backup_schedule import HOUR_S
 from holdfast.model.warnings import Code, CodedWarning
 
-# A backup timer counts as stalled after this time. The timer of a database runs at least once a minute. The timer for
-# files runs hourly, and has to wait while a large backup is made.
-STALLED_AFTER_S, FILES_STALLED_AFTER_S = 600.0, 4 * HOUR_S
+# A database's backup timer runs at least once a minute. It counts as stalled if it has not run for this long.
+STALLED_AFTER_S = 600.0
+# The timer for backups of files gets more time, because it runs only hourly and waits while a large backup is made.
+FILES_STALLED_AFTER_S = 4 * HOUR_S
 # If the newest backup is this old, a daily backup was missed.
 OVERDUE_AFTER_S = 30 * HOUR_S
-# How long WAL or binlog may fail to reach a repository. After a brief outage, archiving catches up in half a minute.
+# Archiving of WAL or binlog causes a warning once it has been failing for this long. A shorter time would report
+# brief outages, after which archiving needs half a minute to catch up.
 ARCHIVE_LAG_S = 120.0
-# How long a repository may lack the cluster's newest state. The upload starts within half a minute of a change, but
-# it includes all new releases.
+# A repository causes a warning once it has lacked the cluster's newest state for this long. The upload starts within
+# half a minute of a change, but it may take minutes because the state includes all new releases.
 STATE_LAG_S = 600.0
-# Restore tests as `host.restore_tests.RestoreTest` records them, each with its subject.
+# Pairs of a subject and the JSON form of a `host.restore_tests.RestoreTest`. In that form, "at" is the start of the
+# last test, "why" is the reason for its failure, and "proven" is the start of the last test that passed.
 RestoreTests = Iterable[tuple[str, Mapping[str, Any]]]
 
 
@@ -39,8 +42,8 @@ def stalled_timer_warnings(last_run: float, now: float, after_s: float = STALLED
 def failed_backup_warnings(subject: str, reason: str, last_good_at: float = 0) -> Iterator[CodedWarning]:
     """Warn of a failed backup, unless ``reason`` is empty. ``last_good_at`` is the time of the last good backup."""
     if reason:
-        last = f" (the last good one is from {format_utc_minute(last_good_at)})" if last_good_at else ""
-        yield Code.BACKUP_FAILED, f"the backup {subject} failed{last}: {reason}"
+        note = f" (the last good one is from {format_utc_minute(last_good_at)})" if last_good_at else ""
+        yield Code.BACKUP_FAILED, f"the backup {subject} failed{note}: {reason}"
 
 
 def overdue_backup_warnings(subject: str, newest_at: float, now: float) -> Iterator[CodedWarning]:
@@ -67,7 +70,10 @@ def restore_test_warnings(tests: RestoreTests) -> Iterator[CodedWarning]:
 
 
 def restore_test_fact(tests: RestoreTests) -> dict[str, str]:
-    """Return a reading's fact "proven", which is the time of the last passed restore test; {} if no test has run."""
+    """Return the time of the last passed restore test as a fact for a reading, or {} if no test has run.
+
+    The name of the fact is "proven". `backup_tasks.restore_test_task` reads it to detect that its test has passed.
+    """
     times = [record.get("proven", 0) for _, record in tests]
     return {"proven": str(max(times))} if times else {}
 
@@ -79,7 +85,8 @@ def state_upload_problem(repository: str, upload: Mapping[str, Any]) -> str:
     repository belongs to a cluster with another vault.
     """
     if upload.get("foreign"):
-        # The servers must be reinstalled because `join` asks the storage only if no server has a state.
+        # `holdfast join` fetches the state from a repository only if no server has one, so the advice is to
+        # reinstall the servers first.
         return (
             f"{repository} has the backups and the state of another vault, which are left alone: to keep using them, "
             "reinstall the servers and run holdfast join in a fresh folder; to start over, use another repository"

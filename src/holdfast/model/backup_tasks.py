@@ -14,7 +14,8 @@ def data_task(
 ) -> Task:
     """Return a task that interrupts no clients, and may run as long as the amount of data requires.
 
-    The task is done when the member's reading has a time under ``fact`` that is not before ``requested_at``.
+    ``fact`` names a fact of the member's reading that holds the time at which this work was last done. The task is
+    done once that time has reached ``requested_at``.
     """
     return Task(
         member, argv, description, reason, "", until_done(member, fact, requested_at), DATA_TIMEOUT_S, low_priority

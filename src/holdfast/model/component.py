@@ -55,8 +55,8 @@ class Need:
     """A service that a member uses.
 
     - ``layer``: the layer that must provide the service; by default any layer.
-    - ``scope``: where the service must be: on "any" host of the member's own site, "here" on the member's host, or
-      at the "other site".
+    - ``scope``: where the service must run. "any" means any host of the member's own site, "here" means the member's
+      own host, and "other site" means any host of the other site.
     - ``starts_first``: whether the service must start before the member.
     - ``connects``: whether the member connects to the service. If not, it only reads the service's terms.
     - ``account``: the member's account name at the service, if the member keeps data of its own there.
@@ -76,7 +76,7 @@ class Peer:
     """A connection that members of one component make among themselves.
 
     - ``twice``: whether each small packet is sent twice, for messages that cannot wait for a TCP retransmission.
-    - ``sender``: the system user whose packets are sent twice, if the port also has other clients.
+    - ``sender``: if it is set, only the packets of this system user are sent twice.
     - ``transient``: whether the port is open only at times, and then treats any client as a peer. Such a port must
       not be probed.
     - ``between_sites``: whether members at the other site connect too. The connection must then be encrypted.
@@ -207,7 +207,7 @@ class Context:
     def endpoints(self, terms: type[T]) -> tuple[list[str], list[str]]:
         """Return the ADDRESS:PORT of a service's servers on this host, and of its servers on other hosts.
 
-        The second list starts with another server on each host, which spreads the load.
+        Each host gets the second list rotated by a different amount, so that the hosts prefer different servers.
         """
         local, remote = [], []
         for binding in self.bindings_of(terms):

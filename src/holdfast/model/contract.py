@@ -61,11 +61,11 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Leading:
-    """Leadership among members. The leader is changed last, after a switchover.
+    """How one member leads the others. An apply changes the leader last, after a switchover.
 
     - ``roles``: the roles that the leader's readings report.
-    - ``standby_roles``: the roles of the members that the leader relies on. While fewer members have such a role
-      than before a change, no other member is interrupted.
+    - ``standby_roles``: the roles of the members that the leader relies on. After interrupting one member, a change
+      waits until as many members have such a role as before, and only then interrupts the next.
     - ``switchover``: the task that moves the leadership from a member to the given host, or to any host for "".
     - ``in_place_reason``: given the diffs of the leader's files, the reason to restart the leader without a
       switchover; "" if there is none.
@@ -106,7 +106,8 @@ class Membership:
       The command may exit before the copy is complete, provided that the member is not reported healthy until then.
       It is empty for a member that only votes.
     - ``survive``: how the last remaining member continues alone; None if a new configuration is enough.
-    - ``leaves_first``: whether the member stops before the other members of its host, because it attracts visitors.
+    - ``leaves_first``: whether the member stops before the other members of its host, because it directs visitors to
+      that host.
     - ``forget_sites``: the idempotent command that removes the traces of a second site from the member's data.
     """
 
@@ -152,8 +153,8 @@ class BackupTasks:
 
     - ``inventory(context, thorough, folder)``: lists the repositories that a member can reach. For the last two
       arguments, see `listing_options`.
-    - ``back_up(contexts, requested_at)``: the tasks, if any, that make backups now. ``contexts`` omits hosts that
-      were left out on purpose, and begins with the leader if that is known.
+    - ``back_up(contexts, requested_at)``: the tasks, if any, that make backups now. ``contexts`` omits the hosts that
+      the operator has excluded. It begins with the least suitable sources of a backup, such as the leader.
     - ``test_restore(context, requested_at)``: the task that runs a restore test on this host.
     - ``start_due``: the command that starts due backups ahead of their timer. It does not wait for them.
     - ``open_copy(context, database, target, requested_at)``: a copy to inspect, restored to the recovery ``target``.

@@ -14,9 +14,12 @@ PROGRAM = "/usr/local/lib/holdfast/put-aside"
 def quarantine_setting(unit: str, user: str, folder: str, error_pattern: str, *names: str, test: str = "") -> str:
     """Return the unit setting that quarantines damaged entries of ``folder`` before each start.
 
-    The data counts as damaged if ``error_pattern`` matches the engine's last output. The entries that this output
-    names are then moved. If it names none, the program ``test`` is run with the path of each entry, and those for
-    which it fails are moved. If that finds none either, the entries in ``names`` are moved.
+    The data counts as damaged if ``error_pattern`` matches the engine's last output. The first of these rules that
+    selects any entries decides which ones are moved:
+
+    1. the entries that the output names;
+    2. the entries for which the program ``test`` fails, when it is run with the path of each one;
+    3. the entries listed in ``names``.
     """
     arguments = " ".join(map(systemd_word, (unit, user, folder, error_pattern, test, *names)))
     return f"ExecStartPre=-{AS_ROOT} INVOCATION_ID=${{INVOCATION_ID}} {PROGRAM} {arguments}"

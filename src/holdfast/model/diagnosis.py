@@ -19,7 +19,7 @@ class Rank(IntEnum):
     FOLLOWS = 3
     # An effect that customers saw.
     NOTICED = 4
-    # A member is down (DOWN) or degraded (WEAK). These count as the cause only if there is no other symptom.
+    # A member is down (DOWN) or degraded (WEAK). That counts as the cause only if no better cause was logged.
     DOWN = 5
     WEAK = 6
 

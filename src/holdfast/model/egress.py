@@ -12,7 +12,7 @@ class UntrustedUser:
     Within the cluster it may reach only public ports, the member's ports, and some services that the member needs.
 
     - ``allowed_kinds``: the kinds of those services.
-    - ``ids``: the first and last UID of further, unnamed users that run the same code.
+    - ``ids``: the first and last UID of a range of additional users, without names, that run the same code.
     - ``layer``: the layer that the code belongs to.
     - ``blocked_ports``: TCP ports that it may not reach outside the cluster either.
     """
@@ -48,7 +48,13 @@ class UnauthenticatedPort:
 
 @dataclass(frozen=True, slots=True)
 class EgressRules:
-    """The egress rules of one host. ``ports``: all ports of the cluster. ``private_ports``: the non-public ones."""
+    """The egress rules of one host.
+
+    - ``allowed``: the ports that each untrusted user may connect to.
+    - ``unauthenticated``: the ports that have no login, each with the users that may connect to it.
+    - ``ports``: all ports that the cluster uses.
+    - ``private_ports``: those of the ports that are not open to the public.
+    """
 
     allowed: tuple[AllowedPorts, ...]
     unauthenticated: tuple[UnauthenticatedPort, ...]

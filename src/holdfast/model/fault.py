@@ -18,9 +18,9 @@ HYPERVISOR = ""
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """Proof that an injection works: a command that runs on the same host while the fault is active, and its parser.
+    """A check that an injection has worked. The command runs on the injection's host while the fault is active.
 
-    ``read`` returns a sentence with the numbers ("1,204 frames dropped"), or "" when there is no evidence.
+    ``read`` parses the output into a sentence ("1,204 frames dropped"), or "" when there is no evidence.
     """
 
     argv: Argv
@@ -33,8 +33,8 @@ class Injection:
     """The commands that inject and undo a fault on one host, or on the `HYPERVISOR`.
 
     The commands in ``heal`` must be safe to run twice, and also if ``inject`` has not run. A one-off injection, such
-    as a kill, has nothing to undo, so its ``heal`` is empty. The injection counts as proven only if every item of
-    ``evidence`` finds its proof.
+    as a kill, has nothing to undo, so its ``heal`` is empty. The injection counts as effective only if every
+    check in ``evidence`` confirms it.
     """
 
     host: str
@@ -87,7 +87,7 @@ class Hypervisor(Protocol):
     def drop_frames(self, hosts: Sequence[str], percent: int) -> Injection:
         """Drop ``percent`` of the frames to and from ``hosts``, except those of SSH from this computer.
 
-        A frame between two of these hosts runs that risk only once.
+        A frame from one of these hosts to another is dropped with the same probability as any other frame.
         """
 
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
@@ -115,8 +115,8 @@ class Fault:
     - ``injections(targets, hypervisor)``: its injections. ``hypervisor`` is None if Holdfast has SSH access only.
     - ``codes``: its entries in the catalogue of faults (``A1``).
     - ``hold_s``: how long it stays active; a drill may override this.
-    - ``needs``: the hypervisor capabilities that it uses. If there are none, it is safely injected over SSH alone.
-    - ``is_drill``: whether it is offered as a drill of its own, although the catalogue has no code for it.
+    - ``needs``: the hypervisor capabilities that it uses. If there are none, SSH access is enough to inject it.
+    - ``is_drill``: whether it is offered as a drill even if it has no ``codes``.
     - ``fast``: whether that drill belongs to the ten-minute suite.
     """
 

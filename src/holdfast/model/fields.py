@@ -1,7 +1,7 @@
 """The types of values in a cluster file, with validators that all engines share.
 
-A validator returns the normalised value, or raises `FieldError` with the requirement and a hint. It rejects a value
-only if that could never be valid. Special characters are allowed, and quoted where the value is used
+A validator returns the normalised value, or raises `FieldError` with the requirement and a hint. It rejects only
+values that could never work. Special characters are therefore allowed; the code that uses a value quotes it
 (`model/quoting.py`).
 """
 
@@ -156,16 +156,16 @@ def check_app_domain(value: str) -> str:
 
 def _domain_hint(value: str) -> str:
     """Return the name that was probably meant, as a hint."""
-    bare = re.sub("^[a-z]+://", "", value.strip()).split("/")[0].split(":")[0].rstrip(".")
-    if bare.startswith("*."):
+    name = re.sub("^[a-z]+://", "", value.strip()).split("/")[0].split(":")[0].rstrip(".")
+    if name.startswith("*."):
         return "write _ to serve every name"
-    if " " in bare or "," in bare:
+    if " " in name or "," in name:
         return "write _ to serve several names"
     try:
-        bare = bare if bare.isascii() else bare.encode("idna").decode()
+        name = name if name.isascii() else name.encode("idna").decode()
     except UnicodeError:
         return ""
-    return f"write {bare}" if bare != value and re.fullmatch(DOMAIN, bare) else ""
+    return f"write {name}" if name != value and re.fullmatch(DOMAIN, name) else ""
 
 
 def check_url_path(value: str) -> str:
@@ -221,9 +221,9 @@ def _interpreter_hint(program: str, arguments_placeholder: str) -> str:
     """Return a hint on how to start a program that was given by a relative path."""
     if program.startswith("~"):
         return "the application has no home directory: write the absolute path"
-    bare = program.removeprefix("./")
-    runner = _INTERPRETERS.get(bare.rpartition(".")[2], "env")
-    return f"write {runner} {program if runner == 'env' else bare}{arguments_placeholder}"
+    relative_path = program.removeprefix("./")
+    interpreter = _INTERPRETERS.get(relative_path.rpartition(".")[2], "env")
+    return f"write {interpreter} {program if interpreter == 'env' else relative_path}{arguments_placeholder}"
 
 
 def size_validator(example: str, units: tuple[str, ...], special_value: str = "") -> Callable[[Any], str]:
@@ -236,7 +236,7 @@ def size_validator(example: str, units: tuple[str, ...], special_value: str = ""
         match = re.fullmatch(rf"([0-9]{{1,15}}(?:\.[0-9]+)?) *(?:([{_SIZE_PREFIXES}])(?:i?b?))?", text.lower())
         # Echo the value only if it looks like a size.
         suffix = f", not {quote_input(text)}" if match else ""
-        # A long number without a unit probably counts bytes.
+        # A short number without a unit gets the unit of the example. A long one probably counts bytes, and gets none.
         unit = match and (match[2] or (example.lstrip("0123456789") if len(text) < 5 else ""))
         equivalent = _convert_size(float(match[1]), unit, units) if match and unit else ""
         general_hint = f"give a whole number above 0 and one of the units {', '.join(units)}"
@@ -265,8 +265,8 @@ def check_length(value: str) -> str:
 def _normalize_relative_path(value: str) -> str:
     """Normalise a relative path that stays inside its base directory; return "." for the base, "" if invalid."""
     parts = [segment for segment in value.split("/") if segment not in ("", ".")]
-    is_below = ".." not in parts and re.fullmatch("[A-Za-z0-9._-][A-Za-z0-9._/-]*", value)
-    return ("/".join(parts) or ".") if is_below else ""
+    is_inside = ".." not in parts and re.fullmatch("[A-Za-z0-9._-][A-Za-z0-9._/-]*", value)
+    return ("/".join(parts) or ".") if is_inside else ""
 
 
 def check_sub_folder(value: str) -> str:

@@ -23,14 +23,15 @@ def find_vip_error(site: Spec) -> tuple[str, str] | None:
 
 
 def _is_reachable(site: Spec) -> bool:
-    """Return whether the cluster file shows a route from visitors to the floating address, if there is one.
+    """Return whether visitors can reach the floating address, or the site has no such address.
 
-    The file does not give the size of a block of public addresses, so /24 is assumed. With a larger block, the user
-    may have to set the option ``interface``.
+    An address outside the cluster's network must lie in the same block as the public addresses of the edge hosts. The
+    file does not give the size of that block, so /24 is assumed. With a larger block, the user may have to set the
+    option ``interface``.
     """
-    entry = site.edge
-    if not entry.vip or entry.moved_by_provider or entry.interface or IPv4Address(entry.vip) in site.network:
+    edge = site.edge
+    if not edge.vip or edge.moved_by_provider or edge.interface or IPv4Address(edge.vip) in site.network:
         return True
-    block = IPv4Network(f"{entry.vip}/24", strict=False)
+    block = IPv4Network(f"{edge.vip}/24", strict=False)
     public_addresses = [site.host(name).public for name in site.hosts_of("edge")]
     return all(address and IPv4Address(address) in block for address in public_addresses)

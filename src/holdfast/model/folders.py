@@ -41,14 +41,14 @@ def shared_folder_paths(spec: Spec, application: Layer) -> dict[str, str]:
     layers_by_folder = (
         application.options.shared_files(spec) if isinstance(application.options, ApplicationOptions) else {}
     )
-    # The folder that is named like the layer gets no suffix. The suffixes of other folders are unambiguous, because
-    # the names of layers and folders cannot contain a plus sign.
-    unsuffixed = next(
+    # The folder that has the same name as the files layer is stored under the application's name. Any other folder
+    # is stored as APPLICATION+FOLDER, which is unambiguous because no name can contain a plus sign.
+    main_folder = next(
         (folder for folder, layer in layers_by_folder.items() if folder.rpartition("/")[2] == layer), ""
     )
     return {
         folder: f"{mount_point(layer)}/{application.name}"
-        + ("" if folder == unsuffixed else f"+{folder.replace('/', '+')}")
+        + ("" if folder == main_folder else f"+{folder.replace('/', '+')}")
         for folder, layer in layers_by_folder.items()
     }
 

@@ -12,11 +12,12 @@ class History:
 
     - ``files``: the files that seeding copies, in order. A file must come after the files that it refers to.
     - ``immutable``: files that never change once they have their final name. Catching up copies the missing ones.
-    - ``keys``: files that define how their directory tree is encrypted. If such a file differs between the two
-      hosts, nothing in its tree is copied.
+    - ``keys``: files that hold the encryption keys for their directory tree. If such a file differs between the two
+      hosts, catching up copies nothing in that tree.
     - ``lock``: the path to lock with flock(2) in order to block the member's own maintenance.
     - ``backfill``: an idempotent command for the old host. It sends the data that cannot be copied as files.
-    - ``unit``: a service that keeps the files open. It may still run on a host that has just handed them over.
+    - ``unit``: a service that keeps the files open. It is stopped on the new host before seeding, because it may
+      still run there if that host has just handed the history over.
     """
 
     folder: str

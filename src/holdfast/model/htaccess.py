@@ -8,8 +8,8 @@ HTTPS = re.compile(r"(?i)%\{HTTPS\}")
 # PHP settings that the cluster controls: sessions are in the cache, errors go to the journal, and the systemd unit
 # confines the application.
 MANAGED_SETTINGS = ("error_log", "open_basedir", "session.save_handler", "session.save_path")
-# A line that sets one of them, in a `.htaccess` or a `.user.ini`. PHP obeys a `.user.ini`, and cPanel writes the
-# paths of its own server into it.
+# Matches a line that changes one of those settings in a `.htaccess` or a `.user.ini`. The latter matters because
+# cPanel writes the paths of its own server into that file, and PHP obeys it.
 SETS_MANAGED_SETTING = re.compile(
     rf"(?m)^[ \t]*(?:php_value[ \t]+)?({'|'.join(map(re.escape, MANAGED_SETTINGS))})[ \t=].*\n?"
 )

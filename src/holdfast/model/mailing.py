@@ -4,7 +4,7 @@ from holdfast.model.mail import IMPLICIT_TLS_PORT, SMTP_PORT, SUBMISSION_PORT
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import ApplicationOptions, Layer, Spec
 
-# Controls the relay of a host; `MailTerms` lists its commands.
+# The program that controls the mail relay of a host; `MailTerms` lists its commands.
 PROGRAM = f"{LIBRARY}/mail"
 # Ports that mail services offer to customers whose provider blocks the usual ones.
 _ALTERNATIVE_PORTS = (2465, 2525, 2587)

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 CLAIMS_FILE = "/usr/local/lib/holdfast/memory.json"
 # Prints the share of a layer in MiB; without an argument, all shares.
 PROGRAM = "/usr/local/lib/holdfast/memory"
-# If this file exists, it caps the host's memory in MiB. Lab machines see the memory of the whole computer.
+# If this file exists, it caps the host's memory in MiB. Lab machines need it, because they see the memory of
+# the whole computer.
 LIMIT_FILE = "/etc/holdfast-memory-mb"
 # SYSTEM_MB is reserved for the system and the small services. The layers share BUDGET_PERCENT of the remainder, and
 # the rest is left for sessions and the page cache.

@@ -45,7 +45,10 @@ class Identity:
 
 @dataclass(frozen=True, slots=True)
 class PathStatus:
-    """A path that Holdfast writes to, and its file system. ``free_inodes`` is None if that does not count inodes."""
+    """A path that Holdfast writes to, and the state of its file system.
+
+    ``kind`` is the type of the file system. ``free_inodes`` is None if the file system does not count inodes.
+    """
 
     path: str
     mount: str
@@ -147,6 +150,7 @@ class PreflightFacts:
     - ``missing_capabilities``: the capabilities that root does not have.
     - ``in_user_namespace``: whether root is not the kernel's real root, as in an unprivileged container.
     - ``flush_s``: how long a flush to disk takes; None if nothing could be written.
+    - ``synchronised``: whether the clock is synchronised with a time server.
     - ``time_servers``: for each time server, whether it responded.
     - ``resolved_names``: the addresses of each DNS name; None if no name server responds.
     - ``macs_by_address``: for each address, the MAC addresses of the other machines that answer for it.
@@ -196,7 +200,11 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class Echo:
-    """A target's reply: the ``host`` that responded and the ``source`` address that it saw, or else an ``error``."""
+    """The result of sending a test packet to a `Target`.
+
+    ``host`` is the host that responded, and ``source`` is the sender's address as that host saw it. If no host
+    responded, ``error`` gives the reason.
+    """
 
     host: str = ""
     source: str = ""

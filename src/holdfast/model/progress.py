@@ -11,8 +11,8 @@ MIN_BYTES_PER_S = 200_000
 # How often a counter may start again from zero, as it does in each phase of a recovery. Without a limit, a crash loop
 # would count as progress for ever.
 MAX_RESTARTS = 5
-# A queue of files counts as being worked on if its length changes by this much. It may also grow, because copying a
-# directory adds the directory's entries to the queue.
+# A queue of files makes progress if its length changes by this much. Growth counts too, because copying a directory
+# adds the directory's entries to the queue.
 MIN_QUEUE_CHANGE = 100
 # Rates are averages over `RATE_WINDOW_S`. They are shown once there are samples for `MIN_RATE_WINDOW_S`.
 RATE_WINDOW_S, MIN_RATE_WINDOW_S = 30.0, 2.0
@@ -98,7 +98,8 @@ class ProgressMeter:
             self._min_remaining = self._max_remaining = remaining
         is_new_minimum = remaining < self._min_remaining
         self._min_remaining = min(self._min_remaining, remaining)
-        # An amount that grows in waves falls after each peak, so it must also be below all recent samples.
+        # An amount that grows in waves reaches a new minimum after each peak. To exclude that, the amount must also
+        # be below all recent samples.
         earlier_amounts = [sample.remaining for _, sample in self._samples if sample.remaining is not None][:-1]
         return is_new_minimum and remaining < min(earlier_amounts, default=0)
 

@@ -15,8 +15,8 @@ BUILD_RUNTIME_DIR = "/run/holdfast-build"
 class Recipe:
     """The shell commands that build a release in a clean Debian system on one of the servers.
 
-    - ``home``: the directory of releases on servers. The build needs it, because installed programs contain their
-      own path.
+    - ``home``: the directory that holds the releases on servers. The build runs under the same path, because
+      installed programs contain their own path.
     - ``packages``: Debian packages that are installed for the build.
     - ``install``: commands that install the dependencies into a separate directory.
     - ``inputs``: the only files that those commands see, as name → text. All releases with the same inputs therefore
@@ -25,10 +25,11 @@ class Recipe:
     - ``environment``: the variables for the ``finish`` commands.
     - ``secrets``: the operator-set variables that all these commands may read. The others are hidden, because
       dependencies run commands of their own while they are installed.
-    - ``on_server``: whether the commands run as root on the server itself, as they create their own clean system.
+    - ``on_server``: whether the commands run as root on the server itself. This is for commands that create their own
+      clean system, such as the build of a container image.
     - ``what``: a description of the kind of project that was detected in the directory.
 
-    The field names enter the name of a release, so renaming one would change the names of all built releases.
+    The name of a release is a digest that covers these field names, so renaming a field would rename every release.
     """
 
     home: str

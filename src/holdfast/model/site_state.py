@@ -19,13 +19,11 @@ REPORTS_FOLDER = "/run/holdfast-site-reports"
 FRESH_S = 5.0
 # `site-gate DELAY_S STOP_S COMMAND…` runs a command only while this site is in charge.
 GATE_PROGRAM = "/usr/local/lib/holdfast/site-gate"
-# The keys of facts in readings. The name of a layer is appended to those that are called prefixes.
+# The keys of the facts in a reading that describe the two sites.
 TERM_FACT, SITE_FACT, WRITING_FACT, NOT_READY_FACT = "term", "site in charge", "layers that write", "not ready"
-NOT_WRITING_FACT, BEHIND_PREFIX, COMPLETE_UNTIL_PREFIX = (
-    "layers that do not write",
-    "seconds behind of ",
-    "complete until of ",
-)
+NOT_WRITING_FACT = "layers that do not write"
+# Facts that exist for each layer have a key that consists of one of these prefixes and the layer's name.
+BEHIND_PREFIX, COMPLETE_UNTIL_PREFIX = "seconds behind of ", "complete until of "
 TRANSACTIONS_PREFIX = "transactions of "
 
 
@@ -33,7 +31,7 @@ TRANSACTIONS_PREFIX = "transactions of "
 class Term:
     """A period in which one site is in charge. Of two terms, the one with the higher number is in force.
 
-    ``lost``: whether the other site was given up when the term began.
+    ``lost`` is true if the operator gave the other site up as lost when the term began.
     """
 
     number: int
@@ -47,7 +45,7 @@ class Report:
     """A member's report on its data, made during the term with the number ``term``.
 
     - ``accepts_writes``: whether the member accepts writes.
-    - ``fenced``: whether the member neither accepts writes nor can start to by itself.
+    - ``fenced``: whether the member refuses writes, and cannot start to accept them by itself.
     - ``is_following``: whether it receives changes from another member.
     - ``position``: its replication position, which is higher on a member with more data.
     - ``complete_until``: the member has everything that was written before this Unix time; 0 if that is unknown.

@@ -164,7 +164,8 @@ class Durability(StrEnum):
 class Site:
     """One of two sites, each with a complete cluster. ``vip``: its floating address, "" for none.
 
-    ``standby``: the site starts as a copy of the other one. Which site is in charge now is stored on the servers.
+    ``standby`` is true for the site that starts as a copy of the other one. It does not tell which site is in charge
+    now; only the servers know that.
     """
 
     name: str
@@ -263,8 +264,9 @@ class Spec:
     - ``imported_layers``: the applications that an import has opened to visitors.
     - ``sites``: either none or two; the standby is the last.
     - ``site`` and ``other_site``: set in the spec of one site (see `at`), which is the spec that components get.
-    - ``site_number``: the number of this site, or of the first one. Unlike `Site.standby`, it stays the same when
-      the other site is removed, so anything that outlasts an apply must be named after it.
+    - ``site_number``: the number of this site; in the spec of both sites, the number of the first. Unlike
+      `Site.standby`, it stays the same when the other site is removed, so use it in the names of stored data.
+    - ``standby_number``: the number of the standby site.
     """
 
     name: str
@@ -339,7 +341,10 @@ class Spec:
         return tuple(sorted({host for layer in self.of_kind(kind) for host in layer.hosts}))
 
     def choose_pair(self, hosts: tuple[str, ...]) -> tuple[str, ...]:
-        """Return two of ``hosts``, sorted; in two zones if possible. Those without a database are preferred."""
+        """Choose two of ``hosts``, and return them sorted.
+
+        They are in different zones if possible. Hosts without a database are preferred.
+        """
         databases = self.hosts_of("database")
         spare_hosts = [host for host in hosts if host not in databases]
         first, *others = (*spare_hosts, *reversed([host for host in hosts if host in databases]))

@@ -1,4 +1,8 @@
-"""The terms that a database offers to applications and routers, to WAL archivers, and to its leader's watcher."""
+"""The terms of a database: what its clients must know in order to use it.
+
+`SqlTerms` is for applications and routers, `WalTerms` for the archiver of its log, and `FailoverTerms` for the
+watcher that speeds up failover.
+"""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -21,9 +25,11 @@ class HttpCheck:
 
 @dataclass(frozen=True, slots=True)
 class SqlLogin:
-    """How an application connects to its database: through its own host, as the owner of the database ``account``.
+    """How an application connects to its database. It always connects through the router on its own host.
 
-    - ``leader_port`` and ``replica_port``: the ports that lead to the leader, and to the replicas.
+    - ``account``: the name of the database, which is also the name of the user that owns it.
+    - ``leader_port``: the router's port for the leader.
+    - ``replica_port``: the router's port for the replicas.
     - ``ca_file``: the file with the CA certificate for both ports; "" without TLS.
     - ``rotation_user``: the user that logs in instead of the owner while the owner's password is rotated.
     """
@@ -66,15 +72,17 @@ class SqlDialect:
     - ``create`` and ``drop``: create that namespace, and drop it with all its contents if it exists.
     - ``position``: returns the leader's write position.
     - ``has_replayed``: returns whether the queried server has reached a given position.
-    - ``insert``: adds a row (run, session, number) to the table ``ledger``. It returns the number of the leader's
-      tenure in which the row was written (or NULL), and the server's address.
-    - ``keys``: returns all those rows as ``run/session/number``, separated by spaces, and the server's address.
-    - ``compare_and_set``: updates the row ``k`` of the table ``register`` if it has the expected value. Its
-      parameters are the new value, ``k`` and the expected value. It returns the new version; if the value differed,
-      it returns 0 or no row.
+    - ``insert``: adds a row with the columns run, session and number to the table ``ledger``. It returns two values:
+      a number that identifies the current leader's term (NULL if there is none), and the server's address.
+    - ``keys``: returns two values: one text that lists all rows of ``ledger`` as ``run/session/number``, separated by
+      spaces, and the server's address.
+    - ``compare_and_set``: updates one row of the table ``register`` if the row has the expected value. Its parameters
+      are the new value, the row's key and the expected value. It returns the row's new version number. If the row had
+      another value, it returns 0 or no row.
     - ``begin_read``: begins a snapshot transaction.
-    - ``balances``: returns the balance of each row of the table ``account`` by ``id``, with the server's address.
-    - ``row_key``: for an engine that requires a primary key, a last column that statements need not name.
+    - ``balances``: returns the balances in the table ``account``, ordered by ``id``, and the server's address.
+    - ``row_key``: the definition of an automatically filled key column. It is appended to the drill's tables if the
+      engine requires every table to have a primary key.
     """
 
     driver: Literal["psycopg", "aiomysql"]
@@ -96,24 +104,26 @@ class SqlTerms(Terms):
     """An SQL server. One server leads and takes writes; the others are its replicas.
 
     - ``environment``: the variables that point applications to the database, including DATABASE_URL.
-    - ``leader`` and ``replica``: the checks for each role.
-    - ``account``: the name of a database, and of its owner, that always exist. It is for clients other than the
-      applications, each of which has its own database and user.
+    - ``leader`` and ``replica``: the checks by which a router finds the servers that have each role.
+    - ``account``: the name of a database that always exists, and of the user that owns it. Clients such as drills use
+      it; each application has a database and a user of its own instead.
     - ``secret_prefix``: the prefix of the names of the secrets that hold the users' passwords.
     - ``dialect``: the SQL for drills.
     - ``relay``: the program that adds TLS to the connections of clients that lack it; see `host/relay.py`.
     - ``dumps``: support for `holdfast app import`; None if there is none.
-    - ``dump_command``: run by root on the leader's host with a database name; prints that database as SQL.
-    - ``import_account``: a command run by root on a member's host. ``create NAME`` makes a temporary account that is
-      limited to the database of that name, with the password from stdin. ``drop NAME`` removes the account, and
-      after a trial import also the database.
-    - ``migrations``: None if the database cannot record which release has migrated it.
+    - ``dump_command``: a command that prints the database named by its argument as SQL. Root runs it on the leader's
+      host.
+    - ``import_account``: a command that root runs on a member's host. With ``create NAME`` it makes a temporary
+      account that can access only the database NAME, and reads the password from stdin. With ``drop NAME`` it removes
+      that account; after a trial import it also removes the database.
+    - ``migrations``: the program that runs migrations; None if the database cannot record which release ran them.
     - ``max_sessions``: the limit on concurrent sessions per server.
     - ``all_write``: whether several servers may report that they lead. Each client should then prefer the nearest.
-    - ``standalone_program``: runs the single server of a staging copy. ``load FOLDER ACCOUNT PASSWORD_FILE`` creates
-      the server from the output of `BackupTasks.dump`. ``serve FOLDER PORT TLS`` runs it, with TLS.crt and TLS.key.
-    - ``rotation_user``: for an engine with only one password per user. Given an account, it returns a second user
-      that has the account's privileges and its new password during a rotation.
+    - ``standalone_program``: the program for the single server of a staging copy. With ``load FOLDER ACCOUNT
+      PASSWORD_FILE`` it creates the server from the output of `BackupTasks.dump`. With ``serve FOLDER PORT PREFIX``
+      it runs the server, which uses the certificate PREFIX.crt and the key PREFIX.key.
+    - ``rotation_user``: set if the engine allows only one password per user. Given an account, it returns the name of
+      a second user, which has the account's privileges and its new password during a rotation.
     """
 
     kind: ClassVar[str] = "sql"
@@ -165,16 +175,17 @@ class WalTerms(Terms):
 class FailoverTerms(Terms):
     """A database whose leader holds a key in the dcs, described for a watcher on the same host.
 
-    - ``prefix``: the prefix of the dcs keys "leader", "sync", "config" and "members/".
+    - ``prefix``: the common prefix of the database's keys in the dcs, such as its leader key.
     - ``unit``: the database's systemd unit.
     - ``api_port``: the port of the API of the program that manages the database's failover.
-    - ``status_path`` and ``wake_path``: the paths in that API that report the status, and that wake the program.
+    - ``status_path``: the path in that API that reports the member's status.
+    - ``wake_path``: the path in that API that makes the program check the dcs at once.
     - ``pid_file``: the database's PID file.
-    - ``receiver_title``: part of the title of the process that streams from the leader.
-    - ``recovery_title``: part of the title of the process that replays the log, which runs only on a replica.
+    - ``receiver_title``: a text in the title of the process that receives the log from the leader.
+    - ``recovery_title``: a text in the title of the process that replays the log. Only a replica has that process.
     - ``login_program``: a program that logs in to the database.
     - ``socket``: the database's socket.
-    - ``ping_hex``: bytes, in hexadecimal, that the database responds to even before a login.
+    - ``ping_hex``: a message, in hexadecimal, to which the database responds even before a login.
     """
 
     kind: ClassVar[str] = "failover"

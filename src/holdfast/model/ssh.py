@@ -9,6 +9,8 @@ class Ssh:
     """The SSH settings.
 
     - ``operators``: the public keys that may log in, by name; empty if Holdfast does not manage the keys.
+    - ``key``: the path of the operator's private key; "" for the defaults of SSH.
+    - ``jump``: the jump host, if any.
     - ``has_explicit_user``: whether the cluster file sets the user. If not, ``~/.ssh/config`` may override the
       default user, root.
     """

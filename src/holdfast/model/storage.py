@@ -143,7 +143,8 @@ def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
         site_hosts = {host.name for host in spec.by_site[0].hosts}
         locations = [(host, storage) for host, storage in locations if host in site_hosts or storage]
     if spec.site_number > 1:
-        # The hosts come first to keep their numbers: in earlier versions, a standby site had no off-site storage.
+        # In earlier versions a standby site had no off-site storage, so its hosts had the first numbers. They come
+        # first here too, so that they keep those numbers.
         hosts = [host for host, _ in locations if host] or (
             _default_hosts(spec, layer) if site and site.standby else ()
         )
@@ -157,8 +158,8 @@ def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
 def offsite_folder_of(spec: Spec | None) -> str:
     """Return the folder of a site, or of a cluster, in every off-site storage; "" if there is no such storage.
 
-    Sites never share a folder. A site that was given up may go on writing, under timeline numbers that the other site
-    uses too, and would expire the other site's backups.
+    Sites never share a folder, because a site that was given up may go on writing. In a shared folder it would use
+    the same timeline numbers as the other site, and would expire the other site's backups.
     """
     if not spec or not any(entry.offsite for layer in spec.of_kind("backup") for entry in BackupOptions.of(layer).to):
         return ""
@@ -174,9 +175,10 @@ def _default_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def exposed_hosts(spec: Spec) -> frozenset[str]:
-    """Return the hosts that visitors or applications reach, and that the cluster file keeps apart from the databases.
+    """Return the hosts that visitors or applications can reach and that run no database.
 
-    A repository on such a host would end that separation, because databases trust the host that keeps their backups.
+    The cluster file has separated these hosts from the databases. A repository on one of them would undo that,
+    because a database trusts the host that keeps its backups.
     """
     databases = spec.hosts_of("database")
     reachable_hosts = (host for kind in ("edge", "app", "cache", "files") for host in spec.hosts_of(kind))

@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-# Prefixes of vault keys. Under the first is each host's lock-out token, under the second each `LostHost`.
+# The prefixes of the vault keys for each host's lock-out token, and for each `LostHost`.
 TOKEN_PREFIX, LOST_HOST_PREFIX = "lockout/", "vault/lost/"
 
 
@@ -26,9 +26,9 @@ class LostHost:
     """A host that was given up. The field names are keys in the vault.
 
     - ``address``: where other hosts reach it without a tunnel.
-    - ``tokens``: its lock-out tokens; there are several during a rotation. Only the host and the vault knew them.
-      Now they are public, and prove to that one machine that an operator gave it up. A successor with the same name
-      and address has another token.
+    - ``tokens``: its lock-out tokens; there are several during a rotation. A token is a secret between the host and
+      the vault until the host is given up. It is then published, which proves to that machine that an operator has
+      given it up. A new machine with the same name and address is not affected, because it gets another token.
     - ``since``: the Unix time at which it was given up.
     """
 

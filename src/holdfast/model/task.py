@@ -22,8 +22,8 @@ class Task:
       none, the task is done: it is not run (again), and the next task may begin.
     - ``timeout_s``: the command is ended after this time.
     - ``low_priority``: whether it runs at lower priority than everything that serves customers.
-    - ``always_runs``: whether it runs even if no member is pending. This is needed if an earlier step undoes the
-      result that the readings show.
+    - ``always_runs``: whether it runs even if no member is pending. This is needed if the readings may show a result
+      that an earlier step of the operation has made worthless, such as a backup from before a restore.
     """
 
     member: Member
@@ -45,7 +45,7 @@ def until_role_left(member: Member, *roles: str) -> Pending:
 
 
 def possible_leaders(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tuple[Member, ...]:
-    """Return the members that may be the leader unnoticed.
+    """Return the members that may be the leader although their readings do not show it.
 
     These are the members whose probes timed out, provided that no member reports one of the leading ``roles``.
     """

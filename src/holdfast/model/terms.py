@@ -1,4 +1,4 @@
-"""Terms: for each kind of service, the details that its clients need. Engines connect by these, never by name."""
+"""Terms: for each kind of service, the details that its clients need. Engines never name each other."""
 
 from dataclasses import dataclass
 from typing import ClassVar
@@ -32,11 +32,14 @@ class DcsTerms(Terms):
 
 
 class LockTerms(Terms):
-    """A lock in the dcs for each application that `needs_dcs`, without access to anything else there.
+    """A service that gives each application one lock in the dcs, but no access to anything else there.
 
-    Clients post JSON that has the name of their layer under "lock". ``/take`` also needs "lease_s", and ``/renew``
-    and ``/release`` need the "lease". ``/read`` and ``/write`` access a stored value by its "name" and "text". The
-    stored value "host" names the holder of the lock.
+    Clients post a JSON object whose key "lock" is the name of their layer. The paths need these additional keys:
+
+    - ``/take``: "lease_s", the duration of the lease.
+    - ``/renew`` and ``/release``: "lease", the ID of the lease.
+    - ``/read``: "name", the name of a value that is stored with the lock. The value "host" names the lock's holder.
+    - ``/write``: "name", and the new "text" of that value.
     """
 
     kind: ClassVar[str] = "lock"
@@ -46,7 +49,8 @@ class LockTerms(Terms):
 class CacheTerms(Terms):
     """A cache with one primary. ``secret``: the name of the password.
 
-    ``checks``: requests to send over TLS, each with the start of the response that only the primary gives.
+    ``checks`` identify the primary. Each is a pair of a request, which is sent over TLS, and the start of the
+    response that the primary gives to it.
     """
 
     kind: ClassVar[str] = "cache"
@@ -64,9 +68,10 @@ class CacheShardTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class LocalSqlTerms(Terms):
-    """A route to a database's leader, and through ``replica_port`` to its replicas, for clients on the same host.
+    """A router through which clients on the same host reach a database.
 
-    ``plain_ports``: the same two routes for clients without TLS; empty if no application needs them.
+    The port of the offer leads to the leader, and ``replica_port`` to the replicas. ``plain_ports`` holds two more
+    ports with the same destinations for clients without TLS; it is empty if no application needs them.
     """
 
     kind: ClassVar[str] = "local-sql"

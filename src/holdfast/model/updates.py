@@ -16,7 +16,10 @@ _CHANGE = re.compile(r"(?:Inst|Remv) (\S+)(?: \[([^]]+)\])?(?: \((\S+) (.*))?")
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """A change of one package. ``old`` is "" for a package that is added, ``new`` for one that is removed."""
+    """A change of one package from the version ``old`` to the version ``new``.
+
+    ``old`` is "" if the package is being added, and ``new`` is "" if it is being removed.
+    """
 
     name: str
     old: str
