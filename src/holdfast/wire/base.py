@@ -33,7 +33,7 @@ class RefusedError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """The SSH connection settings of a machine. ``known_keys_file`` is the file of previously seen host keys.
+    """The SSH connection settings of a machine.
 
     - ``host``: the host's name in the cluster file.
     - ``address``: its cluster address, under which its host key is stored.
@@ -86,9 +86,10 @@ class Wire(Protocol):
         """Like `lines`, but yield the bytes of standard output as they arrive."""
 
     def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
-        """Send a request to a command that serves requests in turn, and yield its response up to an empty line.
+        """Send a request to a command that answers one request after another, and yield the lines of its response.
 
-        The process may be reused for the next request. Raises WireError, also when the command fails.
+        An empty line ends the response, and the process may be reused for the next request. Raises WireError, also
+        when the command fails.
         """
 
     async def forward(self, port: int, address: str = "127.0.0.1") -> int:

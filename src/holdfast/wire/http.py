@@ -56,8 +56,8 @@ class HttpClient:
 
     After a failure all connections are replaced, because a floating address may have moved away from their machine.
     - ``ca``: the CA certificate with which the server is verified.
-    - ``renewal_s``: the minimum time between two such replacements. A new handshake for every request would keep busy
-      machines overloaded.
+    - ``renewal_s``: the minimum time between two such replacements. Without it, an overloaded machine would get a
+      new TLS handshake for every failed request, and would stay overloaded.
     - ``host_header``: the Host header, for when the address alone does not identify the website.
     - ``max_connections``: the limit for concurrent connections; 0 means no limit.
     """

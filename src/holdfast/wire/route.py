@@ -14,9 +14,9 @@ from typing import Any
 from holdfast.wire.base import Address
 from holdfast.wire.client import asyncssh
 
-# Detects a dead host early: TCP responds within a round trip, even when sshd is busy.
+# The timeout for the TCP connection. It can be short, because the kernel responds at once even when sshd is busy.
 DIAL_TIMEOUT_S = 3.0
-# OpenSSH uses whichever of these comes first.
+# If its configuration has both of these keywords, OpenSSH uses the one that comes first.
 _PROXY_KEYWORDS = ("ProxyJump", "ProxyCommand")
 # The proxy must not prompt, as nobody would see it. Nor may it become a control master for other connections, because
 # it is killed when ours ends.
@@ -40,8 +40,8 @@ class ProxyError(Exception):
 def find_route(address: Address) -> Route:
     """Return the route to a machine. Raises ValueError or OSError if ``~/.ssh/config`` cannot be read.
 
-    The user and jump host in the cluster file take precedence over ``~/.ssh/config``. The port does not: the cluster
-    file gives the port on which sshd listens, but a router may forward a different port to it.
+    The user and jump host in the cluster file take precedence over ``~/.ssh/config``. The port in the cluster file
+    does not, because it is the port on which sshd listens, and a router may forward a different port to that one.
     """
     if address.in_lab:
         return Route(address.destination, address.port, address.user or "root")

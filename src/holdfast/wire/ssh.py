@@ -290,7 +290,8 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
 def _host_key_algorithms(address: Address) -> str | tuple[()]:
     """Return the host key algorithms to request.
 
-    Ed25519 is preferred, unless version 0.1 stored a key of another type; then the library's default order applies.
+    Ed25519 is preferred. However, an earlier version of Holdfast may have stored a key of another type. The library's
+    default order then applies, so that the server presents that key again.
     """
     key_type = KnownKeys(address.known_keys_file).get(address.address).partition(" ")[0]
     return _ED25519_FIRST if address.host_key or key_type in ("", "ssh-ed25519") else ()
@@ -339,7 +340,8 @@ def _restrict_to_listed_keys(address: Address, options: Mapping[str, Any]) -> di
     allowed_public_keys = [b64decode(line.split()[1]) for line in address.allowed_keys]
     defaults = asyncssh.SSHClientConnectionOptions(**options)
     allowed_pairs = [pair for pair in defaults.client_keys or () if pair.public_data in allowed_public_keys]
-    # An empty list would select the default key files, and None would disable the agent too. So pass a dummy key.
+    # If no key file is allowed, pass a dummy key. An empty list would select the default key files, and None would
+    # also disable the agent.
     return {
         **options,
         "client_keys": allowed_pairs or [asyncssh.generate_private_key("ssh-ed25519")],
