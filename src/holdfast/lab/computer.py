@@ -34,7 +34,7 @@ KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 PRIVATE_MOUNTS = ("unshare", "--mount", "--propagation", "private", "--")
 
 # The start of a script for such a namespace. It mounts cgroup v2, which some computers mount elsewhere or not at all.
-# A new mount changes options such as nsdelegate system-wide, so the script repeats the current options.
+# Options such as nsdelegate apply to the whole system, so the script mounts with the options that are in force.
 MOUNT_CGROUPS = """
 set -eu
 if [ ! -w /sys/fs/cgroup/cgroup.subtree_control ]; then

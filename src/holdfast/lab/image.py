@@ -263,7 +263,7 @@ def _build(target: ImageContents, parent: str, argv: Sequence[str], say: Say) ->
         raise LabError(f"building the machine image failed (full log: {log}):\n{extract_errors(log.read_text())}")
     metadata = {"parent": parent, "packages": sorted(target.packages), "commands": sorted(target.commands)}
     (draft / METADATA_FILE).write_text(json.dumps(metadata))
-    # If an image of this name exists, it is unusable: it is only rebuilt when one of its lower layers is missing.
+    # An image of this name may exist already. It is then being rebuilt because one of its lower layers is missing.
     shutil.rmtree(IMAGES / target.name, ignore_errors=True)
     # A crash of this computer must not leave an image that looks complete but has empty files.
     os.sync()

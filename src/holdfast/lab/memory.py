@@ -1,8 +1,8 @@
 """Make a machine run out of memory: `python -m holdfast.lab.memory VERB LAB HOST`.
 
-``set_limit`` caps a machine at the memory that it currently uses, not counting its page cache. The kernel then
-behaves as on a server: it reclaims memory, and the OOM killer kills processes of that machine. ``lift_limit`` lifts
-the limit. ``format_counters`` prints how often the machine has hit the limit, and how many processes were killed.
+The verb "limit" caps a machine at the memory that it currently uses, not counting its page cache. The kernel then
+behaves as on a server: it reclaims memory, and the OOM killer kills processes of that machine. The verb "free" lifts
+the limit. The verb "show" prints how often the machine has hit the limit, and how many processes were killed.
 """
 
 from collections.abc import Sequence
@@ -17,7 +17,7 @@ from holdfast.lab.processes import machine_directory
 
 CGROUPS = Path("/sys/fs/cgroup")
 # Two files in a machine's directory. CGROUP_FILE has the path of its memory cgroup, if this computer uses cgroup v1
-# for memory. BASELINE_FILE exists while a limit is set, and has the values that `_read_counters` gave before.
+# for memory. BASELINE_FILE exists while a limit is set, and has the counters from before the limit was set.
 CGROUP_FILE, BASELINE_FILE = "memory-cgroup", "memory-limited"
 # The headroom under the limit: less than a new Python process needs.
 SPARE_BYTES = 4 * 2**20

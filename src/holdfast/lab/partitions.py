@@ -200,7 +200,7 @@ def drop_all_frames(plan: LabPlan, host: str) -> DropTable:
 def drop_random_frames(plan: LabPlan, hosts: Sequence[str], percent: int) -> DropTable:
     """Drop ``percent`` of the frames to and from ``hosts``. Raises LabError unless ``percent`` is from 1 to 100.
 
-    A frame from one of these hosts to another is exposed to the loss only once.
+    A frame from one of these hosts to another is dropped with the same probability as any other frame.
     """
     if not 0 < percent <= 100:
         raise LabError(f"cannot lose {percent} % of all frames: the percentage must be from 1 to 100")

@@ -122,7 +122,10 @@ def table_name(lab: str) -> str:
 
 
 def machine_id(lab: str, host: str) -> str:
-    """Return a machine ID that is unique across labs, and short enough that nspawn does not truncate `vb-NAME`."""
+    """Return a machine ID that is unique across labs.
+
+    It is short because nspawn names the machine's network link `vb-ID`, and would truncate a longer name.
+    """
     return short_hash(f"{lab}/{host}")
 
 

@@ -1,7 +1,9 @@
 """A standalone command with which faults cut the power: `python -m holdfast.lab.power VERB LAB HOST...`.
 
-VERB is ``off``; ``snapshot`` or ``revert``, which also save or reset the disks; or ``show``, which prints ``off`` if
-all the machines are off, else ``on``. The module imports little, to keep the time of the cut precise.
+The verb "off" cuts the power. "snapshot" and "revert" do that too, and then save or reset the disks. "show" changes
+nothing. Each verb prints "off" if all the machines are off, and otherwise "on".
+
+The module has few imports, so that it starts quickly and the time of the cut is precise.
 """
 
 import os

@@ -9,7 +9,7 @@ from holdfast.lab.computer import LABS
 
 # The nspawn option that identifies a machine.
 ROOT_OPTION = b"--directory="
-# The polling interval and the timeout for a process whose command line is empty.
+# How often, and for how long, `read_cmdline` retries if a command line is empty.
 POLL_S, TIMEOUT_S = 0.005, 1.0
 
 

@@ -20,9 +20,9 @@ from holdfast.lab.computer import LABS, Say, module_argv, run, run_unchecked, st
 from holdfast.lab.plan import LabPlan, bridge_mac, bridge_name, link_name, router_name, serialize_plan
 from holdfast.lab.provider_rules import OUTSIDE_LINK, UPLINK
 
-# New namespaces inherit some settings from this computer, so set them explicitly. A machine expects all addresses of
-# its public block to be on its link. With proxy_arp it can still reach those that are not in the lab, such as a
-# package mirror.
+# New namespaces inherit some settings from this computer, so set them explicitly. proxy_arp is needed because a
+# machine expects all addresses of its public block to be on its link. Without it, the machine could not reach a real
+# host in that block, such as a package mirror.
 SYSCTL_SCRIPT = """
 set -eu
 cd /proc/sys/net
@@ -39,8 +39,8 @@ def ensure(plan: LabPlan, say: Say) -> None:
     for name in (provider_netns, outside_netns):
         if not namespaces.exists(name):
             run(["ip", "netns", "add", name])
-    # From the outside namespace, this computer's network cannot be configured. But if the caller is in there, the lab
-    # exists, and so does its uplink.
+    # A caller in the outside namespace cannot configure this computer's network. It need not, because the lab and its
+    # uplink exist already if the caller could enter that namespace.
     if not namespaces.is_current(outside_netns):
         _ensure_uplink(plan, say)
     mac = bridge_mac(plan.name)

@@ -1,7 +1,10 @@
 """Throttle the disk of a lab machine: `python -m holdfast.lab.slow_disk VERB LAB HOST`.
 
-Verb "slow" takes the writes per second, and "free" removes the limit. "show" prints the current limit (0 for none)
-and the seconds that a small synchronous write took. "hang" blocks all writes; "hangs" then prints "yes".
+- "slow" limits the disk to the number of writes per second that follows HOST.
+- "show" prints the current limit (0 for none), and the seconds that a small synchronous write took.
+- "hang" blocks all writes.
+- "hangs" prints "yes" if all writes are blocked, and otherwise "no".
+- "free" removes any limit.
 
 The limit applies in the block layer, to all writers of the loop device. A limit on the machine's own control group
 would miss the writes of the file system's journal, which are the ones that a sync waits for.

@@ -14,7 +14,8 @@ from holdfast.lab.topology import addresses_of
 LATENCY_S = 0.2
 MOVE_DURATION_S = 3.0
 REFUSE_EVERY = 3
-# The part of the hourly quota that other programs have left. It refills by one request a second, as at Hetzner.
+# The number of requests that are available. It is far below a real hourly quota, as if other programs had used the
+# rest. One request is added every second, as at Hetzner.
 REQUEST_QUOTA = 60
 
 
