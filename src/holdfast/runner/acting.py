@@ -1,4 +1,7 @@
-"""Apply parts on several hosts concurrently. `converge.py` decides which parts, and when."""
+"""Send parts of the design to several hosts concurrently, and have the hosts apply them.
+
+`converge.py` decides which parts are sent, and when.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Mapping
@@ -27,7 +30,7 @@ async def act_on_hosts(
 ) -> None:
     """Apply parts on several hosts concurrently, and restart each member's units in ``units_to_restart``.
 
-    Failures raise RunError after all hosts have finished.
+    If any host fails, RunError is raised after all hosts have finished.
     """
 
     async def act_on_host(host: str, members: list[tuple[Member, list[Part]]]) -> None:
@@ -48,7 +51,11 @@ async def act_on_hosts(
 
 
 async def run_concurrently(work: Mapping[str, Awaitable[None]]) -> None:
-    """Await each host's work. Failures raise RunError only after all have finished, so no host is interrupted."""
+    """Await the work of all hosts concurrently. ``work`` is keyed by host name.
+
+    A failure on one host does not interrupt the others. When all have finished, a single RunError reports the
+    failures, and names hosts with the same reason together.
+    """
     results = await asyncio.gather(*work.values(), return_exceptions=True)
     hosts_by_reason: dict[str, list[str]] = {}
     for host, result in zip(work, results, strict=True):
@@ -75,7 +82,11 @@ async def _unpack(ctx: RunContext, host: str, archive: Archive) -> None:
 
 
 async def act(ctx: RunContext, host: str, wire: Wire, request: dict[str, Any]) -> None:
-    """Send one ``act`` request and report its events. Raises RunError with the host and the reason."""
+    """Have a host make the changes in ``request`` (see `onhost/act.py`), and report its progress to the operator.
+
+    Raises RunError with the host and the reason. If the failure occurred while a unit was being started, the message
+    includes the last error from that unit's journal.
+    """
     full_request = {"remove": [], "stop": [], "members": [], "vault": ctx.vault_id, "version": __version__} | request
     starting_unit = ""
     try:

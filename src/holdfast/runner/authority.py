@@ -92,7 +92,7 @@ def constrain_authority(
 
 
 def cross_sign(newer: CertifiedKey, authority: CertifiedKey, now: datetime) -> str:
-    """Return the certificate of a newer CA as signed by an older one (cross-signed).
+    """Return the certificate of the CA ``newer``, cross-signed by the older CA ``authority``.
 
     With it in the chain, clients that trust only the older CA accept the newer CA's certificates.
     """

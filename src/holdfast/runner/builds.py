@@ -21,7 +21,8 @@ from holdfast.runner.releases import Releases, SplitTree, Tree, is_piece, pack, 
 from holdfast.runner.send_archive import EventCallback, send_pieces
 from holdfast.wire.base import Wire, single_chunk
 
-# A build's output goes to all other servers, so a compromised server must not be able to reach them through it.
+# A build's output is delivered to all other servers. It is checked first, so that a compromised build server cannot
+# attack them with it.
 COMPROMISE_WARNING = "the build was discarded. Check that server for a compromise before you build there again"
 
 
@@ -57,8 +58,8 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
     secret_names = {text: name for name, text in job.secret_variables.items()}
     request = asdict(job.recipe) | folders | selection | {"secret_variables": environment}
     with ExitStack() as stack:
-        # ExitStack stores the files in reverse order. The release is opened first and stored last, so it exists only
-        # once all of its pieces do.
+        # Each file enters the store when it is closed, and ExitStack closes them in reverse order. The release is
+        # opened first, so it appears in the store only after all of its pieces.
         files: dict[str, BinaryIO] = {}
         try:
             source_folder = f"{FOLDER}/sources/{Path(job.recipe.home).name}/next"
@@ -84,8 +85,8 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
         for output_name, file in files.items():
             file.flush()
             path = Path(file.name)
-            # A release's hosts, including the build server, receive every piece that it lists. So it must not list a
-            # piece of another application.
+            # Every host of a release, including the build server, receives the pieces that the release lists. A
+            # compromised server could thus obtain another application's files by listing their pieces.
             allowed_pieces = job.known_pieces | files.keys() if output_name == "release" else frozenset()
             is_valid = pieces_of(path) <= allowed_pieces if output_name in digests else is_piece(output_name, path)
             if not is_valid:

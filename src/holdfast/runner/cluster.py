@@ -53,9 +53,10 @@ from holdfast.runner.version import OBSOLETE_VERSION, refuse_newer
 
 NO_ALERTS = "this cluster sends no alerts: add metrics: {} under layers, and apply"
 NO_ALERT_RECEIVER = "alerts have no receiver: add one under alerts in the metrics layer, and apply"
-# Alerts are grouped before they are sent, and a receiver may be slow to reject one.
+# The timeout of a test alert. It is long because alerts wait to be grouped, and a receiver may be slow to reject one.
 ALERT_TIMEOUT_S = 90.0
-# A plan younger than this is not made again under the lock. A colleague's change is detected regardless.
+# Once the lock is held, a plan is normally made again and compared. That is skipped for a plan younger than this;
+# the stamp of the cluster's state still reveals a colleague's change.
 FRESH_PLAN_S = 2.0
 
 
@@ -105,7 +106,8 @@ class Cluster:
 
     async def status(self, thorough: bool = False) -> Status:
         """Return the current status, with the root causes of problems; ``thorough``: see `with_root_causes`."""
-        # Rendering these pages is slow, and needless here: drift is found by the digests in the servers' ledgers.
+        # Rendering the console's picture and runbook is slow. A status does not need their contents, because it finds
+        # drift by the digests in the servers' ledgers.
         values = replace(self, render_local_values=lambda: {PICTURE: "", RUNBOOK: ""})._values
         async with self.connected() as fleet:
             readings = await survey(self.design, fleet)
@@ -272,13 +274,13 @@ class Cluster:
         forget_layout(self.vault.path.parent)
 
     async def _recheck_plan(self, ctx: RunContext, plan: Plan) -> Plan:
-        fresh = await self._plan_on(ctx.fleet)
-        if failures := [f"{host}: {reason}" for host, reason in fresh.unreachable.items()]:
+        fresh_plan = await self._plan_on(ctx.fleet)
+        if failures := [f"{host}: {reason}" for host, reason in fresh_plan.unreachable.items()]:
             # The fresh plan lacks the changes of these hosts, although they may still be needed.
             raise UnreachableError("\n".join([*failures, "the plan could not be checked, so nothing was changed"]))
-        if fresh.fingerprint != plan.fingerprint:
-            raise StalePlanError(describe_stale_plan(plan, fresh))
-        return fresh
+        if fresh_plan.fingerprint != plan.fingerprint:
+            raise StalePlanError(describe_stale_plan(plan, fresh_plan))
+        return fresh_plan
 
     async def _converge(self, ctx: RunContext, plan: Plan, command: str, before_changes: Callable[[], None]) -> None:
         # In a thread: packing a large release takes longer than the lock survives without a heartbeat.
@@ -301,7 +303,7 @@ class Cluster:
     async def begin_run(self, run: Run, command: str) -> AsyncIterator[RunContext]:
         """Take the lock and yield the context of a run. Raises LockedError, UnreachableError, RunError."""
 
-        def tell(event: Event) -> None:
+        def report(event: Event) -> None:
             run.append_event(event)
             self.on_event(event)
 
@@ -310,14 +312,14 @@ class Cluster:
                 raise UnreachableError(
                     "; ".join(fleet.unreachable.values()) + "; nothing was changed (see --without)"
                 )
-            # Every operation ends by writing this folder's state over that of the servers.
+            # Refuse to work from an outdated state, because every operation ends by overwriting the servers' copies.
             stamps = [listing["stamp"] for listing in (await state.list_server_states(fleet)).values()]
             state.refuse_stale(stamps, self.vault.path.parent)
             values = self._values()
             archive_path = Releases.beside(self.file).archive_path
             secret_names = self.vault.secret_names()
             ctx = RunContext(
-                self.design, fleet, values, self.vault.id, archive_path, tell, self.gate_timeout_s, secret_names
+                self.design, fleet, values, self.vault.id, archive_path, report, self.gate_timeout_s, secret_names
             )
             for host, task in running_tasks.items():
                 await remote_tasks.follow(ctx, host, task)
@@ -325,7 +327,7 @@ class Cluster:
                 yield ctx
             except RunError as error:
                 if stamps:
-                    # Colleagues must find failures in the history, too.
+                    # Save the failed run on the servers, so that other operators see it in the history.
                     run.end(f"failed: {error}")
                     await self.save_state(ctx, command)
                 raise
@@ -356,14 +358,14 @@ class Cluster:
         plan = make_plan(self.design, host_states, unreachable, self.vault.secret_names())
         moves = await self._transition().check_and_describe(fleet, host_states)
         plan = replace(plan, moves=moves, notes=(*plan.notes, *await find_mail_left_behind(plan, fleet)))
-        restarted = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)
-        return (
-            with_roles(plan, self.design, await observe_roles(self.design, fleet, restarted)) if restarted else plan
-        )
+        restarted_members = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)
+        if not restarted_members:
+            return plan
+        return with_roles(plan, self.design, await observe_roles(self.design, fleet, restarted_members))
 
     def _transition(self) -> Transition:
-        reach = self.connect_former_host or (lambda host: self.connect(host.name))
-        return transition_to(self.design, self.vault.path.parent, self.excluded_hosts, reach)
+        connect = self.connect_former_host or (lambda host: self.connect(host.name))
+        return transition_to(self.design, self.vault.path.parent, self.excluded_hosts, connect)
 
     def _values(self, design: Design | None = None) -> dict[str, str]:
         return {**self.vault.values_for(design or self.design, authority.now()), **self.render_local_values()}

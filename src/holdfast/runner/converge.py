@@ -136,7 +136,7 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: 
         if not changes:
             await wait_for(ctx, changed_members)
             return
-        # A step may have been deferred until the member has a full copy of its data.
+        # Wait for members that are copying their data, because they defer their steps until the copy is complete.
         await wait_for(ctx, changed_members, members_receiving_copy)
         completed_keys = find_completed_once_keys(ctx.design, members, changes)
         if pending_once := find_pending_once_parts(ctx.design, changes, completed_keys):
@@ -156,7 +156,8 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: 
         # Interrupt no member while one that was just changed is unhealthy.
         await wait_for(ctx, (member for member in changed_members if member not in changes))
         for member in serial_members:
-            # Look again: a leader that has to restart before its replicas was already changed with the first.
+            # Compare again. If a leader has to restart before its replicas, the change of the first replica has
+            # already done that.
             if remaining := (await fetch_current_changes(ctx, (member,))).get(member):
                 await _change_alone(ctx, member, select_due_changes(ctx.design, member, remaining))
     recurring = "; ".join(change.description for pending in changes.values() for change in pending)

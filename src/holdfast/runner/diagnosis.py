@@ -10,8 +10,8 @@ from holdfast.model.diagnosis import Diagnosis, Event, Rank, Symptom
 from holdfast.model.grouping import group_by_key
 from holdfast.model.logs import LogLine
 
-# Events less than OUTAGE_GAP apart belong to one outage. The failure or silence of a machine or process is logged at
-# once, so it already begins a new outage after NEW_CAUSE_GAP.
+# Events less than OUTAGE_GAP apart belong to one outage. An event that can be a cause, such as the failure of a
+# machine or a process, begins a new outage after the shorter NEW_CAUSE_GAP, because causes are logged without delay.
 OUTAGE_GAP, NEW_CAUSE_GAP = timedelta(seconds=60), timedelta(seconds=15)
 # An unreachable host that logs nothing for this long is frozen; if it keeps logging, its network has failed.
 FREEZE_THRESHOLD = timedelta(seconds=6)
@@ -53,7 +53,10 @@ def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near_time: d
 
 
 def _is_explained(report: ReportedEvent, cause: ReportedEvent) -> bool:
-    """Return whether a failed machine explains an event: the event is about it, or only that machine logged it."""
+    """Return whether the cause is a failed machine that makes an event not worth listing.
+
+    That is the case if the event is about that machine, or if only that machine has logged it.
+    """
     host = cause.event.host
     return cause.rank is Rank.MACHINE and (report.event.host == host or report.reporters <= {host})
 

@@ -25,11 +25,12 @@ from holdfast.wire.base import WireError
 
 # How long a changed member may stay unhealthy without making progress, unless `--timeout` is given.
 TIMEOUT_S = 180.0
-# The same limit for a plain restart or a switchover, and for a switch to the other site.
+# Restarts and switchovers use RESTART_TIMEOUT_S instead, and a switch to the other site SITE_SWITCH_TIMEOUT_S.
 RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 60.0, 120.0
 # Most members are back within a second or two, so a gate polls more often at first.
 PAUSE_S, FIRST_PAUSE_S, FAST_POLLING_S = 0.5, 0.1, 2.0
-# For a member that stays unhealthy: how many journal lines are shown, how many searched, and their maximum length.
+# If a member stays unhealthy, the LAST_LINES of its journal are shown, cut to LINE_LENGTH characters. The last
+# SEARCHED_LINES are searched for an error.
 LAST_LINES, SEARCHED_LINES, LINE_LENGTH = 12, 1000, 500
 
 
@@ -82,13 +83,13 @@ async def wait_for(
 
     Raises GateError with the reason and the last journal lines.
     """
-    watched = tuple(members)
-    if not watched:
+    watched_members = tuple(members)
+    if not watched_members:
         return {}
     started_s = time.monotonic()
     gate_clock, last_summary = GateClock(ctx.gate_timeout_s, started_s), ""
     while True:
-        readings = await observe_members(ctx, watched)
+        readings = await observe_members(ctx, watched_members)
         pending = {member: readings[member] for member in select_pending(readings)}
         if not pending:
             return readings

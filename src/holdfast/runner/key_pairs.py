@@ -34,8 +34,8 @@ async def fetch_public_keys(design: Design, fleet: Fleet, known_keys: Mapping[st
     async def fetch_keys(host: str, wire: Wire) -> dict[str, str]:
         host_keys = {}
         for pair in _key_pairs_on(design, host):
-            # A new host lacks the program. env reports that with exit code 127, whereas sudo exits with 1 as for any
-            # error.
+            # A new host lacks the program. Run it through env, which reports that with exit code 127; sudo would exit
+            # with 1, as it does for any other error.
             output = await wire.run(("env", *pair.show_argv), timeout_s=TIMEOUT_S)
             keys = output.stdout.split()
             if len(keys) > MAX_KEYS or not all(map(_KEY.fullmatch, keys)):

@@ -14,7 +14,7 @@ from holdfast.runner.vault import LAB_KEY_FILE, make_private_folder
 HOST_KEYS, LAYOUT = "known_hosts.json", "layout.json"
 FORMER_LAB = "former-lab"
 LAB_COPY_HINT = "a lab needs a folder of its own: holdfast lab copy FOLDER"
-# These commands change nothing, and record a run even if no server was ever set up.
+# A run of these commands does not show that real servers were changed, because the commands only observe.
 _OBSERVING_VERBS = ("audit", "drill", "load", "prove")
 # These folders stay when a lab is removed: reports and vulnerability lists hold no secret and are never deployed.
 _OUTLIVES_LAB = ("runs", "lists", FORMER_LAB)
@@ -69,7 +69,7 @@ def retire_lab_state(folder: Path) -> bool:
     kept_names = (*_OUTLIVES_LAB, key.parent.name, *(() if has_lab(folder) else (HOST_KEYS,)))
     is_real = has_changed_real_servers(folder)
     entries = [] if is_real else [path for path in folder.resolve().iterdir() if path.name not in kept_names]
-    # The files that mark the state as a lab's go last, so that an interrupted command can be repeated.
+    # ca.crt and the SSH key mark the state as a lab's. They go last, so that an interrupted command can be repeated.
     for path in sorted(entries, key=lambda path: path.name == "ca.crt"):
         target = path.parent / FORMER_LAB / path.name
         make_private_folder(target.parent)

@@ -19,7 +19,7 @@ from holdfast.runner.vault import FOLDER, make_private_folder
 from holdfast.runner.version import refuse_newer
 from holdfast.wire.base import Wire
 
-# Far below the 30 s without a heartbeat after which a server releases the lock (`runner/onhost/hold.py`).
+# The interval between heartbeats. A server releases the lock after 30 s without one (`runner/onhost/hold.py`).
 HEARTBEAT_S = 5.0
 
 
@@ -33,7 +33,7 @@ class LockedError(KnownError):
 async def locked(fleet: Fleet, command: str) -> AsyncIterator[dict[str, Data]]:
     """Hold the lock on every server while the block runs. Raises LockedError.
 
-    Yields, by host, the task that an interrupted run of the same command left running.
+    If an interrupted run of the same command has left tasks running, they are yielded, keyed by host.
     """
     async with AsyncExitStack() as stack:
         wires = sorted(fleet.wires.items())

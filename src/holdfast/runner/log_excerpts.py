@@ -15,7 +15,7 @@ _ROUTINE = re.compile(
     r"Deactivated successfully|Start request repeated|"
     r"Killing process|State '.*' timed out|Unit process .* remains|Found left-over process"
 )
-# Any engine logs these when it or its peers are stopped, so they do not explain its own failure.
+# An engine logs these messages whenever it or one of its peers is stopped, so they explain no failure.
 _CONSEQUENCE = re.compile(
     r"starting up|shutting down|terminating connection|administrator command|not yet accepting|"
     r"check (the )?(server )?logs?|examine the log|see .* for details|received .*signal|exiting now|"

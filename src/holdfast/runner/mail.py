@@ -18,7 +18,7 @@ from holdfast.runner.fleet import Fleet
 from holdfast.runner.plan import Plan
 from holdfast.wire.base import WireError
 
-# The slowest case is a mail service that does not answer.
+# The timeout for a relay's commands. It must allow for a test mail to a mail service that does not answer.
 TIMEOUT_S = 180.0
 NO_MAIL = "no application of this cluster has mail: name your mail service under mail in the cluster file, and apply"
 # A host, and a mail in its queue.

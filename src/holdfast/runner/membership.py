@@ -80,8 +80,8 @@ def non_interrupting_parts(
 ) -> list[Part]:
     """Return the changed parts of a member that need at most a reload, and the running units that may be reloaded.
 
-    With ``is_group_growing``, the units that the member has yet to start are included. A single member runs no
-    voting service, so without them the first new member would wait in vain for a quorum.
+    With ``is_group_growing``, the units that the member has yet to start are included too. A member that has been
+    alone runs no voting service yet, and the first new member cannot reach a quorum until that service runs.
     """
     effects = {change.key: change.effect for change in changes}
 
@@ -119,11 +119,11 @@ async def leave(ctx: RunContext, phase: Phase) -> None:
             continue
         readings = await observe_members(ctx, members)
         leaders = members_in_roles(readings, design.components[name].leading.roles)
-        # Unreachable members go first, because each vote that they keep counts against the quorum.
-        ordered = sorted(members, key=lambda member: (member.host in ctx.fleet.wires, member in leaders, member))
-        for retired_count, member in enumerate(ordered):
+        # Unreachable members go first: as long as they belong to the group, their missing votes endanger the quorum.
+        order = sorted(members, key=lambda member: (member.host in ctx.fleet.wires, member in leaders, member))
+        for retired_count, member in enumerate(order):
             await _retire(ctx, phase, member, readings[member], len(design.members_of(name)) - retired_count)
-    # This comes last, because a leaving host can do harm until its members have stopped.
+    # Undo any fencing of the leaving hosts last, because such a host can do harm until its members have stopped.
     for host, argv in list_forget_commands(phase):
         if host in ctx.fleet.wires:
             await ctx.fleet.run(host, argv, COMMAND_TIMEOUT_S)

@@ -38,7 +38,7 @@ class MatchRelease:
     """A step that matches an application's release to its restored data; a no-op if they match already.
 
     - ``release``: the live release.
-    - ``roll_back_to``: takes the release that fits the data, selects it, and returns the design with that release. It
+    - ``roll_back_to``: a function that selects the given release, and returns the design with that release. It
       returns None if the operator wants no rollback or the release is gone; the live release then migrates the data
       again.
 
@@ -68,7 +68,8 @@ class Patch:
 class Operation:
     """An ordered list of steps: tasks from components, restarts, and plans that bring the servers to the design.
 
-    ``command`` holds the arguments after ``holdfast``; a second run uses them to find the first run's work.
+    ``command`` is the command line after ``holdfast``. If the operation is interrupted, a run with the same command
+    line resumes it.
     ``planned_s`` is the monotonic time at which the plan was made; a very recent plan is not made again.
     """
 

@@ -1,4 +1,4 @@
-"""Patching from the operator's side: send each host an `PatchOrder` to patch itself, and follow its progress."""
+"""Patching from the operator's side: send each host a `PatchOrder` to patch itself, and follow its progress."""
 
 import asyncio
 import json
@@ -46,7 +46,10 @@ def plan_patch_steps(
     readings: Mapping[Member, Reading],
     order: PatchOrder,
 ) -> tuple[Patch, ...]:
-    """Return a step for each host that needs one: first those with an unfinished patch, last those with leaders."""
+    """Return a step for each host that needs one.
+
+    Hosts with an unfinished patch come first. Hosts whose restart interrupts the most, such as leaders, come last.
+    """
     due_hosts = [host for host, status in status_by_host.items() if status.is_due]
     hosts = find_hosts_to_roll_back(status_by_host) if order.roll_back else due_hosts
     # A resumed run keeps its ID, so that a rollback covers all of it.
@@ -78,7 +81,8 @@ def find_hosts_to_roll_back(status_by_host: Mapping[str, PendingUpdates]) -> lis
     last_patches = {host: status.last_turn for host, status in status_by_host.items()}
     latest = max(last_patches.values(), key=lambda last_patch: last_patch.begun_s)
     versions = {update.apt_argument for update in latest.updates}
-    # A run that was interrupted between two hosts continued under another ID.
+    # A run that was interrupted between two hosts was continued under another ID. Runs that installed any of the same
+    # versions therefore count as one.
     run_ids = {latest.run_id} | {
         last_patch.run_id
         for last_patch in last_patches.values()

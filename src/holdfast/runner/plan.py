@@ -88,7 +88,7 @@ class Plan:
     """All changes in the order of execution.
 
     - ``unreachable``: the reason for each host that did not answer.
-    - ``moves``: sentences that describe how members join and leave.
+    - ``moves``: sentences that describe how members join and leave the cluster.
     - ``new_hosts``: the hosts that Holdfast has never changed.
     - ``unfinished``: whether an earlier command was interrupted. If so, even an empty plan must be applied.
     """

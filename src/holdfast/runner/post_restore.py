@@ -14,7 +14,7 @@ from holdfast.runner.fleet import Fleet
 from holdfast.runner.operation import MatchRelease
 from holdfast.wire.base import WireError
 
-# Routers find a database's new leader within seconds.
+# How long to retry the query for the migrations. It fails until the routers have found the restored leader.
 TIMEOUT_S, PAUSE_S = 60.0, 1.0
 
 

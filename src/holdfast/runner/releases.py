@@ -26,7 +26,7 @@ TreeFile = tuple[str, Path, int]
 Tree = Iterable[TreeFile]
 # The number of releases kept per application, both beside the cluster file and on each server.
 RELEASES_KEPT = 5
-# The prefix, before a layer's name, of the file that holds its release history from before an unfinished rollback.
+# During a rollback, the file with this prefix and the layer's name holds the layer's earlier release history.
 ROLLBACK_PREFIX = "rollback-"
 _BLOCK_BYTES = 2**20
 # A source of at least this size is transferred in pieces, so that later releases send only the changed ones.
@@ -113,7 +113,7 @@ class Releases:
         It differs from ``digest``, which identifies the inputs of the build and not its result.
         """
         checksum_file = self._checksum_file(digest)
-        # Earlier versions recorded no checksum.
+        # The checksum is missing for a new archive, and for one that an earlier version of Holdfast has stored.
         if not checksum_file.exists() or not checksum_file.stat().st_size:
             make_private_folder(checksum_file.parent)
             replace(checksum_file.resolve(), _sha256(self._path(digest)), 0o600)
@@ -152,7 +152,8 @@ class Releases:
     def select_releases(self, release_by_layer: Mapping[str, str]) -> None:
         """Select a release for each layer in ``release_by_layer``; from now on the design uses these releases.
 
-        Pass all layers in one call, because archives that no layer needs are removed. An empty call removes nothing.
+        Afterwards, the archives that no layer needs are removed, so all layers must be passed in one call. If the
+        mapping is empty, nothing is removed.
         """
         for layer, digest in release_by_layer.items():
             self.set_history(
@@ -284,8 +285,8 @@ def pack_to_bytes(tree: Tree) -> bytes:
 
 def pack(tree: Tree, file: BinaryIO) -> None:
     """Write a reproducible gzipped tar of files, given as (name, path, mode)."""
-    zipped = gzip.GzipFile(filename="", fileobj=file, mode="wb", compresslevel=_GZIP_LEVEL, mtime=0)
-    with zipped, tarfile.open(fileobj=zipped, mode="w") as tar:
+    gzip_file = gzip.GzipFile(filename="", fileobj=file, mode="wb", compresslevel=_GZIP_LEVEL, mtime=0)
+    with gzip_file, tarfile.open(fileobj=gzip_file, mode="w") as tar:
         _add_to_tar(sorted(tree, key=lambda entry: entry[0] != PIECES), tar)
 
 

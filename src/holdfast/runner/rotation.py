@@ -1,4 +1,7 @@
-"""Rotate a cluster's secrets. Each phase is a design, applied like any other; the vault records the current one."""
+"""Rotate a cluster's secrets.
+
+Each phase of a rotation has a design of its own, which is applied like any other. The vault records the phase.
+"""
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace

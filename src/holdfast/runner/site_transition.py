@@ -72,8 +72,8 @@ class TwoSiteTransition(Transition):
     async def check_and_describe(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
         """Describe the transition.
 
-        If only the stored layout is outdated, that is listed as a step too, because an empty plan would not be
-        applied.
+        If no member moves but the stored layout is outdated, updating the layout is listed as a step. Otherwise the
+        plan would be empty, and would not be applied.
         """
         if moves := await Transition.check_and_describe(self, fleet, host_states):
             return moves
@@ -96,7 +96,7 @@ class SiteAddition(Transition):
     target: Design
 
     async def check_and_describe(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
-        """Raise RunError if a new host once belonged to a removed site: it could take charge with its old data."""
+        """Raise RunError if a new host belonged to a removed site, since it could take charge with old data."""
         refuse_unsafe_change(find_returning_hosts(self.current_layout.host_names, self.target, host_states))
         return ()
 

@@ -42,7 +42,7 @@ FORMER_LAYOUT = "former-layout.json"
 # The number of recent runs whose plans and journals are included.
 DETAILED_RUNS = 200
 _TOP_LEVEL_FILES = (VAULT, HOST_KEYS, "ca.crt", LAYOUT, FORMER_LAYOUT, STAMP)
-# After a total loss all servers are new, and the old host keys would lock every operator out.
+# These files are not restored after a total loss. All servers are new then, and have other SSH host keys.
 _SERVER_SPECIFIC_FILES = (HOST_KEYS, LAYOUT)
 
 
@@ -214,7 +214,8 @@ async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_Copy]:
     answers, failures = await run_on_hosts(fleet, fetch_copy)
     if copies := [copy for copy in answers.values() if copy]:
         return copies
-    # Going on to `pull_from_storage` gives a server the storage's credentials, so all servers must agree.
+    # After NoStateError the caller tries `pull_from_storage`, which gives a server the storage's credentials. That
+    # must happen only if every server has confirmed that it has no state.
     if host_errors := {**fleet.unreachable, **failures}:
         raise RunError(
             "\n".join(("no reachable server has the cluster's state, but these may:", *host_errors.values()))
@@ -287,8 +288,8 @@ def _select_newest(copies: Sequence[_Copy]) -> CurrentFile:
         raise RunError(f"the cluster's state was written by {OBSOLETE_VERSION}")
     opened_states = [copy.current for copy in copies if copy.current]
     newest = max(opened_states, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
-    # A server that missed a rotation has a state that the former key opens. Refuse that key, unless the copies that
-    # it opens outnumber those that claim to be newer.
+    # A server that missed a change of the recovery key still has a state that the old key opens. So the key is
+    # accepted only if it opens more copies than there are unopened copies that claim to be newer.
     claimed_stamps = [copy.claimed_stamp for copy in copies if not copy.current]
     if newest and sum(stamp.has_changes_beyond(newest.stamp) for stamp in claimed_stamps) < len(opened_states):
         return newest

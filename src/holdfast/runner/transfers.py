@@ -27,10 +27,10 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.lock import heartbeats
 from holdfast.wire.base import Wire, WireError
 
-# How often a copy is repeated if files vanish during it. Files are compacted or expire only every few hours, so one
-# of a few short passes will be undisturbed.
+# How often a copy is repeated if files vanish during it. Engines delete files only every few hours, so a few passes
+# are enough.
 MAX_PASSES = 5
-# Releases the lock a minute after the operator's last heartbeat.
+# Runs while a history is locked. It exits, which releases the lock, a minute after the operator's last heartbeat.
 HOLD_LOCK_SCRIPT = "echo locked; while read -r -t 60; do :; done"
 REPORT_EVERY_BYTES = 100_000_000
 GAP_ADVICE = "Its backups may have a gap: run holdfast backup run after this apply"
@@ -78,11 +78,13 @@ class HistoryStore:
 
 async def abandon_partial_copies(ctx: RunContext, start_layout: Layout, transfers: Sequence[Transfer]) -> None:
     """Discard the partial copies of new keepers whose source has died during seeding. Raises RunError."""
-    end = layout_of(ctx.design)
+    final_layout = layout_of(ctx.design)
     for component, repositories in start_layout.archives.items():
         new_keepers = {transfer.target for transfer in transfers if transfer.component == component}
         hosts_with_history = new_keepers.union(repositories)
-        for host in sorted(set(history_hosts(end, component)).intersection(ctx.fleet.wires) - hosts_with_history):
+        for host in sorted(
+            set(history_hosts(final_layout, component)).intersection(ctx.fleet.wires) - hosts_with_history
+        ):
             for _, history in _list_histories(ctx, component, host):
                 store = HistoryStore(host, ctx.fleet.wires[host], history)
                 if moved_to := (await store.ask("abandon", patterns=history.files)).get("moved_to"):
@@ -142,7 +144,10 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
 
 
 async def _mirror_until_stable(ctx: RunContext, source: HistoryStore, target: HistoryStore) -> None:
-    """Mirror until no file vanishes during a pass: its data may have moved into a file that was not listed."""
+    """Repeat `mirror` until no file vanishes from the source during a pass.
+
+    The engine may have moved the data of a vanished file into a new file, which that pass has not copied.
+    """
     for _ in range(MAX_PASSES):
         if (await mirror(ctx, source, target)).keys() <= (await source.list_files(source.history.files)).keys():
             return

@@ -79,7 +79,7 @@ def forget_layout(folder: Path) -> None:
 def refuse_layout(folder: Path, design: Design) -> None:
     """Raise RunError if a design cannot be applied to the layout in a folder.
 
-    Without this check, the servers would merely seem unreachable.
+    Call this before connecting, because connecting would fail with an error that does not reveal the cause.
     """
     layout = read_layout(folder)
     refuse_tunnel_switch(layout, design)
@@ -292,8 +292,8 @@ class Transition:
         if phase.joining or phase.transfers:
             await converge.install_prerequisites(ctx, await _replan(ctx))
             ctx = await ensure_key_pairs(ctx)
-        if unseeded := [transfer for transfer in phase.transfers if transfer not in interim_layout.transfers]:
-            await transfers.seed(ctx, unseeded)
+        if new_transfers := [transfer for transfer in phase.transfers if transfer not in interim_layout.transfers]:
+            await transfers.seed(ctx, new_transfers)
             self.record_layout(replace(interim_layout, transfers=phase.transfers))
             await push_state(ctx)
         if phase.joining:

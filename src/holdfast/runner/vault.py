@@ -44,12 +44,12 @@ from holdfast.runner.authority import (
 from holdfast.runner.version import OBSOLETE_VERSION
 
 FOLDER = ".holdfast"
-# Relative to that folder; exists while there is a lab.
+# The path of the lab's SSH key within that folder. The file exists only while there is a lab.
 LAB_KEY_FILE = "ssh/id_ed25519"
 CA = "pki/ca"
 # The CA certificate that users import into browsers and clients.
 BROWSER_CA = "pki/people"
-# Marks a vault with a separate CA for each purpose. Only vaults from before 1.0.0 can lack it.
+# This key marks a vault that has a separate CA for each purpose. Only vaults from before 1.0.0 can lack it.
 SEPARATE_CAS = "pki/apart"
 ID = "vault/id"
 CLUSTER = "vault/cluster"
@@ -125,9 +125,9 @@ class Vault:
         # A secret that is added during a rotation has no old and new value, so its one value serves as both.
         rotating_secrets = design.secrets() if self.phase.overlaps else ()
         rotation_defaults = {
-            form(secret.name): self._values[secret.name]
+            make_name(secret.name): self._values[secret.name]
             for secret in rotating_secrets
-            for form in (old_value_name, new_value_name)
+            for make_name in (old_value_name, new_value_name)
         }
         empty_key_pairs = {key_pair.name: "" for key_pair in design.key_pairs()}
         stored_values = rotation_defaults | self._values
@@ -183,7 +183,8 @@ class Vault:
             values[old_value_name(f"{BROWSER_CA}.crt")] = values[f"{BROWSER_CA}.crt"]
             values |= {name: values[new_value_name(name)] for name in values if new_value_name(name) in values}
         elif phase is Phase.REVOKE:
-            # Start the new generation only now: until this phase, a stolen host certificate could fetch its keys.
+            # Start the new generation only now. Until this phase the old certificates are accepted, so a stolen one
+            # could be used to fetch the new generation's keys.
             self.start_generation()
         elif phase is Phase.NONE:
             rotation_prefixes = (PHASE_KEY, old_value_name(""), new_value_name(""))
@@ -343,8 +344,8 @@ def _generate_password(length: int) -> str:
 def _read_lab_public_key(path: Path) -> str:
     if not path.exists():
         return ""
-    public = load_ssh_private_key(path.read_bytes(), None).public_key()
-    return f"{public.public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()} holdfast-lab\n"
+    public_key = load_ssh_private_key(path.read_bytes(), None).public_key()
+    return f"{public_key.public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()} holdfast-lab\n"
 
 
 def make_private_folder(path: Path) -> None:

@@ -9,17 +9,17 @@ from holdfast.model.preflight import Alterations, Inspection
 from holdfast.runner.onhost.identity import read_text_or_empty
 from holdfast.runner.onhost.processes import ask
 
-# Debian's defaults are many times higher.
+# The lowest default limits of systemd under which a database works. Debian's defaults are many times higher.
 MIN_LIMITS = {"DefaultLimitNOFILE": 65536, "DefaultLimitNPROC": 1024, "DefaultTasksMax": 512}
-# Small images leave out manuals and translations on purpose.
+# Files in these folders may be missing, because small images leave out manuals and translations on purpose.
 _OPTIONAL = re.compile(r"/usr/share/(doc|info|lintian|locale|man)\b")
 
 
 def find_alterations(inspection: Inspection, installed: set[str]) -> Alterations:
     """Return the alterations that concern the units, packages and data of a cluster. Raises NoAnswerError."""
     # Debian keeps an engine's folders and settings in a separate package.
-    common = {f"{name.partition('-')[0]}-common" for name in inspection.packages}
-    packages = sorted({*inspection.packages, *common} & installed)
+    common_packages = {f"{name.partition('-')[0]}-common" for name in inspection.packages}
+    packages = sorted({*inspection.packages, *common_packages} & installed)
     assignments = ask(["systemctl", "show-environment"]).stdout + read_text_or_empty("/etc/environment")
     return Alterations(
         overrides=tuple(find_overrides(inspection.units, Path("/etc/systemd"))),
@@ -64,8 +64,8 @@ def find_low_limits(properties: str) -> Iterator[str]:
 def find_damaged_files(dpkg_output: str) -> tuple[str, ...]:
     """Return the paths that ``dpkg --verify`` finds missing or changed, except edited configuration files."""
     entries = re.findall(r"^(\S+) +(c )?(/\S+)", dpkg_output, re.MULTILINE)
-    faulty = (path for state, conffile, path in entries if state == "missing" or not conffile)
-    return tuple(path for path in faulty if not _OPTIONAL.match(path))
+    damaged_paths = (path for state, conffile, path in entries if state == "missing" or not conffile)
+    return tuple(path for path in damaged_paths if not _OPTIONAL.match(path))
 
 
 def find_shadowing_files(usr: Path) -> Iterator[str]:

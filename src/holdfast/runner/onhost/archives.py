@@ -42,7 +42,7 @@ def extract(
     *more_archives: tarfile.TarFile,
     unpacked_dirs: UnpackedDirs = NONE_UNPACKED,
 ) -> None:
-    """Unpack archives into an empty directory as `extract_here` does. Raises HostError."""
+    """Unpack archives as `extract_here` does, but follow no untrusted link to ``folder``. Raises HostError."""
     with open_path(folder) as folder_fd:
         extract_here(archive, Path(f"/proc/self/fd/{folder_fd}"), *more_archives, unpacked_dirs=unpacked_dirs)
 

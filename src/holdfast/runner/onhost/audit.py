@@ -29,7 +29,8 @@ NO_SHELLS = ("nologin", "false", "sync")
 KEY_KINDS = ("ssh-", "ecdsa-", "sk-")
 # The format in which dpkg-query lists each package.
 DPKG_FORMAT = "${db:Status-Abbrev}\t${source:Package}\t${source:Version}\t${Package}\t${Version}\n"
-# sshd reports its settings for one connection (here root's), because `Match` blocks can vary them.
+# The commands whose output the audit needs. sshd is asked for the settings of one example connection by root, because
+# `Match` blocks can change the settings for each connection.
 COMMANDS = {
     "ssh": ("/usr/sbin/sshd", "-T", "-C", "user=root,host=visitor.invalid,addr=192.0.2.1"),
     "sockets": ("ss", "-Hltunp"),

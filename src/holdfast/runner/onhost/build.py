@@ -34,12 +34,12 @@ HOME = "/var/cache/holdfast"
 MAX_ROOT_AGE_S = 14 * 86400.0
 # How many sets of installed dependencies are kept for later builds.
 DEPENDENCIES_KEPT = 3
-# Per command. The duration depends on the application, and the operator can cancel earlier.
+# The timeout of each build command. It is generous, because the operator can always cancel a build.
 TIMEOUT_S = 86400.0
-# Secret variables, which must not show in the process list. Only systemd reads the file, for the build commands.
+# systemd passes the secret variables in this file to the build commands. On a command line, any user could see them.
 SECRETS_FILE = Path("/run/holdfast-build/given.env")
 CHUNK_BYTES = 3 * 2**20
-# The shortest and longest pause between progress events. Sending them also detects a disconnected operator.
+# The shortest and longest pause between progress events. If the operator has disconnected, sending one fails.
 MIN_REPORT_INTERVAL_S, MAX_REPORT_INTERVAL_S = 0.5, 5.0
 LAST_LINES = 15
 SANDBOX_PROPERTIES = (

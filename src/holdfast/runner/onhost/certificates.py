@@ -11,7 +11,8 @@ from holdfast.runner.onhost.names import local_host_lines
 from holdfast.runner.onhost.processes import ask
 from holdfast.runner.onhost.protocol import Data
 
-# The only value besides certificates that the server itself fills in (`holdfast.model.parts.OWN_NAMES`).
+# The placeholder for the server's own lines in /etc/hosts (`holdfast.model.parts.OWN_NAMES`). The server fills it in
+# itself, as it does the placeholders of certificates.
 OWN_NAMES = "host/names"
 
 

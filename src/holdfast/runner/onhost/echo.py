@@ -12,13 +12,14 @@ from contextlib import ExitStack, suppress
 
 from holdfast.runner.onhost.protocol import Data, emit_event
 
-# The operator's side stops the listener much earlier, unless its connection is lost.
+# The listener exits after this time if the connection to the operator is lost. Normally it is stopped much earlier.
 LIFETIME_S = 900.0
 VRRP = 112
 # The header of a VRRP version 3 advertisement for router 0. Firewalls treat it as VRRP, but no router has that ID.
 VRRP_HEADER = b"\x31\x00"
 MAX_MESSAGE_BYTES = 65536
-# Preflight packets start with a higher TTL than any engine uses, so the kernel can drop all others (RFC 5082).
+# Preflight packets are sent with a higher TTL than any engine uses. On a hidden port, the kernel can therefore drop
+# the packets of engines by their lower TTL (RFC 5082).
 _TTL, _MIN_TTL = 255, 129
 # From linux/in.h.
 _IP_MINTTL = 21

@@ -138,7 +138,7 @@ def _inspect_path(path: str, kinds: dict[Path, str]) -> PathStatus:
 
 
 def has_data(folder: str) -> bool:
-    """Return whether a folder's subfolders hold files that belong to no package. A small sample is enough."""
+    """Return whether a folder's subfolders hold files that belong to no package. Only 100 files are checked."""
     paths = (f"{path}/{name}" for path, _, names in islice(os.walk(folder), 1, None) for name in names)
     sample = list(islice(paths, 100))
     return bool(sample) and not ask(["dpkg-query", "--search", *sample]).ok
@@ -254,8 +254,8 @@ def list_running_services() -> tuple[str, ...]:
 def find_filtering_tables(ruleset: str) -> tuple[str, ...]:
     """Return the tables of an nftables ruleset in JSON that drop or reject something."""
     entries = (item for entry in json.loads(ruleset or "{}").get("nftables", ()) for item in entry.values())
-    dropping = (item for item in entries if "table" in item and re.search('"(drop|reject)"', json.dumps(item)))
-    return tuple(dict.fromkeys(f"{item['family']} {item['table']}" for item in dropping))
+    filters = (item for item in entries if "table" in item and re.search('"(drop|reject)"', json.dumps(item)))
+    return tuple(dict.fromkeys(f"{item['family']} {item['table']}" for item in filters))
 
 
 def needs_reboot(is_container: bool) -> bool:

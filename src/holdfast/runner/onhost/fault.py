@@ -1,8 +1,8 @@
 """Inject a fault on one machine, after arming a dead man's switch for it, and undo the fault.
 
 The request's ``id`` names the fault, and its ``do`` selects one of two actions:
-- ``inject`` runs the commands in ``inject``. The switch, whose source code is in ``switch``, runs the commands in
-  ``heal`` after ``undo_after_s``. Without such commands, no switch is started.
+- ``inject`` runs the commands in ``inject``. The switch is a program, whose source code is in ``switch``, that
+  runs the commands in ``heal`` after ``undo_after_s`` seconds. If ``heal`` is empty, no switch is started.
 - ``heal`` runs the commands in ``heal``, or else those that were stored at the injection. The answer's ``by_switch``
   tells whether the switch had already fired.
 

@@ -1,4 +1,4 @@
-"""Hold the lock of an operation on a server for as long as the operator's side sends heartbeats."""
+"""Hold a server's lock for an operation, for as long as the operator's computer sends heartbeats."""
 
 import json
 import os
@@ -14,12 +14,15 @@ from holdfast.runner.onhost.protocol import Data, emit_event
 from holdfast.runner.onhost.task import current_task
 
 HEARTBEAT_TIMEOUT_S = 30.0
-# Exists while this host is being patched, which continues without an operator.
+# This file exists while the host is being patched. Patching continues even if the operator disconnects.
 PATCHING_MARKER = Path("/run/holdfast-patch/turn")
 
 
 def answer(request: Data) -> Data:
-    """Hold the lock until stdin ends or is silent for `HEARTBEAT_TIMEOUT_S`; if it is taken, return its ``holder``.
+    """Take the lock for the request's ``owner``, and hold it until the heartbeats on standard input stop.
+
+    As soon as the lock is held, an answer is sent in which ``held`` is true. If the lock is not available, ``held``
+    is false and ``holder`` describes, as JSON, who is using the server.
 
     While the task of an interrupted operation is still running, only the same command may take the lock. The answer
     then describes that task in ``running_task``.
@@ -32,9 +35,9 @@ def answer(request: Data) -> Data:
 
 
 def _hold(file: TextIO, owner: Data) -> str:
-    """Hold the lock for an owner, and return "" when done.
+    """Write the owner into the locked file and wait until the heartbeats stop; then return "".
 
-    If patching or another command's task is in progress, return a JSON description of that at once instead.
+    If the host is being patched or runs the task of another command, return a JSON description of that work at once.
     """
     if PATCHING_MARKER.exists() and not owner["command"].startswith("patch"):
         return json.dumps({"patching": True})
@@ -49,19 +52,19 @@ def _hold(file: TextIO, owner: Data) -> str:
         event="answer",
         answer={"held": True, "holder": "", "running_task": running_task, "version": read_ledger()["version"]},
     )
-    _wait_for_end()
+    _wait_while_heartbeats_arrive()
     file.truncate(0)
     return ""
 
 
 def _log_owner(owner: Data) -> None:
-    """Log the operator and the command to the journal, so that a diagnosis finds them among the engines' lines."""
+    """Log the operator and the command to the journal, where `holdfast diagnose` can find them."""
     syslog.openlog("holdfast")
     syslog.syslog(syslog.LOG_NOTICE, f"{owner['user']} on {owner['machine']} runs 'holdfast {owner['command']}'")
 
 
-def _wait_for_end() -> None:
-    # Unbuffered reads: select must see every heartbeat.
+def _wait_while_heartbeats_arrive() -> None:
+    # Read without buffering, because select does not see data that is already in Python's buffer.
     while select.select([sys.stdin], [], [], HEARTBEAT_TIMEOUT_S)[0]:
         if not os.read(sys.stdin.fileno(), 64):
             return

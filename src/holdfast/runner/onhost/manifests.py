@@ -76,7 +76,7 @@ def _cache_result(folder: Path, signature: str, names: list[str]) -> None:
 def is_live(folder: Path) -> bool:
     """Return whether a directory is in use.
 
-    It is if the link to the live release points to it, or if the live release has links into it.
+    That is the case if it is the live release, or if the live release has links into it.
     """
     live_dirs = _link_targets(folder.parent.parent)
     return folder in live_dirs or any(
@@ -103,9 +103,9 @@ def state_of(folder: Path, dependencies_dir: str) -> Data:
     names = names or [entry.name for entry in find_missing_links(folder, dependencies_dir)]
     if not names:
         return {}
-    shown = ", ".join(ascii(name[-80:]) for name in names[:NAMES_SHOWN])
-    more = f" and {len(names) - NAMES_SHOWN} more" if names[NAMES_SHOWN:] else ""
-    return {"state": "differs", "reason": f"damaged or missing: {shown}{more}", "live": is_live(folder)}
+    name_list = ", ".join(ascii(name[-80:]) for name in names[:NAMES_SHOWN])
+    rest_note = f" and {len(names) - NAMES_SHOWN} more" if names[NAMES_SHOWN:] else ""
+    return {"state": "differs", "reason": f"damaged or missing: {name_list}{rest_note}", "live": is_live(folder)}
 
 
 def _link_targets(folder: Path) -> list[Path]:

@@ -1,4 +1,4 @@
-"""Preserve the ``/etc/hosts`` entries from before a machine joined a cluster: its hostname, and any added by hand."""
+"""Keep the entries that ``/etc/hosts`` had before the machine joined a cluster, such as its own hostname."""
 
 import socket
 from pathlib import Path
@@ -24,15 +24,15 @@ def merge_host_lines(cluster_hosts: str, former_hosts: str, hostname: str) -> li
     name and announce the result to other hosts.
     """
     cluster_names = {name for _, names in parse_hosts(cluster_hosts) for name in names}
-    retained = [
+    retained_entries = [
         (address, [name for name in names if name not in cluster_names])
         for address, names in parse_hosts(former_hosts)
     ]
-    known_names = cluster_names.union(*(names for _, names in retained))
+    known_names = cluster_names.union(*(names for _, names in retained_entries))
     names = [
         name for name in dict.fromkeys((hostname, hostname.partition(".")[0])) if name and name not in known_names
     ]
-    return [" ".join((address, *names)) for address, names in (*retained, (OWN_ADDRESS, names)) if names]
+    return [" ".join((address, *names)) for address, names in (*retained_entries, (OWN_ADDRESS, names)) if names]
 
 
 def parse_hosts(text: str) -> list[tuple[str, list[str]]]:

@@ -13,7 +13,8 @@ READ_ONLY_NICE = 5
 RETRY_FACTOR = 3
 # Our own exit code for a timeout, and curl's.
 TIMED_OUT = (commands.TIMED_OUT, 28)
-# By default systemctl gives up after 25 s, however slow the server is, and exits as if the answer were negative.
+# This variable disables systemctl's own timeout of 25 s. That timeout is not extended on a slow server, and systemctl
+# reports it with the same exit code as a negative answer.
 NO_BUS_TIMEOUT = {"SYSTEMD_BUS_TIMEOUT": "1d"}
 
 
@@ -32,7 +33,8 @@ def lower_own_priority() -> None:
 def lower_priority(pid: int) -> None:
     """Lower the priority of a process and its future children below that of the server's real workload.
 
-    Where the kernel uses autogroups (sched(7)), it divides CPU time between sessions before it considers niceness.
+    A kernel that uses autogroups (see sched(7)) divides CPU time between sessions before it considers the nice value
+    of a process. The nice value of the process's session is therefore set too.
     """
     # A short command may have ended already.
     with suppress(OSError):

@@ -52,12 +52,12 @@ class Prober:
     async def test_paths(self, targets: Sequence[Target]) -> Connectivity:
         """Try every target, then measure the route to each host that answered."""
         echoes = await self.collect_echoes(targets)
-        # Measure each route over TCP if possible, as it carries the data. It sorts last, so the dictionary keeps it.
-        ordered = sorted(echoes, key=lambda pair: pair[0].protocol == "tcp")
-        reachable = {
-            target.host: target for target, echo in ordered if echo.host == target.host and target.protocol != "vrrp"
-        }
-        return Connectivity(echoes, tuple(await asyncio.gather(*map(self.measure_route, reachable.values()))))
+        # Measure each route over TCP if possible, because the cluster's data travels that way. TCP targets are sorted
+        # last, so they overwrite the other targets of their host in the dictionary.
+        sorted_echoes = sorted(echoes, key=lambda pair: pair[0].protocol == "tcp")
+        responding_targets = (target for target, echo in sorted_echoes if echo.host == target.host)
+        targets_by_host = {target.host: target for target in responding_targets if target.protocol != "vrrp"}
+        return Connectivity(echoes, tuple(await asyncio.gather(*map(self.measure_route, targets_by_host.values()))))
 
     async def collect_echoes(self, targets: Sequence[Target]) -> tuple[tuple[Target, Echo], ...]:
         """Try targets concurrently, and return each with its reply."""
@@ -130,7 +130,8 @@ class Prober:
 
     async def _connect(self, sock: socket.socket, target: Target) -> None:
         if target.protocol != "tcp":
-            # This sends nothing. asyncio would look up a service, which a raw socket cannot have.
+            # Connecting a datagram or raw socket sends nothing, so it cannot block. asyncio's sock_connect is not
+            # used, because it would try to resolve the port, which fails for a raw socket.
             sock.connect((target.address, target.port))
             return
         async with asyncio.timeout(self.timeout_s):

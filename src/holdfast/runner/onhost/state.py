@@ -21,7 +21,8 @@ def answer(request: Data) -> Data:
 
     With ``private``, the folder is first closed to other users.
     """
-    # Leave a group's access in place: if backups are moving away from this host, they run until that apply ends.
+    # Remove only the access of other users, not that of a group. If backups are moving away from this host, they keep
+    # reading the folder through its group until that apply ends.
     if request.get("private") and (not FOLDER.exists() or FOLDER.stat().st_mode & 0o007):
         make_folder(FOLDER, 0o700, os.geteuid(), os.getegid())
     if "file_to_store" in request:

@@ -53,8 +53,8 @@ def answer(request: Data) -> Data:
 
 def list_entries(folder: Path, patterns: list[str]) -> dict[str, tuple[int, int]]:
     """Return size and modification time (ns) by name, in the order of ``patterns``; zeros for a directory."""
-    # Glob in reverse order. Files that refer to others are then listed first, so the files that they refer to are
-    # found too, even if a backup is being written meanwhile.
+    # Later patterns match files that refer to the files of earlier patterns. Globbing in reverse order ensures that
+    # every file that a listed file refers to is listed too, even if a backup is being written meanwhile.
     matches = [sorted(folder.glob(pattern)) for pattern in reversed(patterns)]
     entries = {}
     for path in (path for paths in reversed(matches) for path in paths):

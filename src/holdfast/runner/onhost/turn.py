@@ -13,7 +13,7 @@ from holdfast.host.locks import LockBusyError, hold_lock
 from holdfast.runner.onhost.protocol import emit_event
 
 LOCK = Path("/run/holdfast-act.lock")
-# As long as an installation may take.
+# How long to wait for an earlier request. This is the longest time that an installation of packages may take.
 TIMEOUT_S = 1200.0
 
 

@@ -90,8 +90,8 @@ def unpack(ledger: Ledger, archive_part: Data, file: IO[bytes]) -> None:
         for target in manifests.find_missing_links(new_dir, archive_part["beside"]):
             files.link(new_dir / target.name, str(target))
         files.make_folder(new_dir, 0o755, os.geteuid(), os.getegid())
-        # Do not replace a live copy merely because it has no manifest: its host has not been drained. The next
-        # inspection compares it with the new manifest.
+        # Do not replace a live copy merely because it has no manifest, since the application is still serving from
+        # it. The next inspection compares that copy with the new manifest.
         keeps_live_copy = manifests.state_of(path, "").get("unchecked") and manifests.is_live(path)
         manifests.write_manifest(path, manifests.make_manifest(new_dir))
         is_new = not keeps_live_copy and bool(manifests.state_of(path, ""))
@@ -170,11 +170,11 @@ def prune_archives(ledger: Ledger, releases_dir: Path, keep_count: int) -> None:
     An archive that a link or another archive needs is kept.
     """
     archives = [path for path in ledger["archives"] if Path(path).is_relative_to(releases_dir)]
-    linked = {entry["sha256"] for entry in ledger["files"].values()}
+    link_marks = {entry["sha256"] for entry in ledger["files"].values()}
     inner_links = [link for path in archives for link in Path(path).glob("*") if link.is_symlink()]
-    linked |= {files.link_mark(str(link.readlink().parent)) for link in inner_links}
+    link_marks |= {files.link_mark(str(link.readlink().parent)) for link in inner_links}
     for path in archives[:-keep_count]:
-        if files.link_mark(path) not in linked:
+        if files.link_mark(path) not in link_marks:
             files.remove(Path(path))
             manifests.remove_manifest(Path(path))
             ledger["archives"].remove(path)

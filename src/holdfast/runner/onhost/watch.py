@@ -146,7 +146,7 @@ class WatchSession:
         return True
 
     def _read_operator_input(self) -> bool:
-        # Unbuffered: select must see every line.
+        # Read without buffering, because select does not see data that is already in Python's buffer.
         data = os.read(sys.stdin.fileno(), 4096)
         *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         for line in lines:

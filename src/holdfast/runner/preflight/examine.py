@@ -138,8 +138,8 @@ class _Examination:
         spec = self.design.spec
         testable_hosts = [host for host in identities if _has_address(spec, host, identities)]
         listeners = [host for host in new_hosts if host in testable_hosts]
-        # Skip ports that the source has fenced. A dead leader's address stays fenced until its replacement is a
-        # replica.
+        # Skip ports that the source has fenced. The address of a dead leader stays fenced until the host that
+        # replaces it has become a replica.
         paths = [
             (source, target)
             for source, target in network.list_required_paths(self.design, testable_hosts, listeners)
@@ -148,7 +148,7 @@ class _Examination:
         public_targets = network.public_targets(self.design, listeners)
         all_targets = {*public_targets, *(target for _, target in paths)}
         # The engines on running hosts keep connecting to a host that is being replaced, so hide the test's ports from
-        # them. After a failed TLS handshake, GlusterFS would also disconnect from a healthy brick.
+        # them. Otherwise GlusterFS would fail a TLS handshake with the test, and then drop a healthy brick too.
         private_ports = {target.port for target in all_targets} - {target.port for target in public_targets}
         hidden_ports = private_ports if identities.keys() - new_hosts else ()
         finished = asyncio.Event()
@@ -165,7 +165,7 @@ class _Examination:
             vips = _select_vips_to_test(spec, {host: identities[host] for host in testable_hosts})
             slowness = max(identity.slowness for identity in identities.values())
 
-            async def reach(host: str, wire: Wire) -> Connectivity:
+            async def test_paths(host: str, wire: Wire) -> Connectivity:
                 targets = [target for source, target in paths if source == host and target in listening_targets]
                 request = {"targets": records.dump(targets), "token": self.token, "vip": vips.get(host, "")}
                 return await _request_record(wire, "reach", Connectivity, slowness=slowness, **request)
@@ -173,12 +173,14 @@ class _Examination:
             prober = Prober(self.token.encode(), PUBLIC_TRY_TIMEOUT_S * slowness, PUBLIC_TRIES)
             candidates = (target for target in public_targets if target.address not in self.skipped_addresses)
             public_probe = prober.collect_echoes([target for target in candidates if target in listening_targets])
-            reaches, public_echoes = await asyncio.gather(self._run_on_hosts(testable_hosts, reach), public_probe)
+            results, public_echoes = await asyncio.gather(
+                self._run_on_hosts(testable_hosts, test_paths), public_probe
+            )
             finished.set()
             seen_sources = await self._run_on_hosts(open_ports, lambda host, _: _read_source_addresses(echoes[host]))
-        self.findings += judge_network(spec, identities, reaches, public_echoes)
+        self.findings += judge_network(spec, identities, results, public_echoes)
         for vip in set(vips.values()):
-            senders = {host: host_reach for host, host_reach in reaches.items() if vips.get(host) == vip}
+            senders = {host: result for host, result in results.items() if vips.get(host) == vip}
             self.findings += network.check_vip_filtering(vip, senders, seen_sources)
 
     def _listen(
@@ -224,17 +226,17 @@ async def _read_source_addresses(echo_events: AsyncIterator[Data]) -> list[str]:
 def judge_network(
     spec: Spec,
     identities: Mapping[str, Identity],
-    reaches: Mapping[str, Connectivity],
+    results: Mapping[str, Connectivity],
     public_echoes: Iterable[tuple[Target, Echo]],
 ) -> Iterator[Finding]:
     """Yield the problems of the paths between hosts, and from the operator's computer to them. Pure."""
-    yield from network.check_blocked_paths(reaches)
-    yield from network.check_mtu_black_holes(spec, reaches)
-    yield from network.check_packet_loss(reaches)
-    yield from network.check_latency(spec, reaches)
+    yield from network.check_blocked_paths(results)
+    yield from network.check_mtu_black_holes(spec, results)
+    yield from network.check_packet_loss(results)
+    yield from network.check_latency(spec, results)
     yield from network.check_public_ports(identities, public_echoes)
-    for source, reach in reaches.items():
-        yield from network.check_seen_addresses(spec, source, reach)
+    for source, result in results.items():
+        yield from network.check_seen_addresses(spec, source, result)
 
 
 def _has_address(spec: Spec, host: str, identities: Mapping[str, Identity]) -> bool:

@@ -12,8 +12,8 @@ from holdfast.runner.preflight.findings import Check, refusal, warning
 from holdfast.runner.preflight.system import DEBIAN, SUITE
 
 MB, GB = 10**6, 10**9
-# A database or application is refused below the minimum, and gets a warning below the advised size. The kernel
-# reserves some memory, so the values are set a little under 1 GB and 2 GB.
+# A host of a database or an application is refused if it has less than the minimum, and gets a warning if it has less
+# than the advised size. These are meant to be 1 GB and 2 GB, less the memory that the kernel reserves.
 MEMORY_MIN_BYTES, MEMORY_ADVISED_BYTES = 750 * MB, 1700 * MB
 AVAILABLE_MIN_BYTES = 400 * MB
 # The (bytes, inodes) that must be free where Holdfast writes. Disks mounted below /var/lib need the large minimum.
@@ -199,7 +199,10 @@ def check_flush_time(host: str, flush_s: float | None) -> Iterator[Finding]:
 
 
 def check_time_servers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
-    """Check the time servers. Without any, a server never becomes healthy unless something else sets its clock."""
+    """Check that the time servers respond.
+
+    If none does, the server is refused unless something else sets its clock, because it would never become healthy.
+    """
     if unreachable := [name for name, responded in facts.time_servers.items() if not responded]:
         has_no_time = len(unreachable) == len(facts.time_servers) and not facts.synchronised and not facts.container
         remedy = "allow outgoing UDP port 123, or list reachable servers under time_servers"
@@ -211,7 +214,8 @@ def check_time_servers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
 def check_dns_and_gateway(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check DNS and the default route.
 
-    A proxy may replace both, so `check_apt_sources` checks that packages are reachable.
+    A server that uses a proxy needs neither, so these are only warnings. `check_apt_sources` checks that packages
+    can be downloaded.
     """
     if facts.resolved_names is None:
         remedy = "correct /etc/resolv.conf, and allow outgoing port 53"

@@ -11,7 +11,8 @@ from holdfast.model.spec import Spec
 from holdfast.runner.preflight.addresses import NO_ARP_REMEDY, outer_address
 from holdfast.runner.preflight.findings import Check, refusal, warning
 
-# Every commit waits for a round trip within its site. Only a site switch waits for one between the sites.
+# The limit within a site is low, because every commit waits for such a round trip. Commits do not wait for the
+# other site.
 ROUND_TRIP_WARN_S, BETWEEN_SITES_WARN_S = 0.01, 0.2
 # One or two late replies are normal on a busy machine.
 LOST_PACKETS_WARN = 3
@@ -68,19 +69,19 @@ def format_ports(targets: Iterable[Target]) -> str:
     return " and ".join(f"{protocol} {', '.join(numbers)}" for protocol, numbers in ports.items())
 
 
-def check_blocked_paths(reaches: Mapping[str, Connectivity]) -> Iterator[Finding]:
+def check_blocked_paths(results: Mapping[str, Connectivity]) -> Iterator[Finding]:
     """Check for paths that got no reply. Sources with the same failure are reported together."""
     failed_targets = group_by_key(
         ((source, target.host, target.address, echo.error, target.protocol == "vrrp"), target)
-        for source, reach in sorted(reaches.items())
-        for target, echo in reach.echoes
+        for source, result in sorted(results.items())
+        for target, echo in result.echoes
         if echo.error
     )
     sources_by_failure = group_by_key(
         ((*key, format_ports(targets)), source) for (source, *key), targets in failed_targets.items()
     )
     blocked_pairs = {(source, host) for source, host, *_, is_vrrp in failed_targets if not is_vrrp}
-    routed_pairs = {(source, route.host) for source, reach in reaches.items() for route in reach.routes}
+    routed_pairs = {(source, route.host) for source, result in results.items() for route in result.routes}
     for (host, address, error, is_vrrp, ports), sources in sources_by_failure.items():
         if not is_vrrp:
             problem = f"{', '.join(sources)} cannot reach it at {address} on {ports}: {error}"
@@ -96,10 +97,10 @@ def check_blocked_paths(reaches: Mapping[str, Connectivity]) -> Iterator[Finding
             yield refusal(Check.VRRP, str(host), problem, remedy)
 
 
-def check_seen_addresses(spec: Spec, source: str, reach: Connectivity) -> Iterator[Finding]:
+def check_seen_addresses(spec: Spec, source: str, result: Connectivity) -> Iterator[Finding]:
     """Check for replies from the wrong host, and for packets that arrive with an unexpected source address."""
     expected_address = outer_address(spec, spec.host(source))
-    for target, echo in reach.echoes:
+    for target, echo in result.echoes:
         if echo.host and echo.host != target.host:
             problem = f"its address {target.address} leads to {echo.host}"
             yield refusal(Check.ADDRESS, target.host, problem, "correct the addresses in the cluster file")
@@ -114,9 +115,9 @@ def check_seen_addresses(spec: Spec, source: str, reach: Connectivity) -> Iterat
             yield refusal(Check.ADDRESS, source, problem, remedy)
 
 
-def check_mtu_black_holes(spec: Spec, reaches: Mapping[str, Connectivity]) -> Iterator[Finding]:
+def check_mtu_black_holes(spec: Spec, results: Mapping[str, Connectivity]) -> Iterator[Finding]:
     """Check for paths that deliver small packets but silently drop full-size ones."""
-    holes = [(source, route) for source, route in _list_routes(reaches) if route.max_packet_bytes < route.mtu]
+    holes = [(source, route) for source, route in _list_routes(results) if route.max_packet_bytes < route.mtu]
     holes_by_target = group_by_key(((route.host, route.mtu), (source, route)) for source, route in holes)
     for (host, mtu), host_holes in holes_by_target.items():
         sources = ", ".join(source for source, _ in host_holes)
@@ -132,9 +133,9 @@ def check_mtu_black_holes(spec: Spec, reaches: Mapping[str, Connectivity]) -> It
         yield (refusal if is_certain else warning)(Check.MTU, host, problem, remedy)
 
 
-def check_packet_loss(reaches: Mapping[str, Connectivity]) -> Iterator[Finding]:
+def check_packet_loss(results: Mapping[str, Connectivity]) -> Iterator[Finding]:
     """Check how many packets were lost between each pair of hosts."""
-    for (host, peer), routes in _group_routes_by_pair(reaches).items():
+    for (host, peer), routes in _group_routes_by_pair(results).items():
         if (lost := sum(route.lost for route in routes)) >= LOST_PACKETS_WARN:
             problem = (
                 f"packets are lost: {lost} of {sum(route.sent for route in routes)} tries between {host} and {peer}"
@@ -143,9 +144,9 @@ def check_packet_loss(reaches: Mapping[str, Connectivity]) -> Iterator[Finding]:
             yield warning(Check.LOSS, (host, peer), problem, remedy)
 
 
-def check_latency(spec: Spec, reaches: Mapping[str, Connectivity]) -> Iterator[Finding]:
+def check_latency(spec: Spec, results: Mapping[str, Connectivity]) -> Iterator[Finding]:
     """Check the round-trip time between each pair of hosts, using the faster measurement."""
-    for pair, routes in _group_routes_by_pair(reaches).items():
+    for pair, routes in _group_routes_by_pair(results).items():
         round_trip_s = min(route.round_trip_s for route in routes)
         problem = f"a round trip between {' and '.join(pair)} takes {round_trip_s * 1000:.0f} ms"
         if len({spec.host(name).site for name in pair}) > 1:
@@ -157,16 +158,19 @@ def check_latency(spec: Spec, reaches: Mapping[str, Connectivity]) -> Iterator[F
             yield warning(Check.DELAY, pair, f"{problem}, and commits wait for it", remedy)
 
 
-def _list_routes(reaches: Mapping[str, Connectivity]) -> list[tuple[str, Route]]:
-    return [(source, route) for source, reach in sorted(reaches.items()) for route in reach.routes]
+def _list_routes(results: Mapping[str, Connectivity]) -> list[tuple[str, Route]]:
+    return [(source, route) for source, result in sorted(results.items()) for route in result.routes]
 
 
-def _group_routes_by_pair(reaches: Mapping[str, Connectivity]) -> dict[tuple[str, ...], list[Route]]:
-    return group_by_key((tuple(sorted((source, route.host))), route) for source, route in _list_routes(reaches))
+def _group_routes_by_pair(results: Mapping[str, Connectivity]) -> dict[tuple[str, ...], list[Route]]:
+    return group_by_key((tuple(sorted((source, route.host))), route) for source, route in _list_routes(results))
 
 
 def check_mtus(site: Spec, identities: Mapping[str, Identity]) -> Iterator[Finding]:
-    """Check that a site's interfaces share one MTU. TCP negotiates the smaller one, so a test would not show this."""
+    """Check that the interfaces of a site have the same MTU.
+
+    Sending test packets would not reveal a difference, because TCP negotiates the smaller size.
+    """
     known_hosts = (host for host in site.hosts if host.name in identities)
     interfaces = {host.name: identities[host.name].interface_with(host.address) for host in known_hosts}
     hosts = group_by_key((interface.mtu, name) for name, interface in interfaces.items() if interface)
@@ -198,16 +202,16 @@ def check_public_ports(
 
 
 def check_vip_filtering(
-    vip: str, reaches: Mapping[str, Connectivity], seen_sources: Mapping[str, Collection[str]]
+    vip: str, results: Mapping[str, Connectivity], seen_sources: Mapping[str, Collection[str]]
 ) -> Iterator[Finding]:
     """Check that datagrams from the floating address arrived where ordinary ones did.
 
-    ``reaches`` holds the results of the sending hosts, ``seen_sources`` the source addresses that each listener saw.
+    ``results`` is keyed by sending host. ``seen_sources`` has the source addresses that each listening host saw.
     """
-    reached = (target for reach in reaches.values() for target, echo in reach.echoes if not echo.error)
+    reached_targets = (target for result in results.values() for target, echo in result.echoes if not echo.error)
     listening = sorted(
-        {target.host for target in reached if target.protocol == "udp" and target.host in seen_sources}
+        {target.host for target in reached_targets if target.protocol == "udp" and target.host in seen_sources}
     )
     if listening and not any(vip in seen_sources[host] for host in listening):
         problem = f"the network drops packets from the floating address {vip}, as clouds and IP filters do"
-        yield refusal(Check.VIP, tuple(reaches), problem, f"allow it for each edge host, {NO_ARP_REMEDY}")
+        yield refusal(Check.VIP, tuple(results), problem, f"allow it for each edge host, {NO_ARP_REMEDY}")
