@@ -276,7 +276,7 @@ def answers_ssh(address: str, timeout_s: float = 0.5) -> bool:
         return False
 
 
-def console_tail(lab: str, host: str, lines: int = 10) -> str:
-    """Return the last lines of a machine's console output."""
+def console_tail(lab: str, host: str) -> str:
+    """Return the last ten lines of a machine's console output."""
     log = machine_directory(lab, host) / "console.log"
-    return "\n".join(log.read_text(errors="replace").splitlines()[-lines:]) if log.exists() else ""
+    return "\n".join(log.read_text(errors="replace").splitlines()[-10:]) if log.exists() else ""

@@ -57,8 +57,6 @@ UNTIL_REPAIRED = inf
 NO_OUTAGE = Outage(impact=Impact.NOBODY)
 
 
-def outage_if_all_fail(description: str, impact: Impact = Impact.EVERYBODY) -> Callable[[object, Loss], Outage]:
+def outage_if_all_fail(description: str) -> Callable[[object, Loss], Outage]:
     """Return the outage rule of an engine that works as long as any of its members is left."""
-    return lambda _context, loss: (
-        NO_OUTAGE if loss.surviving_hosts else Outage(UNTIL_REPAIRED, description, impact=impact)
-    )
+    return lambda _context, loss: NO_OUTAGE if loss.surviving_hosts else Outage(UNTIL_REPAIRED, description)

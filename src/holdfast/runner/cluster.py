@@ -218,15 +218,9 @@ class Cluster:
                         break
         raise NoRecoveryTargetError("\n".join(reasons) or f"no host of {component} answers")
 
-    async def apply(
-        self,
-        plan: Plan,
-        command: str = "apply",
-        before_changes: Callable[[], None] = lambda: None,
-        take_over: bool = False,
-    ) -> None:
+    async def apply(self, plan: Plan, command: str = "apply", take_over: bool = False) -> None:
         """Apply a plan as an operation with a single step; see `carry_out`."""
-        await self.carry_out(Operation(command, (plan,)), before_changes, take_over)
+        await self.carry_out(Operation(command, (plan,)), take_over=take_over)
 
     async def carry_out(
         self, operation: Operation, before_changes: Callable[[], None] = lambda: None, take_over: bool = False

@@ -47,11 +47,6 @@ class CommandPoller:
         """The file descriptor of the command's stdout, or None while it is not running."""
         return self._process.stdout.fileno() if self._process and self._process.stdout else None
 
-    @property
-    def pid(self) -> int | None:
-        """The command's PID, or None while it is not running."""
-        return self._process.pid if self._process else None
-
     def send_question(self, now_s: float) -> None:
         """Send the question unless the previous one is unanswered; start the command first if a start is due."""
         if self._process is None and now_s >= self._retry_s:
