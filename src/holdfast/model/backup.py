@@ -49,12 +49,12 @@ class BackupListing:
 
     - ``database``: the name of the database's members, as in `Member.component`.
     - ``location``: where the repository is: a host, or an off-site storage.
-    - ``newest``: the latest time that can be restored; None if nothing can be restored.
+    - ``restorable_until``: the latest time that can be restored; None if nothing can be restored.
     - ``gaps``: the (from, to) ranges of time that cannot be restored, because their WAL or binlog is missing.
     - ``tested_at``: when a restore test last passed.
     - ``problem``: why this listing is missing or unreliable; "" if it is sound.
-    - ``ends_at_gap``: whether missing WAL or binlog prevents a restore to any time after ``newest``.
-    - ``number``: the repository's number, for engines whose servers know a repository by its number only.
+    - ``ends_at_gap``: whether missing WAL or binlog prevents a restore to any time after ``restorable_until``.
+    - ``repository_number``: set for engines whose servers know a repository by its number only.
     - ``newest_backup_problem``: why the newest backup is unreliable. An older backup may still restore all data.
     """
 

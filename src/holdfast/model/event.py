@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 class Event:
     """One message, with ``facts`` that give its details to programs.
 
-    ``waiting`` marks a progress line, which the next event may replace on a terminal.
+    ``is_progress`` marks a progress line, which the next event may replace on a terminal.
     """
 
     text: str

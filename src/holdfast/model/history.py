@@ -11,11 +11,11 @@ class History:
     still in use. Once all writers use the new member, it *catches up* on what the old one has received meanwhile.
 
     - ``files``: the files that seeding copies, in order. A file must come after the files that it refers to.
-    - ``immutable``: files that never change once they have their final name. Catching up copies the missing ones.
+    - ``immutable_files``: files that never change once they have their name. Catching up copies the missing ones.
     - ``keys``: files that hold the encryption keys for their directory tree. If such a file differs between the two
       hosts, catching up copies nothing in that tree.
     - ``lock``: the path to lock with flock(2) in order to block the member's own maintenance.
-    - ``backfill``: an idempotent command for the old host. It sends the data that cannot be copied as files.
+    - ``backfill_argv``: an idempotent command for the old host. It sends the data that cannot be copied as files.
     - ``unit``: a service that keeps the files open. It is stopped on the new host before seeding, because it may
       still run there if that host has just handed the history over.
     """

@@ -12,9 +12,9 @@ TOKEN_PREFIX, LOST_HOST_PREFIX = "lockout/", "vault/lost/"
 class Survival:
     """An engine's two commands on the survivor. Both run as root with the old configuration, and are idempotent.
 
-    - ``assess``: prints which data the survivor may lack, and fails if its copy is unusable. It changes nothing. It
-      is empty for data that the cluster can do without.
-    - ``detach``: runs while all members are stopped, and prepares the data for starting as a group of one.
+    - ``assess_argv``: prints which data the survivor may lack, and fails if its copy is unusable. It changes nothing.
+      It is empty for data that the cluster can do without.
+    - ``detach_argv``: runs while all members are stopped, and prepares the data for starting as a group of one.
     """
 
     assess: tuple[str, ...]

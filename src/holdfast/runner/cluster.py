@@ -338,7 +338,7 @@ class Cluster:
 
     @asynccontextmanager
     async def reachable(self) -> AsyncIterator[Fleet]:
-        """Like `connected`, but raises UnreachableError when no host answers."""
+        """Like `open_fleet`, but raises UnreachableError when no host answers."""
         async with self.connected() as fleet:
             fleet.require_any()
             yield fleet
