@@ -74,7 +74,8 @@ class PlaintextUpstream:
         return Stream(reader, writer)
 
 
-# Brings client and server to the same point in their protocol, and returns the server's stream. Raises HostError.
+# A function that performs the start of the protocol with the client and with the server, until the rest can be
+# forwarded unchanged. It returns the server's stream, or raises HostError.
 Handshake = Callable[[Stream, PlaintextUpstream], Awaitable[Stream]]
 
 
@@ -84,15 +85,10 @@ def main(handshake: Handshake, ca_file: str, *routes: str) -> None:
 
 
 async def _serve(handshake: Handshake, ca_file: str, routes: tuple[str, ...]) -> None:
-    servers = [
-        await asyncio.start_server(
-            partial(relay_session, handshake, ca_file, int(router_port)),
-            LOOPBACK,
-            int(listen_port),
-            backlog=BACKLOG,
-        )
-        for listen_port, router_port in (route.split(":") for route in routes)
-    ]
+    servers = []
+    for listen_port, router_port in (route.split(":") for route in routes):
+        relay = partial(relay_session, handshake, ca_file, int(router_port))
+        servers.append(await asyncio.start_server(relay, LOOPBACK, int(listen_port), backlog=BACKLOG))
     notify("READY=1")
     await asyncio.gather(*(server.serve_forever() for server in servers))
 
@@ -100,7 +96,7 @@ async def _serve(handshake: Handshake, ca_file: str, routes: tuple[str, ...]) ->
 async def relay_session(
     handshake: Handshake, ca_file: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
-    """Relay one client to a port, until either side ends."""
+    """Relay one client's session to a local port, until either side closes its connection."""
     client = Stream(reader, writer)
     with ExitStack() as cleanup, ExitStack() as upstream:
         cleanup.callback(writer.close)

@@ -14,18 +14,15 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from holdfast.host import files
-from holdfast.host.waiting import holds_within
 from holdfast.lab import namespaces, network, provider_rules, topology
 from holdfast.lab.api import server
-from holdfast.lab.computer import LABS, Say, detach, module_argv, run, run_unchecked
-from holdfast.lab.plan import LabError, LabPlan, bridge_mac, bridge_name, link_name, router_name, serialize_plan
+from holdfast.lab.computer import LABS, Say, module_argv, run, run_unchecked, start_daemon
+from holdfast.lab.plan import LabPlan, bridge_mac, bridge_name, link_name, router_name, serialize_plan
 from holdfast.lab.provider_rules import OUTSIDE_LINK, UPLINK
 
-START_TIMEOUT_S = 20.0
-POLL_S = 0.05
-# New namespaces inherit some settings from this computer, so set them explicitly. A machine expects all addresses of
-# its public block to be on its link. With proxy_arp it can still reach those that are not in the lab, such as a
-# package mirror.
+# New namespaces inherit some settings from this computer, so set them explicitly. proxy_arp is needed because a
+# machine expects all addresses of its public block to be on its link. Without it, the machine could not reach a real
+# host in that block, such as a package mirror.
 SYSCTL_SCRIPT = """
 set -eu
 cd /proc/sys/net
@@ -42,8 +39,8 @@ def ensure(plan: LabPlan, say: Say) -> None:
     for name in (provider_netns, outside_netns):
         if not namespaces.exists(name):
             run(["ip", "netns", "add", name])
-    # From the outside namespace, this computer's network cannot be configured. But if the caller is in there, the lab
-    # exists, and so does its uplink.
+    # A caller in the outside namespace cannot configure this computer's network. It need not, because the lab and its
+    # uplink exist already if the caller could enter that namespace.
     if not namespaces.is_current(outside_netns):
         _ensure_uplink(plan, say)
     mac = bridge_mac(plan.name)
@@ -97,21 +94,14 @@ def _ensure_site_router(plan: LabPlan) -> None:
     def is_router_running() -> bool:
         return run([*namespace_prefix, "cat", f"/sys/class/net/{device}/carrier"]).strip() == "1"
 
-    if not is_router_running():
-        detach([*namespace_prefix, *module_argv("router", plan.name)])
-        if not holds_within(is_router_running, START_TIMEOUT_S, POLL_S):
-            raise LabError(
-                f"the router between the sites of lab {plan.name} did not start within {START_TIMEOUT_S:g} s"
-            )
+    description = f"the router between the sites of lab {plan.name}"
+    start_daemon([*namespace_prefix, *module_argv("router", plan.name)], is_router_running, description)
 
 
 def _ensure_api(plan: LabPlan) -> None:
     files.replace(LABS / plan.name / server.PLAN_FILE, serialize_plan(plan))
     with namespaces.enter_namespace(namespaces.provider_namespace(plan.name)):
-        if not server.is_listening():
-            detach(module_argv("api.server", plan.name))
-            if not holds_within(server.is_listening, START_TIMEOUT_S, POLL_S):
-                raise LabError(f"the provider's API of lab {plan.name} did not start within {START_TIMEOUT_S:g} s")
+        start_daemon(module_argv("api.server", plan.name), server.is_listening, f"the API of lab {plan.name}")
 
 
 def _add_ignoring_errors(namespace: str, lines: Iterable[str]) -> None:

@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-# Prefixes of vault keys. Under the first is each host's lock-out token, under the second each `LostHost`.
+# The prefixes of the vault keys for each host's lock-out token, and for each `LostHost`.
 TOKEN_PREFIX, LOST_HOST_PREFIX = "lockout/", "vault/lost/"
 
 
@@ -12,9 +12,9 @@ TOKEN_PREFIX, LOST_HOST_PREFIX = "lockout/", "vault/lost/"
 class Survival:
     """An engine's two commands on the survivor. Both run as root with the old configuration, and are idempotent.
 
-    - ``assess``: prints which data the survivor may lack, and fails if its copy is unusable. It changes nothing. It
-      is empty for data that the cluster can do without.
-    - ``detach``: runs while all members are stopped, and prepares the data for starting as a group of one.
+    - ``assess_argv``: prints which data the survivor may lack, and fails if its copy is unusable. It changes nothing.
+      It is empty for data that the cluster can do without.
+    - ``detach_argv``: runs while all members are stopped, and prepares the data for starting as a group of one.
     """
 
     assess: tuple[str, ...]
@@ -26,9 +26,9 @@ class LostHost:
     """A host that was given up. The field names are keys in the vault.
 
     - ``address``: where other hosts reach it without a tunnel.
-    - ``tokens``: its lock-out tokens; there are several during a rotation. Only the host and the vault knew them.
-      Now they are public, and prove to that one machine that an operator gave it up. A successor with the same name
-      and address has another token.
+    - ``tokens``: its lock-out tokens; there are several during a rotation. A token is a secret between the host and
+      the vault until the host is given up. It is then published, which proves to that machine that an operator has
+      given it up. A new machine with the same name and address is not affected, because it gets another token.
     - ``since``: the Unix time at which it was given up.
     """
 

@@ -1,4 +1,7 @@
-"""Apply parts on several hosts concurrently. `converge.py` decides which parts, and when."""
+"""Send parts of the design to several hosts concurrently, and have the hosts apply them.
+
+`converge.py` decides which parts are sent, and when.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Iterable, Mapping
@@ -27,7 +30,7 @@ async def act_on_hosts(
 ) -> None:
     """Apply parts on several hosts concurrently, and restart each member's units in ``units_to_restart``.
 
-    Failures raise RunError after all hosts have finished.
+    If any host fails, RunError is raised after all hosts have finished.
     """
 
     async def act_on_host(host: str, members: list[tuple[Member, list[Part]]]) -> None:
@@ -74,16 +77,20 @@ async def install_program(ctx: RunContext, hosts: Iterable[str]) -> None:
 
 
 async def run_concurrently(work: Mapping[str, Awaitable[None]]) -> None:
-    """Await each host's work. Failures raise RunError only after all have finished, so no host is interrupted."""
+    """Await the work of all hosts concurrently. ``work`` is keyed by host name.
+
+    A failure on one host does not interrupt the others. When all have finished, a single RunError reports the
+    failures, and names hosts with the same reason together.
+    """
     results = await asyncio.gather(*work.values(), return_exceptions=True)
-    reasons: dict[str, list[str]] = {}
+    hosts_by_reason: dict[str, list[str]] = {}
     for host, result in zip(work, results, strict=True):
         if isinstance(result, RunError):
-            reasons.setdefault(str(result).removeprefix(f"{host}: "), []).append(host)
+            hosts_by_reason.setdefault(str(result).removeprefix(f"{host}: "), []).append(host)
         elif result is not None:
             raise result
-    if reasons:
-        raise RunError("\n".join(f"{', '.join(hosts)}: {reason}" for reason, hosts in reasons.items()))
+    if hosts_by_reason:
+        raise RunError("\n".join(f"{', '.join(hosts)}: {reason}" for reason, hosts in hosts_by_reason.items()))
 
 
 async def _unpack(ctx: RunContext, host: str, archive: Archive) -> None:
@@ -101,17 +108,19 @@ async def _unpack(ctx: RunContext, host: str, archive: Archive) -> None:
 
 
 async def act(ctx: RunContext, host: str, wire: Wire, request: dict[str, Any]) -> None:
-    """Send one ``act`` request and report its events. Raises RunError with the host and the reason."""
+    """Have a host make the changes in ``request`` (see `onhost/act.py`), and report its progress to the operator.
+
+    Raises RunError with the host and the reason. If the failure occurred while a unit was being started, the message
+    includes the last error from that unit's journal.
+    """
     full_request = {"remove": [], "stop": [], "members": [], "vault": ctx.vault_id, "version": __version__} | request
     starting_unit = ""
     try:
         async for event in agent.events(wire, "act", full_request):
             starting_unit = event.get("unit", "")
             if event["event"] in ("unit", "step", "note"):
-                message = (
-                    event.get("text") or f"{event.get('action', 'step')} {event.get('unit') or event.get('name')}"
-                )
-                ctx.report(f"{host}: {message}")
+                action = f"{event.get('action', 'step')} {event.get('unit') or event.get('name')}"
+                ctx.report(f"{host}: {event.get('text') or action}")
     except HelperError as error:
         cause = await gate.fetch_last_error(ctx, host, starting_unit) if starting_unit else ""
         raise RunError(f"{host}: {error}" + (f"\nlast error of {starting_unit}: {cause}" if cause else "")) from error

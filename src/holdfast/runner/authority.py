@@ -85,17 +85,14 @@ def constrain_authority(
     if current_pem:
         current = _load_certificate(current_pem)
         same_constraints = current.extensions.get_extension_for_class(x509.NameConstraints).value == constraints
-        if (
-            same_constraints
-            and current.public_key() == ca.public_key()
-            and current.not_valid_after_utc >= ca.not_valid_after_utc
-        ):
+        same_key = current.public_key() == ca.public_key()
+        if same_constraints and same_key and current.not_valid_after_utc >= ca.not_valid_after_utc:
             return current_pem
     return _self_signed_ca(ca.subject, _private_key(authority), now, constraints).certificate
 
 
 def cross_sign(newer: CertifiedKey, authority: CertifiedKey, now: datetime) -> str:
-    """Return the certificate of a newer CA as signed by an older one (cross-signed).
+    """Return the certificate of the CA ``newer``, cross-signed by the older CA ``authority``.
 
     With it in the chain, clients that trust only the older CA accept the newer CA's certificates.
     """

@@ -21,7 +21,8 @@ from holdfast.runner.releases import Releases, SplitTree, Tree, is_piece, pack, 
 from holdfast.runner.send_archive import EventCallback, send_pieces
 from holdfast.wire.base import Wire, single_chunk
 
-# A build's output goes to all other servers, so a compromised server must not be able to reach them through it.
+# A build's output is delivered to all other servers. It is checked first, so that a compromised build server cannot
+# attack them with it.
 COMPROMISE_WARNING = "the build was discarded. Check that server for a compromise before you build there again"
 
 
@@ -51,15 +52,14 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
     digests = {"release": release_digest, "dependencies": dependencies_digest}
     missing = [name for name, digest in digests.items() if digest in releases.missing_digests(job.release)]
     selection = {"outputs": missing, "known_pieces": sorted(job.known_pieces)}
-    folders = dict(
-        zip(("release_dir", "dependencies_dir"), release_directories(job.recipe.home, job.release), strict=True)
-    )
+    release_dir, dependencies_dir = release_directories(job.recipe.home, job.release)
+    folders = {"release_dir": release_dir, "dependencies_dir": dependencies_dir}
     environment = "".join(f"{name}={systemd_value(text)}\n" for name, text in job.secret_variables.items())
     secret_names = {text: name for name, text in job.secret_variables.items()}
     request = asdict(job.recipe) | folders | selection | {"secret_variables": environment}
     with ExitStack() as stack:
-        # ExitStack stores the files in reverse order. The release is opened first and stored last, so it exists only
-        # once all of its pieces do.
+        # Each file enters the store when it is closed, and ExitStack closes them in reverse order. The release is
+        # opened first, so it appears in the store only after all of its pieces.
         files: dict[str, BinaryIO] = {}
         try:
             source_folder = f"{FOLDER}/sources/{Path(job.recipe.home).name}/next"
@@ -70,18 +70,13 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
             request |= {"source": source_folder, "pieces": split_source.names, "size_bytes": len(source_archive)}
             async for event in agent.events(wire, "build", request, single_chunk(source_archive)):
                 if event["event"] == "data":
-                    output_name: str = event["part"]
-                    if output_name not in files:
-                        if output_name not in missing and (
-                            output_name in digests.values() or not _is_valid_piece_name(output_name, releases)
-                        ):
-                            raise RunError(
-                                f"{host} sent {output_name!r}, which was not requested: {COMPROMISE_WARNING}"
-                            )
-                        files[output_name] = stack.enter_context(
-                            releases.open_new_archive(digests.get(output_name, output_name))
-                        )
-                    files[output_name].write(base64.b64decode(event["data"]))
+                    name: str = event["part"]
+                    if name not in files:
+                        may_be_piece = name not in digests.values() and _is_valid_piece_name(name, releases)
+                        if name not in missing and not may_be_piece:
+                            raise RunError(f"{host} sent {name!r}, which was not requested: {COMPROMISE_WARNING}")
+                        files[name] = stack.enter_context(releases.open_new_archive(digests.get(name, name)))
+                    files[name].write(base64.b64decode(event["data"]))
                 elif event["event"] in ("note", "progress"):
                     text, is_progress = redact_secrets(event["text"], secret_names), event["event"] == "progress"
                     report(Event(f"{host}: {text[:150] if is_progress else text}", waiting=is_progress))
@@ -90,8 +85,8 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
         for output_name, file in files.items():
             file.flush()
             path = Path(file.name)
-            # A release's hosts, including the build server, receive every piece that it lists. So it must not list a
-            # piece of another application.
+            # Every host of a release, including the build server, receives the pieces that the release lists. A
+            # compromised server could thus obtain another application's files by listing their pieces.
             allowed_pieces = job.known_pieces | files.keys() if output_name == "release" else frozenset()
             is_valid = pieces_of(path) <= allowed_pieces if output_name in digests else is_piece(output_name, path)
             if not is_valid:

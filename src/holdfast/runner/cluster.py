@@ -53,9 +53,10 @@ from holdfast.runner.version import OBSOLETE_VERSION, refuse_newer
 
 NO_ALERTS = "this cluster sends no alerts: add metrics: {} under layers, and apply"
 NO_ALERT_RECEIVER = "alerts have no receiver: add one under alerts in the metrics layer, and apply"
-# Alerts are grouped before they are sent, and a receiver may be slow to reject one.
+# The timeout of a test alert. It is long because alerts wait to be grouped, and a receiver may be slow to reject one.
 ALERT_TIMEOUT_S = 90.0
-# A plan younger than this is not made again under the lock. A colleague's change is detected regardless.
+# Once the lock is held, a plan is normally made again and compared. That is skipped for a plan younger than this;
+# the stamp of the cluster's state still reveals a colleague's change.
 FRESH_PLAN_S = 2.0
 
 
@@ -105,7 +106,8 @@ class Cluster:
 
     async def status(self, thorough: bool = False) -> Status:
         """Return the current status, with the root causes of problems; ``thorough``: see `with_root_causes`."""
-        # Rendering these pages is slow, and needless here: drift is found by the digests in the servers' ledgers.
+        # Rendering the console's picture and runbook is slow. A status does not need their contents, because it finds
+        # drift by the digests in the servers' ledgers.
         values = replace(self, render_local_values=lambda: {PICTURE: "", RUNBOOK: ""})._values
         async with self.connected() as fleet:
             readings = await survey(self.design, fleet)
@@ -159,9 +161,8 @@ class Cluster:
 
     async def alerts(self) -> tuple[ActiveAlert, ...]:
         """Return the active alerts, urgent ones first. Raises RunError if no host can list them."""
-        answers = await self._run_alert_command(lambda commands: commands.list_argv)
         reasons = []
-        for commands, host, output in answers:
+        for commands, host, output in await self._run_alert_command(lambda commands: commands.list_argv):
             try:
                 return tuple(sorted(commands.read(output), key=lambda alert: (not alert.urgent, alert.started_at)))
             except ValueError as error:
@@ -170,29 +171,27 @@ class Cluster:
 
     async def send_test_alert(self) -> str:
         """Send a test alert, and return the host that delivered it to all receivers. Raises RunError if none did."""
-        answers = await self._run_alert_command(lambda commands: commands.test_argv)
-        for _, host, output in answers:
+        reasons = []
+        for _, host, output in await self._run_alert_command(lambda commands: commands.test_argv):
             if not output.exit_code:
                 return host
-        raise RunError(
-            "; ".join(f"{host}: {output.stderr.strip()}" for _, host, output in answers) or NO_ALERT_RECEIVER
-        )
+            reasons.append(f"{host}: {output.stderr.strip()}")
+        raise RunError("; ".join(reasons) or NO_ALERT_RECEIVER)
 
     async def _run_alert_command(
         self, command: Callable[[AlertCommands], tuple[str, ...]]
     ) -> list[tuple[AlertCommands, str, Output]]:
-        """Run a command on the hosts that send alerts, one after the other, until it succeeds."""
-        answers = []
+        """Run a command on the hosts that send alerts until it succeeds; return the attempts, the last one first."""
+        attempts = []
+        commands_by_host = self.design.hook_results_by_host(lambda engine: engine.monitoring.alert_commands)
         async with self.reachable() as fleet:
-            for host, commands in self.design.hook_results_by_host(
-                lambda engine: engine.monitoring.alert_commands
-            ).items():
+            for host, commands in commands_by_host.items():
                 if host in fleet.wires and (argv := command(commands)):
-                    answers.append((commands, host, await fleet.wires[host].run(argv, timeout_s=ALERT_TIMEOUT_S)))
-                    if not answers[-1][2].exit_code:
+                    output = await fleet.wires[host].run(argv, timeout_s=ALERT_TIMEOUT_S)
+                    attempts.append((commands, host, output))
+                    if not output.exit_code:
                         break
-        # The successful attempt, if any, comes first.
-        return answers[::-1]
+        return attempts[::-1]
 
     async def find_recovery_targets(
         self, component: str, requested_target: str, readings: Mapping[Member, Reading]
@@ -219,15 +218,9 @@ class Cluster:
                         break
         raise NoRecoveryTargetError("\n".join(reasons) or f"no host of {component} answers")
 
-    async def apply(
-        self,
-        plan: Plan,
-        command: str = "apply",
-        before_changes: Callable[[], None] = lambda: None,
-        take_over: bool = False,
-    ) -> None:
+    async def apply(self, plan: Plan, command: str = "apply", take_over: bool = False) -> None:
         """Apply a plan as an operation with a single step; see `carry_out`."""
-        await self.carry_out(Operation(command, (plan,)), before_changes, take_over)
+        await self.carry_out(Operation(command, (plan,)), take_over=take_over)
 
     async def carry_out(
         self, operation: Operation, before_changes: Callable[[], None] = lambda: None, take_over: bool = False
@@ -275,13 +268,13 @@ class Cluster:
         forget_layout(self.vault.path.parent)
 
     async def _recheck_plan(self, ctx: RunContext, plan: Plan) -> Plan:
-        fresh = await self._plan_on(ctx.fleet)
-        if failures := [f"{host}: {reason}" for host, reason in fresh.unreachable.items()]:
+        fresh_plan = await self._plan_on(ctx.fleet)
+        if failures := [f"{host}: {reason}" for host, reason in fresh_plan.unreachable.items()]:
             # The fresh plan lacks the changes of these hosts, although they may still be needed.
             raise UnreachableError("\n".join([*failures, "the plan could not be checked, so nothing was changed"]))
-        if fresh.fingerprint != plan.fingerprint:
-            raise StalePlanError(describe_stale_plan(plan, fresh))
-        return fresh
+        if fresh_plan.fingerprint != plan.fingerprint:
+            raise StalePlanError(describe_stale_plan(plan, fresh_plan))
+        return fresh_plan
 
     async def _converge(self, ctx: RunContext, plan: Plan, command: str, before_changes: Callable[[], None]) -> None:
         # In a thread: packing a large release takes longer than the lock survives without a heartbeat.
@@ -304,7 +297,7 @@ class Cluster:
     async def begin_run(self, run: Run, command: str) -> AsyncIterator[RunContext]:
         """Take the lock and yield the context of a run. Raises LockedError, UnreachableError, RunError."""
 
-        def tell(event: Event) -> None:
+        def report(event: Event) -> None:
             run.append_event(event)
             self.on_event(event)
 
@@ -313,14 +306,14 @@ class Cluster:
                 raise UnreachableError(
                     "; ".join(fleet.unreachable.values()) + "; nothing was changed (see --without)"
                 )
-            # Every operation ends by writing this folder's state over that of the servers.
+            # Refuse to work from an outdated state, because every operation ends by overwriting the servers' copies.
             stamps = [listing["stamp"] for listing in (await state.list_server_states(fleet)).values()]
             state.refuse_stale(stamps, self.vault.path.parent)
             values = self._values()
             archive_path = Releases.beside(self.file).archive_path
             secret_names = self.vault.secret_names()
             ctx = RunContext(
-                self.design, fleet, values, self.vault.id, archive_path, tell, self.gate_timeout_s, secret_names
+                self.design, fleet, values, self.vault.id, archive_path, report, self.gate_timeout_s, secret_names
             )
             for host, task in running_tasks.items():
                 await remote_tasks.follow(ctx, host, task)
@@ -328,7 +321,7 @@ class Cluster:
                 yield ctx
             except RunError as error:
                 if stamps:
-                    # Colleagues must find failures in the history, too.
+                    # Save the failed run on the servers, so that other operators see it in the history.
                     run.end(f"failed: {error}")
                     await self.save_state(ctx, command)
                 raise
@@ -345,7 +338,7 @@ class Cluster:
 
     @asynccontextmanager
     async def reachable(self) -> AsyncIterator[Fleet]:
-        """Like `connected`, but raises UnreachableError when no host answers."""
+        """Like `open_fleet`, but raises UnreachableError when no host answers."""
         async with self.connected() as fleet:
             fleet.require_any()
             yield fleet
@@ -359,14 +352,14 @@ class Cluster:
         plan = make_plan(self.design, host_states, unreachable, self.vault.secret_names())
         moves = await self._transition().check_and_describe(fleet, host_states)
         plan = replace(plan, moves=moves, notes=(*plan.notes, *await find_mail_left_behind(plan, fleet)))
-        restarted = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)
-        return (
-            with_roles(plan, self.design, await observe_roles(self.design, fleet, restarted)) if restarted else plan
-        )
+        restarted_members = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)
+        if not restarted_members:
+            return plan
+        return with_roles(plan, self.design, await observe_roles(self.design, fleet, restarted_members))
 
     def _transition(self) -> Transition:
-        reach = self.connect_former_host or (lambda host: self.connect(host.name))
-        return transition_to(self.design, self.vault.path.parent, self.excluded_hosts, reach)
+        connect = self.connect_former_host or (lambda host: self.connect(host.name))
+        return transition_to(self.design, self.vault.path.parent, self.excluded_hosts, connect)
 
     def _values(self, design: Design | None = None) -> dict[str, str]:
         return {**self.vault.values_for(design or self.design, authority.now()), **self.render_local_values()}

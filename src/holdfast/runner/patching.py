@@ -1,4 +1,4 @@
-"""Patching from the operator's side: send each host an `PatchOrder` to patch itself, and follow its progress."""
+"""Patching from the operator's side: send each host a `PatchOrder` to patch itself, and follow its progress."""
 
 import asyncio
 import json
@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from holdfast.design.design import Design
 from holdfast.host import records
+from holdfast.host.commands import NOT_FOUND
 from holdfast.model.event import Event
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, parse_json_object
@@ -27,7 +28,6 @@ REBOOT_TIMEOUT_S = 900.0
 # apt may have to wait for its lock, and then for a slow mirror.
 ANSWER_TIMEOUT_S = 900.0
 PAUSE_S = 2.0
-NOT_FOUND = 127
 
 
 async def call_patch_tool(wire: Wire, verb: str, request: object) -> str:
@@ -46,12 +46,12 @@ def plan_patch_steps(
     readings: Mapping[Member, Reading],
     order: PatchOrder,
 ) -> tuple[Patch, ...]:
-    """Return a step for each host that needs one: first those with an unfinished patch, last those with leaders."""
-    hosts = (
-        find_hosts_to_roll_back(status_by_host)
-        if order.roll_back
-        else [host for host, status in status_by_host.items() if status.is_due]
-    )
+    """Return a step for each host that needs one.
+
+    Hosts with an unfinished patch come first. Hosts whose restart interrupts the most, such as leaders, come last.
+    """
+    due_hosts = [host for host, status in status_by_host.items() if status.is_due]
+    hosts = find_hosts_to_roll_back(status_by_host) if order.roll_back else due_hosts
     # A resumed run keeps its ID, so that a rollback covers all of it.
     run_id = next(
         (status.last_turn.run_id for status in status_by_host.values() if status.last_turn.unfinished), order.run_id
@@ -61,21 +61,14 @@ def plan_patch_steps(
     def step(host: str) -> Patch:
         status = status_by_host[host]
         package_versions = tuple(update.apt_argument for update in status.updates if update.new)
-        description = (
-            f"{host}: roll back to the previous versions" if order.roll_back else f"{host}: patch and restart"
-        )
-        reason = (
-            _format_updates(Update(update.name, update.new, update.old) for update in status.last_turn.updates)
-            if order.roll_back
-            else _explain_patch(status)
-        )
-        return Patch(
-            host,
-            replace(order, run_id=run_id, package_versions=package_versions),
-            description,
-            reason,
-            "; ".join(interruptions[host]),
-        )
+        if order.roll_back:
+            description = f"{host}: roll back to the previous versions"
+            reversed_updates = (Update(update.name, update.new, update.old) for update in status.last_turn.updates)
+            reason = _format_updates(reversed_updates)
+        else:
+            description, reason = f"{host}: patch and restart", _explain_patch(status)
+        host_order = replace(order, run_id=run_id, package_versions=package_versions)
+        return Patch(host, host_order, description, reason, "; ".join(interruptions[host]))
 
     def sort_key(host: str) -> tuple[bool, int, str]:
         return not status_by_host[host].last_turn.unfinished, len(interruptions[host]), host
@@ -88,7 +81,8 @@ def find_hosts_to_roll_back(status_by_host: Mapping[str, PendingUpdates]) -> lis
     last_patches = {host: status.last_turn for host, status in status_by_host.items()}
     latest = max(last_patches.values(), key=lambda last_patch: last_patch.begun_s)
     versions = {update.apt_argument for update in latest.updates}
-    # A run that was interrupted between two hosts continued under another ID.
+    # A run that was interrupted between two hosts was continued under another ID. Runs that installed any of the same
+    # versions therefore count as one.
     run_ids = {latest.run_id} | {
         last_patch.run_id
         for last_patch in last_patches.values()
@@ -165,12 +159,10 @@ async def follow(fleet: Fleet, host: str, connect: Connect, report: Callable[[Ev
                 if "text" in event:
                     message_count += 1
                     report(Event(f"{host}: {event['text']}"))
+                elif event.get("failure"):
+                    return f"{host}: {event['failure']}\nThe run has stopped. {event['remedy']}"
                 elif "failure" in event:
-                    return (
-                        f"{host}: {event['failure']}\nThe run has stopped. {event['remedy']}"
-                        if event["failure"]
-                        else ""
-                    )
+                    return ""
         await fleet.wires[host].close()
         fleet.wires[host] = await _reconnect(host, connect, report, last_event_s)
 
@@ -178,11 +170,8 @@ async def follow(fleet: Fleet, host: str, connect: Connect, report: Callable[[Ev
 async def _reconnect(host: str, connect: Connect, report: Callable[[Event], None], since_s: float) -> Wire:
     is_repeat = False
     while (elapsed_s := time.monotonic() - since_s) < REBOOT_TIMEOUT_S:
-        report(
-            Event(
-                f"waiting for {host} to answer again  {elapsed_s:.0f} s / {REBOOT_TIMEOUT_S:.0f} s", waiting=is_repeat
-            )
-        )
+        text = f"waiting for {host} to answer again  {elapsed_s:.0f} s / {REBOOT_TIMEOUT_S:.0f} s"
+        report(Event(text, waiting=is_repeat))
         is_repeat = True
         await asyncio.sleep(PAUSE_S)
         with suppress(WireError):

@@ -26,7 +26,7 @@ TreeFile = tuple[str, Path, int]
 Tree = Iterable[TreeFile]
 # The number of releases kept per application, both beside the cluster file and on each server.
 RELEASES_KEPT = 5
-# The prefix, before a layer's name, of the file that holds its release history from before an unfinished rollback.
+# During a rollback, the file with this prefix and the layer's name holds the layer's earlier release history.
 ROLLBACK_PREFIX = "rollback-"
 _BLOCK_BYTES = 2**20
 # A source of at least this size is transferred in pieces, so that later releases send only the changed ones.
@@ -113,7 +113,7 @@ class Releases:
         It differs from ``digest``, which identifies the inputs of the build and not its result.
         """
         checksum_file = self._checksum_file(digest)
-        # Earlier versions recorded no checksum.
+        # The checksum is missing for a new archive, and for one that an earlier version of Holdfast has stored.
         if not checksum_file.exists() or not checksum_file.stat().st_size:
             make_private_folder(checksum_file.parent)
             replace(checksum_file.resolve(), _sha256(self._path(digest)), 0o600)
@@ -152,7 +152,8 @@ class Releases:
     def select_releases(self, release_by_layer: Mapping[str, str]) -> None:
         """Select a release for each layer in ``release_by_layer``; from now on the design uses these releases.
 
-        Pass all layers in one call, because archives that no layer needs are removed. An empty call removes nothing.
+        Afterwards, the archives that no layer needs are removed, so all layers must be passed in one call. If the
+        mapping is empty, nothing is removed.
         """
         for layer, digest in release_by_layer.items():
             self.set_history(
@@ -173,10 +174,8 @@ class Releases:
 
     def history_before_rollback(self, layer: str) -> tuple[str, ...]:
         """Return a layer's release history, including the last release if an unfinished rollback has removed it."""
-        history, recorded_history = (
-            self.history(layer),
-            _history_of(_read_record(self.folder / f"{ROLLBACK_PREFIX}{layer}")),
-        )
+        history = self.history(layer)
+        recorded_history = _history_of(_read_record(self.folder / f"{ROLLBACK_PREFIX}{layer}"))
         return recorded_history if recorded_history[:-1] == history else history
 
     def begin_rollback(self, layer: str) -> None:
@@ -202,12 +201,10 @@ class Releases:
 
     def prune(self) -> None:
         """Remove the archives that neither a layer's release history nor an unfinished rollback needs."""
-        histories = [
-            _history_of(_read_record(path)) for path in (*self._files(), *self.folder.glob(f"{ROLLBACK_PREFIX}*"))
-        ]
-        needed_digests = {
-            digest for history in histories for release in history for digest in split_release_name(release)
-        } & self.stored_digests()
+        history_files = (*self._files(), *self.folder.glob(f"{ROLLBACK_PREFIX}*"))
+        releases = (release for path in history_files for release in _history_of(_read_record(path)))
+        needed_digests = {digest for release in releases for digest in split_release_name(release)}
+        needed_digests &= self.stored_digests()
         needed_digests |= {piece for digest in needed_digests for piece in pieces_of(self._path(digest))}
         for unused_digest in self.stored_digests() - needed_digests:
             self._checksum_file(unused_digest).unlink(missing_ok=True)
@@ -249,10 +246,10 @@ def pieces_of(archive_path: Path) -> frozenset[str]:
 def is_piece(name: str, archive_path: Path) -> bool:
     """Return whether an archive holds exactly one file, whose name and content both match the piece ``name``."""
     with tarfile.open(archive_path) as tar:
-        members, content_hash = [member for member in tar if not member.isdir()], sha256()
+        members = [member for member in tar if not member.isdir()]
         if [(PurePath(member.name), member.isfile()) for member in members] != [(PurePath(name), True)]:
             return False
-        file = tar.extractfile(members[0])
+        file, content_hash = tar.extractfile(members[0]), sha256()
         while file and (block := file.read(_BLOCK_BYTES)):
             content_hash.update(block)
     return piece_name(content_hash.hexdigest(), members[0].mode) == name
@@ -270,11 +267,8 @@ def split_tree(tree: Tree, folder: Path) -> SplitTree:
             _add_to_tar([remaining_files.pop(member) for member in members], tar)
         separate_files.append((name, bundle_path, 0o644))
     names = {name: piece_name(_sha256(path), mode) for name, path, mode in separate_files}
-    return SplitTree(
-        names,
-        {names[name]: (names[name], path, mode) for name, path, mode in separate_files},
-        tuple(remaining_files.values()),
-    )
+    pieces = {names[name]: (names[name], path, mode) for name, path, mode in separate_files}
+    return SplitTree(names, pieces, tuple(remaining_files.values()))
 
 
 def _sha256(path: Path) -> str:
@@ -291,8 +285,8 @@ def pack_to_bytes(tree: Tree) -> bytes:
 
 def pack(tree: Tree, file: BinaryIO) -> None:
     """Write a reproducible gzipped tar of files, given as (name, path, mode)."""
-    zipped = gzip.GzipFile(filename="", fileobj=file, mode="wb", compresslevel=_GZIP_LEVEL, mtime=0)
-    with zipped, tarfile.open(fileobj=zipped, mode="w") as tar:
+    gzip_file = gzip.GzipFile(filename="", fileobj=file, mode="wb", compresslevel=_GZIP_LEVEL, mtime=0)
+    with gzip_file, tarfile.open(fileobj=gzip_file, mode="w") as tar:
         _add_to_tar(sorted(tree, key=lambda entry: entry[0] != PIECES), tar)
 
 

@@ -53,12 +53,10 @@ def answer(request: Data) -> Data:
     # Measure first, before apt and the other checks load the disk and the memory.
     flush_s, (memory_bytes, available_bytes) = measure_flush_s("/var/lib"), read_memory()
     installed = installed_packages()
+    missing_packages = tuple(sorted(set(inspection.packages) - installed))
+    public_paths = (path for path in map(Path, inspection.public_paths) if path.exists())
     with ThreadPoolExecutor(max_workers=16) as pool:
-        packages = pool.submit(
-            sources.examine_packages,
-            tuple(sorted(set(inspection.packages) - installed)),
-            find_scratch_folder(path_statuses),
-        )
+        packages = pool.submit(sources.examine_packages, missing_packages, find_scratch_folder(path_statuses))
         found_alterations = pool.submit(alterations.find_alterations, inspection, installed)
         resolved_names = pool.submit(resolve_names, inspection.names)
         time_servers = pool.submit(check_time_servers, inspection.time_servers, is_container)
@@ -84,11 +82,7 @@ def answer(request: Data) -> Data:
             accepts_passwords="passwordauthentication yes" in sshd_settings,
             masked_units=tuple(unit for unit in inspection.units if Path(UNITS, unit).resolve() == Path(os.devnull)),
             used_data_folders=tuple(filter(has_data, inspection.data_folders)),
-            modes={
-                path: stat.S_IMODE(Path(path).stat().st_mode)
-                for path in inspection.public_paths
-                if Path(path).exists()
-            },
+            modes={str(path): stat.S_IMODE(path.stat().st_mode) for path in public_paths},
             alterations=found_alterations.result(),
             time_servers=time_servers.result(),
             macs_by_address=dict(zip(inspection.addresses, arp_claimants, strict=True)),
@@ -144,7 +138,7 @@ def _inspect_path(path: str, kinds: dict[Path, str]) -> PathStatus:
 
 
 def has_data(folder: str) -> bool:
-    """Return whether a folder's subfolders hold files that belong to no package. A small sample is enough."""
+    """Return whether a folder's subfolders hold files that belong to no package. Only 100 files are checked."""
     paths = (f"{path}/{name}" for path, _, names in islice(os.walk(folder), 1, None) for name in names)
     sample = list(islice(paths, 100))
     return bool(sample) and not ask(["dpkg-query", "--search", *sample]).ok
@@ -228,12 +222,9 @@ def find_arp_claimants(address: str) -> tuple[str, ...]:
     for _ in range(ARP_PROBES):
         prober.send_probe(0.0)
         deadline_s = time.monotonic() + ARP_TIMEOUT_S
-        while (
-            prober.fd
-            and (remaining_s := deadline_s - time.monotonic()) > 0
-            and select.select([prober.fd], [], [], remaining_s)[0]
-        ):
-            prober.read_reply(0.0)
+        while prober.fd and (remaining_s := deadline_s - time.monotonic()) > 0:
+            if select.select([prober.fd], [], [], remaining_s)[0]:
+                prober.read_reply(0.0)
         macs |= set(report[2] if (report := prober.result(0.0)) else ())
     return tuple(sorted(macs - {prober.mac, *map(read_text_or_empty, Path("/sys/class/net").glob("*/address"))}))
 
@@ -263,8 +254,8 @@ def list_running_services() -> tuple[str, ...]:
 def find_filtering_tables(ruleset: str) -> tuple[str, ...]:
     """Return the tables of an nftables ruleset in JSON that drop or reject something."""
     entries = (item for entry in json.loads(ruleset or "{}").get("nftables", ()) for item in entry.values())
-    dropping = (item for item in entries if "table" in item and re.search('"(drop|reject)"', json.dumps(item)))
-    return tuple(dict.fromkeys(f"{item['family']} {item['table']}" for item in dropping))
+    filters = (item for item in entries if "table" in item and re.search('"(drop|reject)"', json.dumps(item)))
+    return tuple(dict.fromkeys(f"{item['family']} {item['table']}" for item in filters))
 
 
 def needs_reboot(is_container: bool) -> bool:

@@ -96,14 +96,14 @@ class _Examination:
                 refusal(Check.LOGIN, host, reason, "check its address, the firewalls, and your SSH key")
             )
         system_infos = await self._run_on_hosts(self.fleet.wires, lambda _, wire: system.fetch_system_info(wire))
-        unusable = {
-            host: obstacle
-            for host, system_info in system_infos.items()
-            if (obstacle := system.check_usable(host, system_info))
-        }
-        self.findings += unusable.values()
+        usable_hosts = []
+        for host, system_info in system_infos.items():
+            if obstacle := system.check_usable(host, system_info):
+                self.findings.append(obstacle)
+            else:
+                usable_hosts.append(host)
         identities = await self._run_on_hosts(
-            system_infos.keys() - unusable, lambda _, wire: _request_record(wire, "identity", Identity)
+            usable_hosts, lambda _, wire: _request_record(wire, "identity", Identity)
         )
         new_hosts = [host for host, identity in identities.items() if not identity.vault]
         for host in (host for host, identity in identities.items() if identity.vault not in ("", vault)):
@@ -138,8 +138,8 @@ class _Examination:
         spec = self.design.spec
         testable_hosts = [host for host in identities if _has_address(spec, host, identities)]
         listeners = [host for host in new_hosts if host in testable_hosts]
-        # Skip ports that the source has fenced. A dead leader's address stays fenced until its replacement is a
-        # replica.
+        # Skip ports that the source has fenced. The address of a dead leader stays fenced until the host that
+        # replaces it has become a replica.
         paths = [
             (source, target)
             for source, target in network.list_required_paths(self.design, testable_hosts, listeners)
@@ -148,45 +148,39 @@ class _Examination:
         public_targets = network.public_targets(self.design, listeners)
         all_targets = {*public_targets, *(target for _, target in paths)}
         # The engines on running hosts keep connecting to a host that is being replaced, so hide the test's ports from
-        # them. After a failed TLS handshake, GlusterFS would also disconnect from a healthy brick.
-        hidden_ports = (
-            {target.port for target in all_targets} - {target.port for target in public_targets}
-            if identities.keys() - new_hosts
-            else ()
-        )
+        # them. Otherwise GlusterFS would fail a TLS handshake with the test, and then drop a healthy brick too.
+        private_ports = {target.port for target in all_targets} - {target.port for target in public_targets}
+        hidden_ports = private_ports if identities.keys() - new_hosts else ()
         finished = asyncio.Event()
         async with AsyncExitStack() as stack:
             echoes = {
-                host: _EchoListener(self._listen(host, all_targets, hidden_ports, finished, stack))
+                host: self._listen(host, all_targets, hidden_ports, finished, stack)
                 for host in {target.host for target in all_targets}
             }
             stack.callback(finished.set)
-            open_ports = await self._run_on_hosts(echoes, lambda host, _: echoes[host].read_open_ports())
+            open_ports = await self._run_on_hosts(echoes, lambda host, _: _read_open_ports(echoes[host]))
             listening_targets = {
                 target for target in all_targets if [target.protocol, target.port] in open_ports.get(target.host, ())
             }
             vips = _select_vips_to_test(spec, {host: identities[host] for host in testable_hosts})
             slowness = max(identity.slowness for identity in identities.values())
 
-            async def reach(host: str, wire: Wire) -> Connectivity:
+            async def test_paths(host: str, wire: Wire) -> Connectivity:
                 targets = [target for source, target in paths if source == host and target in listening_targets]
                 request = {"targets": records.dump(targets), "token": self.token, "vip": vips.get(host, "")}
                 return await _request_record(wire, "reach", Connectivity, slowness=slowness, **request)
 
             prober = Prober(self.token.encode(), PUBLIC_TRY_TIMEOUT_S * slowness, PUBLIC_TRIES)
-            public_probe = prober.collect_echoes(
-                [
-                    target
-                    for target in public_targets
-                    if target in listening_targets and target.address not in self.skipped_addresses
-                ]
+            candidates = (target for target in public_targets if target.address not in self.skipped_addresses)
+            public_probe = prober.collect_echoes([target for target in candidates if target in listening_targets])
+            results, public_echoes = await asyncio.gather(
+                self._run_on_hosts(testable_hosts, test_paths), public_probe
             )
-            reaches, public_echoes = await asyncio.gather(self._run_on_hosts(testable_hosts, reach), public_probe)
             finished.set()
-            seen_sources = await self._run_on_hosts(open_ports, lambda host, _: echoes[host].read_source_addresses())
-        self.findings += judge_network(spec, identities, reaches, public_echoes)
+            seen_sources = await self._run_on_hosts(open_ports, lambda host, _: _read_source_addresses(echoes[host]))
+        self.findings += judge_network(spec, identities, results, public_echoes)
         for vip in set(vips.values()):
-            senders = {host: host_reach for host, host_reach in reaches.items() if vips.get(host) == vip}
+            senders = {host: result for host, result in results.items() if vips.get(host) == vip}
             self.findings += network.check_vip_filtering(vip, senders, seen_sources)
 
     def _listen(
@@ -219,33 +213,30 @@ class _Examination:
         return answers
 
 
-@dataclass(frozen=True, slots=True)
-class _EchoListener:
-    """The two events of a listening host: its open ports, then the source addresses it saw; see `onhost.echo`."""
+async def _read_open_ports(echo_events: AsyncIterator[Data]) -> list[list[str | int]]:
+    """Return the ports that `onhost.echo` listens on, from its first event."""
+    return list((await anext(echo_events))["ports"])
 
-    events: AsyncIterator[Data]
 
-    async def read_open_ports(self) -> list[list[str | int]]:
-        return list((await anext(self.events))["ports"])
-
-    async def read_source_addresses(self) -> list[str]:
-        return [address async for event in self.events for address in event["answer"]["source_addresses"]]
+async def _read_source_addresses(echo_events: AsyncIterator[Data]) -> list[str]:
+    """Return the source addresses that `onhost.echo` has seen, from its last event."""
+    return [address async for event in echo_events for address in event["answer"]["source_addresses"]]
 
 
 def judge_network(
     spec: Spec,
     identities: Mapping[str, Identity],
-    reaches: Mapping[str, Connectivity],
+    results: Mapping[str, Connectivity],
     public_echoes: Iterable[tuple[Target, Echo]],
 ) -> Iterator[Finding]:
     """Yield the problems of the paths between hosts, and from the operator's computer to them. Pure."""
-    yield from network.check_blocked_paths(reaches)
-    yield from network.check_mtu_black_holes(spec, reaches)
-    yield from network.check_packet_loss(reaches)
-    yield from network.check_latency(spec, reaches)
+    yield from network.check_blocked_paths(results)
+    yield from network.check_mtu_black_holes(spec, results)
+    yield from network.check_packet_loss(results)
+    yield from network.check_latency(spec, results)
     yield from network.check_public_ports(identities, public_echoes)
-    for source, reach in reaches.items():
-        yield from network.check_seen_addresses(spec, source, reach)
+    for source, result in results.items():
+        yield from network.check_seen_addresses(spec, source, result)
 
 
 def _has_address(spec: Spec, host: str, identities: Mapping[str, Identity]) -> bool:

@@ -12,8 +12,8 @@ from holdfast.runner.preflight.findings import Check, refusal, warning
 from holdfast.runner.preflight.system import DEBIAN, SUITE
 
 MB, GB = 10**6, 10**9
-# A database or application is refused below the minimum, and gets a warning below the advised size. The kernel
-# reserves some memory, so the values are set a little under 1 GB and 2 GB.
+# A host of a database or an application is refused if it has less than the minimum, and gets a warning if it has less
+# than the advised size. These are meant to be 1 GB and 2 GB, less the memory that the kernel reserves.
 MEMORY_MIN_BYTES, MEMORY_ADVISED_BYTES = 750 * MB, 1700 * MB
 AVAILABLE_MIN_BYTES = 400 * MB
 # The (bytes, inodes) that must be free where Holdfast writes. Disks mounted below /var/lib need the large minimum.
@@ -62,6 +62,20 @@ CONFLICTING_SERVICES = {
     "cloud-final.service": ("the server is still being set up", "wait for it: cloud-init status --wait"),
 }
 _SYSTEMD_CONFIG_HINT = "/etc/systemd/system.conf and system.conf.d, and reboot"
+# The problem and the remedy for each field of `Alterations`.
+_ALTERATION_TEXTS = {
+    "overrides": ("units of the cluster are overridden by", "remove them, then: systemctl daemon-reload"),
+    "environment": ("services or commands inherit", f"unset them in /etc/environment or {_SYSTEMD_CONFIG_HINT}"),
+    "limits": ("systemd's default limits are too low", f"remove them from {_SYSTEMD_CONFIG_HINT}"),
+    "damaged_files": ("files of packages are missing or changed", "find them with dpkg --search, and reinstall"),
+    "shadowing_files": ("Debian's programs or Python modules are shadowed by", "remove them from /usr/local"),
+    "preloaded_libraries": ("every program preloads", "remove them from /etc/ld.so.preload"),
+    "misowned_folders": ("an engine's user does not own its folder", "correct the owner with chown"),
+    "static_arp_addresses": (
+        "a permanent ARP entry would not follow a failover",
+        "ip neighbour delete ADDRESS dev NAME",
+    ),
+}
 # chrony replaces this package by design.
 _EXPECTED_REMOVALS = {"systemd-timesyncd"}
 
@@ -185,7 +199,10 @@ def check_flush_time(host: str, flush_s: float | None) -> Iterator[Finding]:
 
 
 def check_time_servers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
-    """Check the time servers. Without any, a server never becomes healthy unless something else sets its clock."""
+    """Check that the time servers respond.
+
+    If none does, the server is refused unless something else sets its clock, because it would never become healthy.
+    """
     if unreachable := [name for name, responded in facts.time_servers.items() if not responded]:
         has_no_time = len(unreachable) == len(facts.time_servers) and not facts.synchronised and not facts.container
         remedy = "allow outgoing UDP port 123, or list reachable servers under time_servers"
@@ -197,7 +214,8 @@ def check_time_servers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
 def check_dns_and_gateway(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check DNS and the default route.
 
-    A proxy may replace both, so `check_apt_sources` checks that packages are reachable.
+    A server that uses a proxy needs neither, so these are only warnings. `check_apt_sources` checks that packages
+    can be downloaded.
     """
     if facts.resolved_names is None:
         remedy = "correct /etc/resolv.conf, and allow outgoing port 53"
@@ -279,37 +297,8 @@ def check_leftovers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
 
 def check_alterations(host: str, alterations: Alterations) -> Iterator[Finding]:
     """Check for system modifications that the engines would inherit. They may be intentional, so they only warn."""
-    for names, problem, remedy in (
-        (
-            alterations.overrides,
-            "units of the cluster are overridden by",
-            "remove them, then: systemctl daemon-reload",
-        ),
-        (
-            alterations.environment,
-            "services or commands inherit",
-            f"unset them in /etc/environment or {_SYSTEMD_CONFIG_HINT}",
-        ),
-        (alterations.limits, "systemd's default limits are too low", f"remove them from {_SYSTEMD_CONFIG_HINT}"),
-        (
-            alterations.damaged_files,
-            "files of packages are missing or changed",
-            "find them with dpkg --search, and reinstall",
-        ),
-        (
-            alterations.shadowing_files,
-            "Debian's programs or Python modules are shadowed by",
-            "remove them from /usr/local",
-        ),
-        (alterations.preloaded_libraries, "every program preloads", "remove them from /etc/ld.so.preload"),
-        (alterations.misowned_folders, "an engine's user does not own its folder", "correct the owner with chown"),
-        (
-            alterations.static_arp_addresses,
-            "a permanent ARP entry would not follow a failover",
-            "ip neighbour delete ADDRESS dev NAME",
-        ),
-    ):
-        if names:
+    for field_name, (problem, remedy) in _ALTERATION_TEXTS.items():
+        if names := getattr(alterations, field_name):
             yield warning(Check.SYSTEM, host, f"{problem}: {', '.join(names[:5])}", remedy)
 
 
