@@ -11,9 +11,10 @@ from hypothesis import strategies as st
 from holdfast.drills.record import LatencyPoint, Moment
 from holdfast.views.report.axes import LEFT, RIGHT, TimeScale, nice_step
 from holdfast.views.report.html import render_html
-from holdfast.views.report.latency import downsample, scale_for, time_slices
+from holdfast.views.report.latency import latency_table, scale_for, thin_out
+from holdfast.views.report.outcomes import format_duration
 from holdfast.views.report.style import css
-from holdfast.views.report.timeline import find_visible_gaps, place_moments
+from holdfast.views.report.timeline import assign_rows, find_visible_gaps
 from tests.support.drill_results import PROOFS, failed_vip, many, nasty, points, power_off, proof, split, vacuous
 
 # Elements that have no closing tag.
@@ -165,11 +166,10 @@ def test_a_lane_shows_the_longest_gap_and_those_that_points_show() -> None:
 def test_words_of_moments_do_not_cover_each_other() -> None:
     time = TimeScale(100.0)
     crowd = tuple(Moment(10 + index / 10, "role", "somebody takes the lead") for index in range(9))
-    placed = place_moments(crowd, time)
-    assert [each.row for each in placed[:6]] == [0, 1, 2, 3, 4, 5]
-    assert [each.label == "" for each in placed] == [False] * 6 + [True] * 3
-    (late,) = place_moments((Moment(99, "role", "somebody takes the lead"),), time)
-    assert late.label_on_left
+    assert assign_rows(crowd, time) == [0, 1, 2, 3, 4, 5, 6, 6, 6]
+    # The caption of the last event has no room on its right, so it would cover the event before it.
+    late = (Moment(90, "role", "x"), Moment(99, "role", "somebody takes the lead"))
+    assert assign_rows(late, time) == [0, 1]
 
 
 POINTS = st.builds(
@@ -181,21 +181,19 @@ POINTS = st.builds(
 )
 
 
-@given(st.lists(POINTS, max_size=300), st.integers(24, 200))
-def test_thinning_keeps_the_extremes_of_every_outcome(found: list[LatencyPoint], most: int) -> None:
-    left = downsample(found, 100.0, most)
-    assert len(left) <= most
-    assert set(left) <= set(found)
-    for outcome in {each.outcome for each in found}:
-        before = [each.took_s for each in found if each.outcome == outcome]
-        after = [each.took_s for each in left if each.outcome == outcome]
-        assert (min(after), max(after)) == (min(before), max(before))
+def test_thinning_keeps_isolated_markers_and_rare_outcomes() -> None:
+    crowd = {("ok", x, y) for x in range(120, 980) for y in range(220, 250)}
+    rare = {("ok", 500, 15), ("fail", 300, 230), ("indeterminate", 300, 230)}
+    markers = thin_out(crowd | rare, 1000)
+    assert 500 < len(markers) <= 1000
+    assert rare <= set(markers) <= crowd | rare
 
 
 @given(st.lists(POINTS, min_size=1, max_size=50))
 def test_the_table_behind_the_plot_counts_every_operation(found: list[LatencyPoint]) -> None:
     drill = replace(power_off(), points=tuple(found), length_s=100.0)
-    assert sum(sum(each.counts.values()) for each in time_slices(drill)) == len(found)
-    assert max(each.slowest_s for each in time_slices(drill)) == max(each.took_s for each in found)
+    rows = [line.split("|") for line in latency_table(drill).splitlines()[2:]]
+    assert sum(int(count) for row in rows for count in row[2:5]) == len(found)
+    assert format_duration(max(each.took_s for each in found)) in {row[5].strip() for row in rows}
     scale = scale_for(found)
     assert all(scale.y(each.took_s) >= scale.y(10.0**scale.high) for each in found)

@@ -75,7 +75,7 @@ def test_a_lost_order_breaks_the_promise_and_is_named() -> None:
     assert result.writes.lost == 1
     assert result.promises_kept is False
     assert (
-        f"lost: 1 of {result.writes.acknowledged} acknowledged writes are missing from the final read. {WRITE}-1"
+        f"{result.writes.acknowledged} acknowledged writes are missing from the final read. (for example {WRITE}-1"
         in "\n".join(describe_demo(result))
     )
     assert "BROKEN" in describe_verdict(result)

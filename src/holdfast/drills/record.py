@@ -100,6 +100,11 @@ class CheckResult:
     text: str
     examples: tuple[str, ...] = ()
 
+    @property
+    def description(self) -> str:
+        """The text, followed by the examples if there are any."""
+        return f"{self.text} (for example {', '.join(self.examples)})" if self.examples else self.text
+
 
 @dataclass(frozen=True, slots=True)
 class Promise:

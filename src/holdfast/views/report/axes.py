@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from holdfast.drills.record import DrillRecord
 from holdfast.views.picture_layout import Box
 from holdfast.views.report.outcomes import format_offset
-from holdfast.views.svg_elements import group, rect, tag, text
+from holdfast.views.svg_elements import group, path, rect, tag, text, xml
 
 WIDTH = 1000.0
 LEFT, RIGHT = 118.0, 984.0
@@ -48,9 +48,7 @@ def nice_step(minimum: float) -> float:
 
 def time_axis(time_scale: TimeScale, top: float, bottom: float) -> str:
     """Return the vertical grid lines, with their times in seconds below them."""
-    lines = (
-        tag("path", d=f"M{time_scale.x(tick):g} {top:g}V{bottom:g}", class_="grid") for tick in time_scale.ticks()
-    )
+    lines = (path(f"M{time_scale.x(tick):g} {top:g}V{bottom:g}", "grid") for tick in time_scale.ticks())
     labels = (text(time_scale.x(tick), bottom + 16, f"{tick:g} s", "tick", "middle") for tick in time_scale.ticks())
     return "".join((*lines, *labels))
 
@@ -70,6 +68,12 @@ def fault_bands(drill: DrillRecord, time_scale: TimeScale, top: float, bottom: f
 def plot_svg(name: str, title: str, description: str, height: float, parts: Iterable[str]) -> str:
     """Return an SVG plot with a title and a description for screen readers. ``name`` is the prefix of its ids."""
     size = f"0 0 {WIDTH:g} {height:g}"
-    metadata = tag("title", title, id=f"{name}-title") + tag("desc", description, id=f"{name}-desc")
+    metadata = tag("title", xml(title), id=f"{name}-title") + tag("desc", xml(description), id=f"{name}-desc")
     labels = f"{name}-title {name}-desc"
     return tag("svg", metadata + "".join(parts), viewBox=size, role="img", aria_labelledby=labels, class_="plot")
+
+
+def legend_icon(path_data: str, class_: str) -> str:
+    """Return a small SVG picture of one shape, for the legend of a plot."""
+    shape = path(path_data, class_)
+    return tag("svg", shape, viewBox="-7 -7 14 14", width=14, height=14, aria_hidden="true", class_="key")

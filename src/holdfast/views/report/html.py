@@ -12,10 +12,9 @@ from holdfast.views.report.markdown import (
     drill_summary,
     events_table,
     overview_blocks,
-    table,
     title_blocks,
 )
-from holdfast.views.report.outcomes import format_count, format_duration, format_offset, headline
+from holdfast.views.report.outcomes import headline
 from holdfast.views.svg_elements import xml
 
 # The most points in all plots of a page together. They take about a megabyte, which a phone can still open.
@@ -66,32 +65,20 @@ def _drill_section(index: int, drill: DrillRecord, drill_count: int, max_points:
 
 
 def _figures(drill: DrillRecord, name: str, max_points: int) -> Iterator[str]:
-    moment_kinds = {moment.kind for moment in drill.moments}
-    legend_entries = [(f'<span class="swatch {kind}"></span>', label) for kind, label in _SWATCHES.items()]
-    legend_entries += [(mark, label) for kind, mark, label in timeline.legend() if kind in moment_kinds]
-    yield _figure("Timeline", timeline.draw_timeline(drill, name), legend_entries, events_table(drill))
-    if plot := latency.latency_plot(drill, name, max_points):
-        yield _figure("Latency of every operation", plot, latency.legend(), _latency_table(drill))
+    swatches = [(f'<span class="swatch {kind}"></span>', label) for kind, label in _SWATCHES.items()]
+    yield _figure(
+        "Timeline", timeline.draw_timeline(drill, name), swatches + timeline.legend(drill), events_table(drill)
+    )
+    if drill.points:
+        plot = latency.latency_plot(drill, name, max_points)
+        yield _figure("Latency of every operation", plot, latency.legend(), latency.latency_table(drill))
 
 
 def _figure(heading: str, svg: str, legend_entries: Iterable[tuple[str, str]], data_table: str) -> str:
     """Return a picture with its legend. ``data_table`` has the same data in Markdown, for screen readers."""
     legend = "".join(f"<li>{mark}{label}</li>" for mark, label in legend_entries)
+    figure = f'<h3>{heading}</h3><div class="figure" tabindex="0">{svg}</div><ul class="keys">{legend}</ul>'
     details = (
         f'<details class="twin"><summary>The same as a table</summary>{markdown_to_html([data_table])}</details>'
-        if data_table
-        else ""
     )
-    return f'<h3>{heading}</h3><div class="figure" tabindex="0">{svg}</div><ul class="keys">{legend}</ul>{details}\n'
-
-
-def _latency_table(drill: DrillRecord) -> str:
-    rows = (
-        (
-            f"{format_offset(span.from_s)} to {format_offset(span.to_s)}",
-            *map(format_count, span.counts.values()),
-            format_duration(span.slowest_s),
-        )
-        for span in latency.time_slices(drill)
-    )
-    return table(("when", *latency.OUTCOMES.values(), "slowest"), rows, 1)
+    return f"{figure}{details if data_table else ''}\n"

@@ -5,8 +5,9 @@ inconclusive drill must not look like a pass. Only a fault that cannot be inject
 """
 
 from collections.abc import Iterable, Mapping
+from xml.etree import ElementTree
 
-from holdfast.drills.record import DrillRecord, Proof, Unsupported, Verdict
+from holdfast.drills.record import DrillRecord, Proof, Verdict
 from holdfast.views.report.outcomes import (
     count_verdicts,
     describe_loss,
@@ -15,27 +16,49 @@ from holdfast.views.report.outcomes import (
     format_duration,
     summarize_proof,
 )
-from holdfast.views.svg_elements import tag, xml
+from holdfast.views.text import clean
 
 
 def render_junit(proof: Proof) -> str:
-    """Return the JUnit document of a proof."""
-    counts = count_verdicts(proof)
-    totals: dict[str, str | float] = {
+    """Return the JUnit document of a suite of drills."""
+    counts, class_name = count_verdicts(proof), f"holdfast.{proof.cluster}.{proof.suite}"
+    totals = {
         "tests": str(len(proof.drills) + len(proof.unsupported)),
         "failures": str(counts[Verdict.BROKEN]),
         "errors": str(counts[Verdict.UNKNOWN]),
         "skipped": str(len(proof.unsupported)),
         "time": f"{proof.length_s:.3f}",
     }
-    cases = [_test_case(proof, entry) for entry in proof.drills] + [
-        _skipped_case(proof, entry) for entry in proof.unsupported
-    ]
-    properties = _properties_element(_suite_properties(proof))
-    name = xml(f"holdfast {proof.suite}")
-    suite = tag("testsuite", _join_lines([properties, *cases]), name_=name, timestamp=xml(proof.begun), **totals)
-    root = tag("testsuites", _join_lines([suite]), name_=xml(f"drills of {proof.cluster}"), **totals)
-    return f'<?xml version="1.0" encoding="UTF-8"?>\n{root}\n'
+    root = ElementTree.Element("testsuites", totals, name=clean(f"drills of {proof.cluster}"))
+    suite = _add_element(root, "testsuite", name=f"holdfast {proof.suite}", timestamp=proof.begun, **totals)
+    _add_properties(suite, _suite_properties(proof))
+    for drill in proof.drills:
+        case = _add_element(suite, "testcase", name=drill.name, classname=class_name, time=f"{drill.length_s:.3f}")
+        _add_properties(case, {"seed": str(drill.seed), "verdict": drill.verdict.value})
+        if drill.verdict is not Verdict.KEPT:
+            tag = "failure" if drill.verdict is Verdict.BROKEN else "error"
+            _add_element(case, tag, _failure_reasons(drill), message=drill.reason, type=drill.verdict.value)
+        _add_element(case, "system-out", _output_lines(drill))
+    for fault in proof.unsupported:
+        case = _add_element(suite, "testcase", name=fault.name, classname=class_name, time="0.000")
+        _add_element(case, "skipped", message=f"not supported here: {fault.reason}")
+    ElementTree.indent(root)
+    return f'<?xml version="1.0" encoding="UTF-8"?>\n{ElementTree.tostring(root, "unicode")}\n'
+
+
+def _add_element(
+    parent: ElementTree.Element, tag: str, lines: Iterable[str] = (), **attributes: str
+) -> ElementTree.Element:
+    """Append an element to ``parent`` and return it. Control characters are removed, because XML forbids them."""
+    element = ElementTree.SubElement(parent, tag, {name: clean(value) for name, value in attributes.items()})
+    element.text = "\n".join(map(clean, lines))
+    return element
+
+
+def _add_properties(parent: ElementTree.Element, properties: Mapping[str, str]) -> None:
+    container = _add_element(parent, "properties")
+    for name, value in properties.items():
+        _add_element(container, "property", name=name, value=value)
 
 
 def _suite_properties(proof: Proof) -> Mapping[str, str]:
@@ -52,48 +75,13 @@ def _suite_properties(proof: Proof) -> Mapping[str, str]:
     }
 
 
-def _properties_element(facts: Mapping[str, str]) -> str:
-    return tag(
-        "properties", _join_lines(tag("property", name_=xml(key), value=xml(value)) for key, value in facts.items())
-    )
-
-
-def _join_lines(parts: Iterable[str]) -> str:
-    return "\n" + "".join(f"{part}\n" for part in parts if part)
-
-
-def _test_case(proof: Proof, drill: DrillRecord) -> str:
-    output = tag("system-out", _join_lines(map(xml, _output_lines(drill))))
-    body = _join_lines(
-        [
-            _properties_element({"seed": str(drill.seed), "verdict": drill.verdict.value}),
-            _failure_element(drill),
-            output,
-        ]
-    )
-    return tag("testcase", body, name_=xml(drill.name), classname=_class_name(proof), time=f"{drill.length_s:.3f}")
-
-
-def _class_name(proof: Proof) -> str:
-    return xml(f"holdfast.{proof.cluster}.{proof.suite}")
-
-
-def _failure_element(drill: DrillRecord) -> str:
-    if drill.verdict is Verdict.KEPT:
-        return ""
-    element = "failure" if drill.verdict is Verdict.BROKEN else "error"
-    details = _join_lines(map(xml, _failure_reasons(drill)))
-    return tag(element, details, message=xml(drill.reason), type=drill.verdict.value)
-
-
 def _failure_reasons(drill: DrillRecord) -> Iterable[str]:
     for promise in drill.promises:
         if promise.verdict is drill.verdict:
             yield f"{promise.sentence}: {promise.target} was promised, {promise.measured} was measured"
     for result in drill.checks:
         if result.verdict is drill.verdict:
-            examples = f" (for example {', '.join(result.examples)})" if result.examples else ""
-            yield f"{result.rule}: {result.text}{examples}"
+            yield f"{result.rule}: {result.description}"
 
 
 def _output_lines(drill: DrillRecord) -> Iterable[str]:
@@ -104,8 +92,3 @@ def _output_lines(drill: DrillRecord) -> Iterable[str]:
         yield f"{path.name}: {path.acknowledged} acknowledged, longest gap {format_duration(path.longest_gap_s)}"
     yield f"lost: {describe_loss(drill.paths)}; healed {describe_recovery(drill)}"
     yield f"repeat: {drill.repeat}"
-
-
-def _skipped_case(proof: Proof, fault: Unsupported) -> str:
-    body = _join_lines([tag("skipped", message=xml(f"not supported here: {fault.reason}"))])
-    return tag("testcase", body, name_=xml(fault.name), classname=_class_name(proof), time="0.000")

@@ -1,14 +1,16 @@
 """Draw a drill's latency plot as SVG: each operation by its scheduled start and its duration."""
 
 import math
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from holdfast.drills.record import DrillRecord, LatencyPoint
 from holdfast.model.grouping import group_by_key
-from holdfast.views.report.axes import LEFT, RIGHT, TimeScale, fault_bands, plot_svg, time_axis
-from holdfast.views.report.outcomes import format_count
-from holdfast.views.svg_elements import tag, text, xml
+from holdfast.views.report.axes import LEFT, RIGHT, TimeScale, fault_bands, legend_icon, plot_svg, time_axis
+from holdfast.views.report.markdown import table
+from holdfast.views.report.outcomes import format_count, format_duration, format_offset
+from holdfast.views.svg_elements import path, text
 
 TOP, BOTTOM = 10.0, 250.0
 MAX_POINTS = 3000
@@ -19,15 +21,8 @@ OUTCOMES: Mapping[str, str] = {"ok": "acknowledged", "indeterminate": "indetermi
 # Markers: a dot (a zero-length line with round caps), an open diamond and a cross.
 _SHAPES: Mapping[str, str] = {"ok": "h0", "indeterminate": "m-4 0l4-4 4 4-4 4z", "fail": "m-3-3l6 6m0-6l-6 6"}
 
-
-@dataclass(frozen=True, slots=True)
-class Slice:
-    """The operations scheduled in one time span of a drill: their count per outcome and their highest latency."""
-
-    from_s: float
-    to_s: float
-    counts: Mapping[str, int]
-    slowest_s: float
+# The outcome of an operation, and the x and y coordinates at which it is drawn.
+Marker = tuple[str, int, int]
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,98 +38,69 @@ class LatencyScale:
         return BOTTOM - (BOTTOM - TOP) * min(share, 1.0)
 
 
-def latency_plot(drill: DrillRecord, name: str, max_points: int = MAX_POINTS) -> str:
-    """Return the plot with at most ``max_points`` points, or "" if there are none. ``name`` makes its ids unique."""
-    if not drill.points:
-        return ""
+def latency_plot(drill: DrillRecord, name: str, max_points: int) -> str:
+    """Return the plot with at most ``max_points`` markers. ``name`` makes its ids unique on the page."""
     time_scale, scale = TimeScale(drill.length_s), scale_for(drill.points)
-    points = downsample(drill.points, drill.length_s, max_points)
+    all_markers = {
+        (point.outcome, round(time_scale.x(point.at_s)), round(scale.y(point.took_s))) for point in drill.points
+    }
+    markers = thin_out(all_markers, max_points)
     body = (
         fault_bands(drill, time_scale, TOP, BOTTOM),
         *_draw_grid(scale),
         time_axis(time_scale, TOP, BOTTOM),
-        *(_draw_points(outcome, points, time_scale, scale) for outcome in OUTCOMES),
+        *(_draw_markers(outcome, markers) for outcome in OUTCOMES),
     )
-    sampling_note = (
-        ""
-        if len(points) == len(drill.points)
-        else f", of which {format_count(len(points))} are drawn, including the extremes"
-    )
-    description = f"{format_count(len(drill.points))} operations{sampling_note}. The table below says the same."
-    return plot_svg(f"{name}-latency", xml(f"Latency during {drill.title}"), xml(description), BOTTOM + 24, body)
+    description = f"{format_count(len(drill.points))} operations. The table below says the same."
+    return plot_svg(f"{name}-latency", f"Latency during {drill.title}", description, BOTTOM + 24, body)
 
 
 def scale_for(points: Iterable[LatencyPoint]) -> LatencyScale:
     """Return a scale of whole powers of ten that covers all latencies, starting no lower than one millisecond."""
-    slowest_s = max((point.took_s for point in points), default=1.0)
-    fastest_s = min((point.took_s for point in points), default=_MIN_LATENCY_S)
-    low = math.floor(math.log10(max(fastest_s, _MIN_LATENCY_S)))
-    return LatencyScale(low, max(math.ceil(math.log10(max(slowest_s, _MIN_LATENCY_S))), low + 1))
+    exponents = [math.log10(max(point.took_s, _MIN_LATENCY_S)) for point in points]
+    low = math.floor(min(exponents))
+    return LatencyScale(low, max(math.ceil(max(exponents)), low + 1))
 
 
 def _draw_grid(scale: LatencyScale) -> Iterator[str]:
     for power in range(scale.low, scale.high + 1):
         y = scale.y(10.0**power)
         label = f"{10**power:g} s" if power >= 0 else f"{10 ** (power + 3):g} ms"
-        yield tag("path", d=f"M{LEFT:g} {y:g}H{RIGHT:g}", class_="grid") + text(
-            LEFT - 12, y + 4, label, "tick", "end"
-        )
+        yield path(f"M{LEFT:g} {y:g}H{RIGHT:g}", "grid") + text(LEFT - 12, y + 4, label, "tick", "end")
 
 
-def _draw_points(outcome: str, points: Iterable[LatencyPoint], time_scale: TimeScale, scale: LatencyScale) -> str:
-    # Round to pixels, and draw each position only once.
-    pixels = {
-        (round(time_scale.x(point.at_s)), round(scale.y(point.took_s)))
-        for point in points
-        if _has_outcome(point, outcome)
-    }
-    shapes = "".join(f"M{x} {y}{_SHAPES[outcome]}" for x, y in sorted(pixels))
-    return tag("path", d=shapes, class_=f"dot {outcome}") if shapes else ""
+def _draw_markers(outcome: str, markers: Iterable[Marker]) -> str:
+    shapes = "".join(f"M{x} {y}{_SHAPES[outcome]}" for marker_outcome, x, y in markers if marker_outcome == outcome)
+    return path(shapes, f"dot {outcome}") if shapes else ""
 
 
-def _has_outcome(point: LatencyPoint, outcome: str) -> bool:
-    return (point.outcome if point.outcome in OUTCOMES else "indeterminate") == outcome
+def thin_out(markers: Iterable[Marker], max_count: int) -> list[Marker]:
+    """Return at most ``max_count`` markers: one of each outcome for every cell of a sufficiently coarse grid.
 
-
-def downsample(points: Sequence[LatencyPoint], length_s: float, max_points: int) -> tuple[LatencyPoint, ...]:
-    """Reduce the points to at most ``max_points``, sorted by time.
-
-    Outages show in the extremes, so the fastest and slowest point of each outcome in each time span are kept.
+    Only crowded areas lose markers. The isolated ones, which show an outage, remain.
     """
-    if len(points) <= max_points:
-        return tuple(points)
-    span_count = max(max_points // (4 * len(OUTCOMES)), 1)
-    groups: dict[tuple[int, str], list[LatencyPoint]] = {}
-    for point in points:
-        span_index = int(min(max(point.at_s / length_s, 0), 1) * (span_count - 1)) if length_s > 0 else 0
-        groups.setdefault((span_index, point.outcome if point.outcome in OUTCOMES else ""), []).append(point)
-    extremes = {
-        extreme for group in groups.values() for extreme in (min(group, key=_latency_s), max(group, key=_latency_s))
-    }
-    other_points = [point for point in points if point not in extremes]
-    spare_count = max(max_points - len(extremes), 0)
-    step = math.ceil(len(other_points) / spare_count) if spare_count else len(other_points) + 1
-    return tuple(sorted([*extremes, *other_points[::step]], key=lambda point: point.at_s)[:max_points])
+    remaining_markers, cell_px = sorted(markers), 1
+    while len(remaining_markers) > max(max_count, len(OUTCOMES)):
+        cell_px += 1
+        marker_by_cell = {
+            (outcome, x // cell_px, y // cell_px): (outcome, x, y) for outcome, x, y in remaining_markers
+        }
+        remaining_markers = list(marker_by_cell.values())
+    return remaining_markers
 
 
-def _latency_s(point: LatencyPoint) -> float:
-    return point.took_s
+def latency_table(drill: DrillRecord) -> str:
+    """Return the plot's data as a Markdown table, with one row for each twelfth of the drill's duration."""
+    width_s = drill.length_s / _SLICE_COUNT or 1.0
+    slices = group_by_key((min(int(point.at_s / width_s), _SLICE_COUNT - 1), point) for point in drill.points)
+    rows = []
+    for index, points in sorted(slices.items()):
+        period = f"{format_offset(index * width_s)} to {format_offset((index + 1) * width_s)}"
+        counts, slowest_s = Counter(point.outcome for point in points), max(point.took_s for point in points)
+        rows.append((period, *(format_count(counts[outcome]) for outcome in OUTCOMES), format_duration(slowest_s)))
+    return table(("when", *OUTCOMES.values(), "slowest"), rows, 1)
 
 
-def time_slices(drill: DrillRecord) -> tuple[Slice, ...]:
-    """Summarize the operations in twelve equal time spans, as a numeric version of the plot."""
-    width_s = drill.length_s / _SLICE_COUNT if drill.length_s > 0 else 1.0
-    groups = group_by_key((min(max(int(point.at_s / width_s), 0), _SLICE_COUNT - 1), point) for point in drill.points)
-    return tuple(_make_slice(index, width_s, groups[index]) for index in sorted(groups))
-
-
-def _make_slice(index: int, width_s: float, points: Sequence[LatencyPoint]) -> Slice:
-    counts = {outcome: sum(_has_outcome(point, outcome) for point in points) for outcome in OUTCOMES}
-    return Slice(index * width_s, (index + 1) * width_s, counts, max(map(_latency_s, points)))
-
-
-def legend() -> Iterator[tuple[str, str]]:
-    """Yield the SVG marker and the label of each outcome."""
-    for outcome, label in OUTCOMES.items():
-        shape = tag("path", d=f"M0 0{_SHAPES[outcome]}", class_=f"dot {outcome}")
-        yield tag("svg", shape, viewBox="-7 -7 14 14", width=14, height=14, aria_hidden="true", class_="key"), label
+def legend() -> list[tuple[str, str]]:
+    """Return the icon and the label of each outcome."""
+    return [(legend_icon(f"M0 0{_SHAPES[outcome]}", f"dot {outcome}"), label) for outcome, label in OUTCOMES.items()]

@@ -4,8 +4,9 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from textwrap import wrap
 
-from holdfast.drills.record import CheckResult, DrillRecord, InjectedFault, PathStatistics, Proof
+from holdfast.drills.record import DrillRecord, InjectedFault, PathStatistics, Proof
 from holdfast.views.report.outcomes import (
+    describe_failover_phases,
     describe_loss,
     describe_moment,
     describe_old_side,
@@ -13,12 +14,10 @@ from holdfast.views.report.outcomes import (
     describe_recovery,
     describe_setup,
     describe_target,
-    failover_phases,
     format_count,
     format_duration,
     format_offset,
     format_timestamp,
-    generic_fault_title,
     headline,
     path_gap_s,
     path_names,
@@ -55,11 +54,9 @@ def escape_markdown(text: str) -> str:
 
 def escape_prose(text: str) -> str:
     """Escape a text as `escape_markdown` does, but keep code spans in backticks."""
-    return re.sub(rf"`[^`]+`|{_SPECIAL.pattern}", _escape_unless_code, clean(text))
-
-
-def _escape_unless_code(match: re.Match[str]) -> str:
-    return f"\\{match[0]}" if match[1] else match[0]
+    return re.sub(
+        rf"`[^`]+`|{_SPECIAL.pattern}", lambda match: f"\\{match[0]}" if match[1] else match[0], clean(text)
+    )
 
 
 def code_block(text: str) -> str:
@@ -178,7 +175,8 @@ def drill_details(drill: DrillRecord) -> Iterator[str]:
     )
     yield _paths_table(drill.paths)
     yield bullets(_recovery_points(drill))
-    yield _checks_table(drill.checks)
+    check_rows = ((check.rule, check.verdict.value, check.description) for check in drill.checks)
+    yield table(("rule", "verdict", "found"), check_rows)
     yield code_block(drill.repeat)
 
 
@@ -216,11 +214,8 @@ def _paths_table(paths: Sequence[PathStatistics]) -> str:
 
 
 def _recovery_points(drill: DrillRecord) -> Iterable[str]:
-    steps = ", ".join(
-        f"{escape_markdown(name)} {format_duration(value_s)}" for name, value_s in failover_phases(drill)
-    )
-    if steps:
-        yield f"After the fault: {steps} (from the engines' journals)."
+    if phases := describe_failover_phases(drill):
+        yield f"After the fault: {escape_markdown(phases)} (from the engines' journals)."
     yield f"Old side: {describe_old_side(drill)}."
     yield f"Healed {escape_markdown(describe_recovery(drill))}."
     yield (
@@ -243,23 +238,11 @@ def events_table(drill: DrillRecord) -> str:
     return table(("when", "kind", "what", "until"), rows)
 
 
-def _checks_table(checks: Sequence[CheckResult]) -> str:
-    rows = ((check.rule, check.verdict.value, _describe_check(check)) for check in checks)
-    return table(("rule", "verdict", "found"), rows)
-
-
-def _describe_check(check: CheckResult) -> str:
-    return f"{check.text} (for example {', '.join(check.examples)})" if check.examples else check.text
-
-
 def closing_blocks(proof: Proof) -> Iterator[str]:
     """Yield the final sections: untried faults, limits, how to repeat the drills, and how to read the report."""
     if proof.unsupported:
         yield f"## Not tried: {counted(len(proof.unsupported), 'fault')} unsupported here"
-        rows = (
-            (fault.name, " ".join(fault.codes), generic_fault_title(fault), fault.reason)
-            for fault in proof.unsupported
-        )
+        rows = ((fault.name, " ".join(fault.codes), fault.title, fault.reason) for fault in proof.unsupported)
         yield table(("fault", "catalogue", "what it does", "why not"), rows)
     if proof.limits:
         yield "## Limits"
@@ -269,4 +252,3 @@ def closing_blocks(proof: Proof) -> Iterator[str]:
     yield code_block(proof.repeat)
     yield "## How to read this"
     yield table(("term", "meaning"), _TERMS)
-    yield "Drills can show that a cluster has faults, never that it has none."

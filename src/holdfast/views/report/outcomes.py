@@ -19,7 +19,6 @@ from holdfast.drills.record import (
     PathStatistics,
     Promise,
     Proof,
-    Unsupported,
     Verdict,
 )
 from holdfast.drills.statistics import format_seconds, round_up
@@ -28,7 +27,6 @@ from holdfast.views.text import counted, format_list, unique
 
 _UNITS_S: Mapping[str, float] = {"ms": 0.001, "min": 60.0, "h": 3600.0}
 _AMOUNT = re.compile(r"(\d[\d,]*(?:\.\d+)?)\s*(ms|min|h)?\b")
-PHASES = ("detect", "elect", "promote", "route")
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,9 +93,7 @@ def headline(proof: Proof) -> str:
     if not total:
         return "No drill was run"
     if counts[Verdict.KEPT] == total:
-        return (
-            "Every promise was kept in the only drill" if total == 1 else f"Every promise was kept in {total} drills"
-        )
+        return f"Every promise was kept in {counted(total, 'drill')}"
     parts = [f"{counts[verdict]} {verdict.value}" for verdict in WORST_FIRST if counts[verdict]]
     return f"{', '.join(parts)}, of {counted(total, 'drill')}"
 
@@ -107,41 +103,24 @@ def is_write(path: PathStatistics) -> bool:
     return "write" in without_application(path.name).lower().split()
 
 
-def count_writes(proof: Proof) -> int:
-    """Return how many writes were acknowledged in all drills."""
-    return sum(path.acknowledged for drill in proof.drills for path in drill.paths if is_write(path))
-
-
-def injected_faults(proof: Proof) -> tuple[InjectedFault, ...]:
-    """Return every fault that was injected."""
-    return tuple(fault for drill in proof.drills for fault in drill.faults)
-
-
-def count_violations(drills: Iterable[DrillRecord]) -> int:
+def count_violations(drills: Sequence[DrillRecord]) -> int:
     """Count the broken rules, broken promises and observed violations of invariants."""
-    records = tuple(drills)
-    verdicts = [check.verdict for drill in records for check in drill.checks]
-    verdicts += [promise.verdict for drill in records for promise in drill.promises]
-    return verdicts.count(Verdict.BROKEN) + sum(len(moments_of_kind(drill, "violation")) for drill in records)
+    verdicts = [check.verdict for drill in drills for check in drill.checks]
+    verdicts += [promise.verdict for drill in drills for promise in drill.promises]
+    return verdicts.count(Verdict.BROKEN) + sum(len(moments_of_kind(drill, "violation")) for drill in drills)
 
 
 def summarize_proof(proof: Proof) -> str:
     """Summarize a proof in one line: the numbers of violations, drills, writes and faults, and the seed."""
-    confirmed_faults = [fault for fault in injected_faults(proof) if fault.is_confirmed]
-    totals = f"{counted(len(proof.drills), 'drill')}, {_format_plural(count_writes(proof), 'acknowledged write')}"
-    return f"{_describe_violations(proof)} in {totals}, {counted(len(confirmed_faults), 'fault')}, seed {proof.seed}"
-
-
-def _describe_violations(proof: Proof) -> str:
     violation_count, broken_count = count_violations(proof.drills), count_verdicts(proof)[Verdict.BROKEN]
-    if violation_count:
-        return counted(violation_count, "violation")
-    # A drill can be broken without violating a rule or promise, for example if the cluster stays unhealthy.
-    return f"{counted(broken_count, 'broken drill')}" if broken_count else "no violation"
-
-
-def _format_plural(value: int, noun: str) -> str:
-    return f"{format_count(value)} {noun}{'' if value == 1 else 's'}"
+    outcome = counted(violation_count, "violation")
+    if not violation_count:
+        # A drill can be broken without violating a rule or promise, for example if the cluster stays unhealthy.
+        outcome = counted(broken_count, "broken drill") if broken_count else "no violation"
+    write_count = sum(path.acknowledged for drill in proof.drills for path in drill.paths if is_write(path))
+    fault_count = sum(fault.is_confirmed for drill in proof.drills for fault in drill.faults)
+    totals = f"{write_count:,} acknowledged writes, {counted(fault_count, 'fault')}"
+    return f"{outcome} in {counted(len(proof.drills), 'drill')}, {totals}, seed {proof.seed}"
 
 
 def path_names(drills: Iterable[DrillRecord]) -> tuple[str, ...]:
@@ -171,10 +150,8 @@ def describe_lossy_paths(paths: Sequence[PathStatistics]) -> str:
 
 def describe_loss(paths: Sequence[PathStatistics]) -> str:
     """Describe how many acknowledged writes were lost, and on which paths: ``3 (write order)``."""
-    details = describe_lossy_paths(paths)
-    return (
-        f"{format_count(count_lost_writes(paths))} ({details})" if details else format_count(count_lost_writes(paths))
-    )
+    lost_count, details = format_count(count_lost_writes(paths)), describe_lossy_paths(paths)
+    return f"{lost_count} ({details})" if details else lost_count
 
 
 def worst_promises(drills: Iterable[DrillRecord]) -> tuple[WorstResult, ...]:
@@ -182,14 +159,13 @@ def worst_promises(drills: Iterable[DrillRecord]) -> tuple[WorstResult, ...]:
     groups = group_by_key(
         ((promise.sentence, promise.target), (promise, drill.title)) for drill in drills for promise in drill.promises
     )
-    return tuple(_pick_worst(results) for results in groups.values())
+    return tuple(WorstResult(*max(results, key=_rank_result), len(results)) for results in groups.values())
 
 
-def _pick_worst(results: Sequence[tuple[Promise, str]]) -> WorstResult:
-    promise, drill = max(
-        results, key=lambda pair: (-WORST_FIRST.index(pair[0].verdict), parse_amount(pair[0].measured))
-    )
-    return WorstResult(promise, drill, len(results))
+def _rank_result(result: tuple[Promise, str]) -> tuple[int, float]:
+    """Return the sort key of a (promise, drill title) pair. A worse verdict, then a larger amount, ranks higher."""
+    promise, _ = result
+    return -WORST_FIRST.index(promise.verdict), parse_amount(promise.measured)
 
 
 def parse_amount(text: str) -> float:
@@ -198,13 +174,9 @@ def parse_amount(text: str) -> float:
     return float(match[1].replace(",", "")) * _UNITS_S.get(match[2] or "", 1.0) if match else -1.0
 
 
-def failover_phases(drill: DrillRecord) -> tuple[tuple[str, float], ...]:
-    """Return the name and time of each failover phase: first those in `PHASES`, then any others, sorted by time."""
-    known_phases = [(name, drill.phases_s[name]) for name in PHASES if name in drill.phases_s]
-    other_phases = sorted(
-        (item for item in drill.phases_s.items() if item[0] not in PHASES), key=lambda item: item[1]
-    )
-    return (*known_phases, *other_phases)
+def describe_failover_phases(drill: DrillRecord) -> str:
+    """List the phases of the failover, each with its time since the fault. Returns "" if there was no failover."""
+    return ", ".join(f"{name} {format_duration(time_s)}" for name, time_s in drill.phases_s.items())
 
 
 def describe_recovery(drill: DrillRecord) -> str:
@@ -245,11 +217,6 @@ def describe_period(fault: InjectedFault) -> str:
     return f"{format_offset(fault.from_s)} to {format_offset(fault.to_s)}{switch_note}"
 
 
-def generic_fault_title(fault: Unsupported) -> str:
-    """Return the title of an unsupported fault, with "a host" in place of the ``{hosts}`` placeholder."""
-    return fault.title.replace("{hosts}", "a host")
-
-
-def moments_of_kind(drill: DrillRecord, *kinds: str) -> tuple[Moment, ...]:
-    """Return a drill's events of the given kinds, sorted by time."""
-    return tuple(sorted((moment for moment in drill.moments if moment.kind in kinds), key=lambda moment: moment.at_s))
+def moments_of_kind(drill: DrillRecord, kind: str) -> list[Moment]:
+    """Return a drill's events of one kind, sorted by time."""
+    return sorted((moment for moment in drill.moments if moment.kind == kind), key=lambda moment: moment.at_s)

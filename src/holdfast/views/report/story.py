@@ -96,9 +96,8 @@ def measure_demo(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoRes
     shop = next((customer for customer in loads.customers.values() if customer.is_shop), None)
     orders = shop.history if shop else None
     if not shop or not orders or not orders.final_keys:
-        raise DrillError(
-            f"the orders could not be counted: {', '.join(drill.read_errors.values()) or 'there is no shop'}"
-        )
+        reason = ", ".join(drill.read_errors.values()) or "there is no shop"
+        raise DrillError(f"the orders could not be counted: {reason}")
     power_on_s = fault.from_s + (drill.scenario.faults[0].hold_s or 0.0)
     history = tuple(operation for operations in shop.histories.values() for operation in operations)
     reads, writes = requests_of_kind(history, RequestKind.READ), requests_of_kind(history, RequestKind.WRITE)
@@ -121,28 +120,18 @@ def measure_demo(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoRes
 
 def describe_demo(result: DemoResult) -> tuple[str, ...]:
     """Return the result in plain words, one sentence a line."""
+    read_gap, write_gap = (format_seconds(result.gap_s(kind)) for kind in (RequestKind.READ, RequestKind.WRITE))
     return (
         f"{result.host}, the machine that led the database, lost its power; {result.leader or 'nobody'} leads now.",
-        "Reading: the longest gap between two successful reads was "
-        f"{format_seconds(result.gap_s(RequestKind.READ))}; "
-        f"{_describe_failures(result, RequestKind.READ)} ({_describe_latency(result.reads)}).",
-        *_describe_writes(result),
-        *_describe_order_loss(result),
+        f"Reading: the longest gap between two successful reads was {read_gap}; "
+        f"{_describe_failures(result, RequestKind.READ)}.",
+        f"Ordering: the longest gap between two acknowledged orders was {write_gap} "
+        f"(promised: at most {format_seconds(result.promised_rto_s)}); "
+        f"{_describe_failures(result, RequestKind.WRITE)}.",
+        f"Loss: {result.writes.lost} of {result.writes.acknowledged} acknowledged orders lost (all were read back).",
+        *(f"  {check.rule}: {check.description}" for check in result.broken_checks),
         _describe_recovery(result),
         describe_verdict(result),
-    )
-
-
-def _describe_writes(result: DemoResult) -> tuple[str, ...]:
-    writes, gap_s = result.writes, result.gap_s(RequestKind.WRITE)
-    total = writes.acknowledged + writes.failed + writes.indeterminate
-    return (
-        f"Ordering: the longest gap between two acknowledged orders was {format_seconds(gap_s)} "
-        f"(promised: at most {format_seconds(result.promised_rto_s)}); "
-        f"{_describe_failures(result, RequestKind.WRITE)} "
-        f"and were repeated by their customers ({_describe_latency(writes)}).",
-        f"In the end {writes.acknowledged} of {total} orders were acknowledged, {writes.failed} were certainly not "
-        f"placed, and {writes.indeterminate} stayed in doubt ({writes.took_effect} of these took effect).",
     )
 
 
@@ -151,24 +140,10 @@ def _describe_failures(result: DemoResult, kind: RequestKind) -> str:
     return f"{sum(op.failed_tries for op in operations)} of {sum(op.tries for op in operations)} requests failed"
 
 
-def _describe_latency(statistics: PathStatistics) -> str:
-    return f"half took at most {format_seconds(statistics.p50_s)}, 99 % at most {format_seconds(statistics.p99_s)}"
-
-
-def _describe_order_loss(result: DemoResult) -> tuple[str, ...]:
-    writes = result.writes
-    summary = f"Loss: {writes.lost} of {writes.acknowledged} acknowledged orders lost (all were read back)."
-    return (summary, *(f"  {check.rule}: {check.text} {', '.join(check.examples)}" for check in result.broken_checks))
-
-
 def _describe_recovery(result: DemoResult) -> str:
     if result.healthy_after_s is None:
         return f"{result.host} did not become a healthy member again in time: holdfast status says why."
-    return (
-        f"{result.host} was a healthy replica {format_seconds(result.healthy_after_s)} after its power came back; "
-        f"meanwhile the longest gap was {format_seconds(result.gap_s(RequestKind.READ, result.recovery))} "
-        f"between reads and {format_seconds(result.gap_s(RequestKind.WRITE, result.recovery))} between orders."
-    )
+    return f"{result.host} was a healthy replica {format_seconds(result.healthy_after_s)} after its power came back."
 
 
 def describe_verdict(result: DemoResult) -> str:

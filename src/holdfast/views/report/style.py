@@ -16,10 +16,6 @@ _TEXT_COLOURS: Mapping[str, Mapping[Verdict, str]] = {
     LIGHT.page: {Verdict.KEPT: "#0b6b34", Verdict.BROKEN: "#b01c1c", Verdict.UNKNOWN: "#64517a"},
     DARK.page: {Verdict.KEPT: "#6fdc8c", Verdict.BROKEN: "#ff9c95", Verdict.UNKNOWN: "#cdb8df"},
 }
-_BACKGROUND_COLOURS: Mapping[str, Mapping[Verdict, str]] = {
-    LIGHT.page: {Verdict.KEPT: "#e6f5ec", Verdict.BROKEN: "#fde9e9", Verdict.UNKNOWN: "#f2edf7"},
-    DARK.page: {Verdict.KEPT: "#15301f", Verdict.BROKEN: "#421c1f", Verdict.UNKNOWN: "#2d2638"},
-}
 _MONO = "ui-monospace,SFMono-Regular,Menlo,Consolas,'DejaVu Sans Mono',monospace"
 _SANS = "Inter,system-ui,-apple-system,'Segoe UI',Roboto,'DejaVu Sans',sans-serif"
 
@@ -133,10 +129,7 @@ def css() -> str:
 
 
 def _theme_css(theme: Theme) -> str:
-    text_colours, icon_colours = (
-        _TEXT_COLOURS[theme.page],
-        {verdict: theme.states[state][0] for verdict, state in STATES.items()},
-    )
+    text_colours = _TEXT_COLOURS[theme.page]
     is_light = theme is LIGHT
     root_variables = {
         "page": theme.page,
@@ -147,7 +140,7 @@ def _theme_css(theme: Theme) -> str:
         "text": theme.text,
         "muted": "#526176" if is_light else "#a3b1c2",
         "accent": theme.accent,
-        "good": icon_colours[Verdict.KEPT],
+        "good": theme.states[State.OK][0],
         "bad": text_colours[Verdict.BROKEN],
         "warn": "#a85800" if is_light else theme.states[State.DEGRADED][0],
         "fault": "#d98a1f" if is_light else "#d79a3f",
@@ -156,12 +149,12 @@ def _theme_css(theme: Theme) -> str:
         "hole": "#fdeaea" if is_light else "#421c1f",
     }
     rules = [_variables_rule(":root", root_variables)]
-    for verdict in Verdict:
-        colours = {
-            "sign": icon_colours[verdict],
-            "ink": text_colours[verdict],
-            "tint": _BACKGROUND_COLOURS[theme.page][verdict],
-        }
+    for verdict, state in STATES.items():
+        icon_colour, background = theme.states[state]
+        if verdict is Verdict.KEPT:
+            # The topology picture gives healthy members a neutral background.
+            background = "#e6f5ec" if is_light else "#15301f"
+        colours = {"sign": icon_colour, "ink": text_colours[verdict], "tint": background}
         rules.append(_variables_rule(f".{verdict.value}", colours))
     return "".join(rules)
 

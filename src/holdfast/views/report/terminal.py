@@ -7,6 +7,7 @@ from rich.text import Text
 
 from holdfast.drills.check.cache import RULE as CACHE_LOST
 from holdfast.drills.record import (
+    WORST_FIRST,
     CheckResult,
     DrillRecord,
     InjectedFault,
@@ -19,11 +20,11 @@ from holdfast.drills.record import (
 from holdfast.views.page import BLANK, Line, Page, columns, heading_row, make_line
 from holdfast.views.report.outcomes import (
     count_lost_writes,
+    describe_failover_phases,
     describe_loss,
     describe_lossy_paths,
     describe_recovery,
     describe_target,
-    failover_phases,
     format_count,
     format_duration,
     headline,
@@ -48,33 +49,32 @@ _MAX_TITLE_LENGTH = 44
 def drill_summary_lines(drill: DrillRecord) -> RenderableType:
     """Summarize a drill in at most 15 lines: its verdict, faults, measurements, and the command to repeat it."""
     marker = VERDICTS[drill.verdict]
-    heading = make_line(
-        (f"{marker.symbol} {drill.verdict.value.upper()}", marker.style), "  ", (clean(drill.title), "bold"), hang=2
-    )
-    reason = make_line(clean(drill.reason), indent=2)
+    verdict = (f"{marker.symbol} {drill.verdict.value.upper()}", marker.style)
+    recovery = "; ".join(filter(None, (describe_failover_phases(drill), f"healed {describe_recovery(drill)}")))
     lines = (
-        heading,
-        reason,
+        make_line(verdict, "  ", (clean(drill.title), "bold"), hang=2),
+        make_line(clean(drill.reason), indent=2),
         *_fault_lines(drill.faults),
         *_path_lines(drill.paths),
         *_promise_lines(drill.promises),
-        _loss_line(drill),
-        *_allowed_loss_lines(drill),
-        _recovery_line(drill),
+        *_loss_lines(drill),
+        _labelled_line("after the fault", recovery),
         *_broken_rule_lines(drill.checks),
-        make_line(("repeat: ", "dim"), (clean(drill.repeat), "cyan"), indent=2, hang=8),
+        _labelled_line("repeat", drill.repeat, "cyan"),
     )
     return Page(lines)
+
+
+def _labelled_line(label: str, text: str, style: str = "") -> Line:
+    return make_line((f"{label}: ", "dim"), (clean(text), style), indent=2, hang=4)
 
 
 def _fault_lines(faults: Sequence[InjectedFault]) -> Iterable[Line]:
     for fault in faults[:_MAX_FAULTS]:
         evidence = "; ".join(fault.evidence) or "no evidence"
-        yield make_line(
-            ("done: ", "dim"), clean(f"{fault.title} ({describe_target(fault)}); {evidence}"), indent=2, hang=6
-        )
+        yield _labelled_line("done", f"{fault.title} ({describe_target(fault)}); {evidence}")
     if len(faults) > _MAX_FAULTS:
-        yield make_line(("done: ", "dim"), f"and {counted(len(faults) - _MAX_FAULTS, 'more fault')}", indent=2)
+        yield _labelled_line("done", f"and {counted(len(faults) - _MAX_FAULTS, 'more fault')}")
 
 
 def _path_lines(paths: Sequence[PathStatistics]) -> Iterable[Line]:
@@ -94,59 +94,34 @@ def _path_row(path: PathStatistics) -> tuple[Text, ...]:
 
 
 def _promise_lines(promises: Sequence[Promise]) -> Iterable[Line]:
-    kept_count = sum(promise.verdict is Verdict.KEPT for promise in promises)
-    worst_verdict = worst(promise.verdict for promise in promises)
     if not promises:
         return
-    unmet_promise = next(
-        (promise for promise in promises if promise.verdict is worst_verdict and worst_verdict is not Verdict.KEPT),
-        None,
-    )
-    detail = (
-        f": {unmet_promise.sentence}: promised {unmet_promise.target}, measured {unmet_promise.measured}"
-        if unmet_promise
-        else ""
-    )
-    count = f"{kept_count} of {counted(len(promises), 'promise')} kept"
-    yield make_line(("promises: ", "dim"), (count, VERDICTS[worst_verdict].style), clean(detail), indent=2, hang=10)
+    kept_count = sum(promise.verdict is Verdict.KEPT for promise in promises)
+    worst_promise = min(promises, key=lambda promise: WORST_FIRST.index(promise.verdict))
+    text = f"{kept_count} of {counted(len(promises), 'promise')} kept"
+    if worst_promise.verdict is not Verdict.KEPT:
+        text += f": {worst_promise.sentence}: promised {worst_promise.target}, measured {worst_promise.measured}"
+    yield _labelled_line("promises", text, VERDICTS[worst_promise.verdict].style)
 
 
-def _loss_line(drill: DrillRecord) -> Line:
-    lost_count, lossy_paths = count_lost_writes(drill.paths), describe_lossy_paths(drill.paths)
-    style = "green"
+def _loss_lines(drill: DrillRecord) -> Iterable[Line]:
+    """Yield the number of lost writes, followed by each loss of cached writes that the promises permit."""
+    lost_count, style = count_lost_writes(drill.paths), "green"
     if lost_count:
         style = "bold red"
-    elif lost_count is None or lossy_paths:
+    elif lost_count is None or describe_lossy_paths(drill.paths):
         style = "magenta"
-    return make_line(
-        ("acknowledged writes lost: ", "dim"), (clean(describe_loss(drill.paths)), style), indent=2, hang=4
-    )
-
-
-def _allowed_loss_lines(drill: DrillRecord) -> Iterable[Line]:
-    """Yield a line for each loss of cached writes that the promises permit, with its size and time."""
-    if count_lost_writes(drill.paths):
-        for check in drill.checks:
-            if check.rule.endswith(CACHE_LOST) and check.verdict is Verdict.KEPT:
-                yield make_line(("allowed: ", "dim"), clean(check.text), indent=2, hang=9)
-
-
-def _recovery_line(drill: DrillRecord) -> Line:
-    steps = ", ".join(f"{name} {format_duration(value_s)}" for name, value_s in failover_phases(drill))
-    prefix = f"{steps}; " if steps else ""
-    return make_line(
-        ("after the fault: ", "dim"), clean(f"{prefix}healed {describe_recovery(drill)}"), indent=2, hang=4
-    )
+    yield _labelled_line("acknowledged writes lost", describe_loss(drill.paths), style)
+    for check in drill.checks:
+        if lost_count and check.rule.endswith(CACHE_LOST) and check.verdict is Verdict.KEPT:
+            yield _labelled_line("allowed", check.text)
 
 
 def _broken_rule_lines(checks: Sequence[CheckResult]) -> Iterable[Line]:
-    failed_checks = [check for check in checks if check.verdict is Verdict.BROKEN]
-    if failed_checks:
-        others_note = (
-            f" (and {counted(len(failed_checks) - 1, 'more rule')} broken)" if len(failed_checks) > 1 else ""
-        )
-        message = clean(f"{failed_checks[0].rule}: {failed_checks[0].text}{others_note}")
-        yield make_line((f"✖ {message}", "bold red"), indent=2, hang=2)
+    if broken_checks := [check for check in checks if check.verdict is Verdict.BROKEN]:
+        first_check, *other_checks = broken_checks
+        suffix = f" (and {counted(len(other_checks), 'more rule')} broken)" if other_checks else ""
+        yield make_line((clean(f"✖ {first_check.rule}: {first_check.text}{suffix}"), "bold red"), indent=2, hang=2)
 
 
 def proof_table_lines(proof: Proof) -> RenderableType:
@@ -154,15 +129,12 @@ def proof_table_lines(proof: Proof) -> RenderableType:
     names = path_names(proof.drills)
     head = heading_row("drill", "verdict", *map(clean, names), "lost")
     rows = columns([head, *(_matrix_row(drill, names) for drill in proof.drills)])
-    unsupported_text = counted(len(proof.unsupported), "fault")
-    lines = [
-        *rows,
-        BLANK,
-        make_line((headline(proof), VERDICTS[worst(drill.verdict for drill in proof.drills)].style)),
-    ]
-    lines += [make_line(summarize_proof(proof))]
+    style = VERDICTS[worst(drill.verdict for drill in proof.drills)].style
+    lines = [*rows, BLANK, make_line((headline(proof), style)), make_line(summarize_proof(proof))]
     if proof.unsupported:
-        lines.append(make_line((f"{unsupported_text} unsupported here: the report says why", "dim")))
+        lines.append(
+            make_line((f"{counted(len(proof.unsupported), 'fault')} unsupported here: the report says why", "dim"))
+        )
     return Page((*lines, make_line(("repeat: ", "dim"), (clean(proof.repeat), "cyan"))))
 
 
