@@ -11,7 +11,7 @@ import pytest
 
 from holdfast.components.galera.sites import site_gtid_domain
 from holdfast.design.design import Design
-from holdfast.design.layout import layout_from_json, layout_of
+from holdfast.design.layout import Layout, layout_of
 from holdfast.design.site_transition import (
     describe_removal,
     layout_during_removal,
@@ -21,6 +21,7 @@ from holdfast.design.site_transition import (
 )
 from holdfast.design.transfers import layout_during_transfers
 from holdfast.design.transition import describe_transition, plan_phases, transition_obstacles
+from holdfast.host import records
 from holdfast.model.site_state import TERM_FILE
 from holdfast.runner.context import RunContext
 from holdfast.runner.fleet import Fleet
@@ -93,7 +94,7 @@ def test_a_site_comes_or_goes_by_itself(old: tuple[str, ...], new: tuple[str, ..
 def test_a_removal_that_has_cleared_a_site_can_only_be_finished() -> None:
     now, south = layout_of(design("az", SITES, "backup: {}")), design("z", SECOND, "backup: {}")
     assert {each.host for each in removal_phase(now, south).leaving} == {"a"}
-    cut = layout_from_json(json.loads(json.dumps(replace(now, removed_site="north").as_json())))
+    cut = records.parse(Layout, records.to_json(replace(now, removed_site="north")))
     assert not any(site_obstacles(cut, south, frozenset()))
     assert list(describe_removal(removal_phase(cut, south), frozenset())) == ["south becomes a cluster without sites"]
     for other in (design("az", SITES, "backup: {}"), design("a", "", "backup: {}")):

@@ -2,7 +2,6 @@
 
 import asyncio
 import getpass
-import json
 import os
 from dataclasses import replace
 from pathlib import Path
@@ -11,9 +10,10 @@ from typing import cast
 
 import pytest
 
-from holdfast.design.layout import layout_from_json, layout_of
+from holdfast.design.layout import Layout, layout_of
 from holdfast.design.transfers import layout_during_transfers
 from holdfast.design.transition import describe_transition, plan_phases, transition_obstacles
+from holdfast.host import records
 from holdfast.host.errors import HostError
 from holdfast.model.history import History, Transfer
 from holdfast.model.probes import Output
@@ -69,7 +69,7 @@ def test_a_cut_transfer_never_overwrites_the_old_host(then: str, is_seeded: bool
     cut = way("abc", "def", layers=LAYERS)[0]
     now = layout_during_transfers(cut.start, layout_of(cut.after), cut.transfers)
     now = replace(now, unsettled=cut.joining, transfers=cut.transfers if is_seeded else ())
-    phases = plan_phases(layout_from_json(json.loads(json.dumps(now.as_json()))), design(then, LAYERS), frozenset())
+    phases = plan_phases(records.parse(Layout, records.to_json(now)), design(then, LAYERS), frozenset())
     assert transition_obstacles(phases, frozenset()) == ()
     assert phases[0].transfers == (cut.transfers if is_seeded or then == "def" else ())
     assert not (phases[0].transfers and phases[0].released)

@@ -110,6 +110,10 @@ class Design:
             parts={member: self.parts[member] for member in contexts},
         )
 
+    def at_main_site(self) -> "Design":
+        """Return the design without its standby site."""
+        return self.at(self.spec.sites[0].name) if self.spec.sites else self
+
     def members_on(self, host: str) -> tuple[Member, ...]:
         """Return the members of a host in the order they start."""
         order = {name: index for index, stage in enumerate(self.stages) for name in stage}
@@ -119,6 +123,10 @@ class Design:
     def members_of(self, component: str) -> tuple[Member, ...]:
         """Return the members of a component, sorted by host."""
         return tuple(member for member in self.members if member.component == component)
+
+    def context_of(self, component: str) -> Context:
+        """Return the context of a component's first member, for facts that are the same for all its members."""
+        return self.contexts[self.members_of(component)[0]]
 
     def member_name_for(self, layer: str) -> str:
         """Return the name of the members that serve a layer, or the first layer of a kind; "" if there is none."""
@@ -142,34 +150,29 @@ class Design:
         )
         return tuple(copy for copies in copy_groups for copy in copies)
 
+    def _parts_of_type(self, part_type: type[T]) -> list[T]:
+        return [part for parts in self.parts.values() for part in parts if isinstance(part, part_type)]
+
     def packages(self) -> tuple[str, ...]:
         """Return the names of the Debian packages that any machine needs for the design, sorted."""
-        packages = (part for parts in self.parts.values() for part in parts if isinstance(part, Package))
-        return tuple(sorted({package.name for package in packages if not package.physical_only}))
+        return tuple(sorted({package.name for package in self._parts_of_type(Package) if not package.physical_only}))
 
     def package_only_commands(self) -> tuple[tuple[str, ...], ...]:
         """Return the commands of steps that need nothing but Debian's packages, each once, sorted."""
-        steps = {
-            part
-            for parts in self.parts.values()
-            for part in parts
-            if isinstance(part, Step) and part.needs_only_packages
-        }
+        steps = {step for step in self._parts_of_type(Step) if step.needs_only_packages}
         return tuple(sorted(step.argv for step in steps))
 
     def secrets(self) -> tuple[Secret, ...]:
         """Return every generated password that the design names, each once."""
-        secrets = {part for parts in self.parts.values() for part in parts if isinstance(part, Secret)}
-        return tuple(sorted(secrets, key=lambda part: part.name))
+        return tuple(sorted(set(self._parts_of_type(Secret)), key=lambda part: part.name))
 
     def key_pairs(self) -> tuple[KeyPair, ...]:
         """Return the key pairs that hosts generate themselves."""
-        return tuple(part for parts in self.parts.values() for part in parts if isinstance(part, KeyPair))
+        return tuple(self._parts_of_type(KeyPair))
 
     def certificates(self) -> tuple[Certificate, ...]:
         """Return every certificate of the cluster's own CAs, each once."""
-        certificates = {part for parts in self.parts.values() for part in parts if isinstance(part, Certificate)}
-        return tuple(sorted(certificates, key=lambda part: part.name))
+        return tuple(sorted(set(self._parts_of_type(Certificate)), key=lambda part: part.name))
 
 
 _JSON_SCALARS = {str, int, float, bool, type(None)}
@@ -240,12 +243,13 @@ def _build_parts(
 ) -> dict[Member, tuple[Part, ...]]:
     """Return the parts of every member, including those that monitor the other members on its host."""
     parts = {member: instances[member.component].component.build(context) for member, context in contexts.items()}
-    neighbours: dict[str, list[Neighbour]] = {}
-    for instance in (instances[name] for stage in stages for name in stage):
-        for member in (Member(instance.name, host) for host in instance.hosts):
-            neighbours.setdefault(member.host, []).append(
-                _make_neighbour(instance.component, contexts[member], parts[member])
-            )
+    members_in_start_order = (
+        Member(name, host) for stage in stages for name in stage for host in instances[name].hosts
+    )
+    neighbours = group_by_key(
+        (member.host, _make_neighbour(instances[member.component].component, contexts[member], parts[member]))
+        for member in members_in_start_order
+    )
     for member, context in contexts.items():
         if monitor := instances[member.component].component.monitoring.monitor_neighbours:
             parts[member] += monitor(context, tuple(neighbours[member.host]))

@@ -1,8 +1,7 @@
 """Layout: what runs where. It is saved between applies, because the cluster file has only the desired state."""
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field, replace
-from typing import Any
+from dataclasses import dataclass, field, replace
 
 from holdfast.design.design import Design
 from holdfast.model.history import Transfer
@@ -96,37 +95,6 @@ class Layout:
             if host not in other_placed.get(component, ())
         )
 
-    def as_json(self) -> dict[str, Any]:
-        """Return the layout as plain data."""
-        return asdict(self) | {"unsettled": [asdict(member) for member in sorted(self.unsettled)]}
-
-
-def layout_from_json(data: Mapping[str, Any]) -> Layout:
-    """Build a layout from its plain data. Raises KeyError, TypeError or AttributeError if the data is malformed."""
-
-    def read_locations(key: str) -> Locations:
-        return {name: tuple(names) for name, names in data[key].items()}
-
-    return Layout(
-        hosts=tuple(Host(**item) for item in data["hosts"]),
-        layers=read_locations("layers"),
-        members=read_locations("members"),
-        copies=read_locations("copies"),
-        archives=read_locations("archives"),
-        unsettled=frozenset(Member(**item) for item in data["unsettled"]),
-        wireguard=data["wireguard"],
-        transfers=tuple(Transfer(**item) for item in data["transfers"]),
-        site_number=data["site_number"],
-        standby=data["standby"],
-        standby_archives=read_locations("standby_archives"),
-        removed_site=data["removed_site"],
-        outdated=tuple(data["outdated"]),
-        standby_number=data["standby_number"],
-        last_folder=data["last_folder"],
-        # Holdfast 1.0.0 did not write this key.
-        survivor=data.get("survivor", ""),
-    )
-
 
 def layout_of(design: Design) -> Layout:
     """Return the layout of a cluster that matches a design."""
@@ -151,7 +119,7 @@ def _archive_locations(design: Design) -> Locations:
     return {
         name: locations
         for name, engine in design.components.items()
-        if (locations := engine.membership.archives(design.spec, design.contexts[design.members_of(name)[0]].layer))
+        if (locations := engine.membership.archives(design.spec, design.context_of(name).layer))
     }
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from holdfast.design.design import Design
-from holdfast.design.layout import Layout, layout_from_json, layout_of
+from holdfast.design.layout import Layout, layout_of
 from holdfast.design.transfers import layout_during_transfers
 from holdfast.design.transition import (
     Phase,
@@ -21,7 +21,7 @@ from holdfast.design.transition import (
     surviving_archives,
     transition_obstacles,
 )
-from holdfast.host import files
+from holdfast.host import files, records
 from holdfast.model.probes import State
 from holdfast.model.spec import Host
 from holdfast.runner import converge, membership, removal, transfers
@@ -47,10 +47,10 @@ PushState = Callable[[RunContext], Awaitable[None]]
 def read_layout(folder: Path, name: str = LAYOUT) -> Layout | None:
     """Return the layout in an operator's folder; None until the first apply has finished. Raises RunError."""
     try:
-        return layout_from_json(json.loads((folder / name).read_text()))
+        return records.parse(Layout, (folder / name).read_text())
     except FileNotFoundError:
         return None
-    except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
+    except (OSError, ValueError) as error:
         raise RunError(f"{folder / name} cannot be read ({error}): fetch it again with holdfast join") from error
 
 
@@ -67,7 +67,7 @@ def write_layout(folder: Path, layout: Layout) -> None:
         # address.
         for address in {host.address for host in stored_layout.hosts} - {host.address for host in layout.hosts}:
             KnownKeys(folder / HOST_KEYS).forget(address)
-    files.replace(folder.resolve() / LAYOUT, json.dumps(layout.as_json(), indent=1, sort_keys=True) + "\n", 0o600)
+    files.replace(folder.resolve() / LAYOUT, json.dumps(records.dump(layout), indent=1, sort_keys=True) + "\n", 0o600)
 
 
 def forget_layout(folder: Path) -> None:
