@@ -64,14 +64,8 @@ class Catalog:
     def find_engine(self, word: str) -> Component | None:
         """Return the engine that a word refers to, ignoring case and any version suffix."""
         name = re.split("[^a-z]", word.lower())[0]
-        return next(
-            (
-                component
-                for component in self.components.values()
-                if component.kind and name in (component.name, *component.aliases)
-            ),
-            None,
-        )
+        engines = (component for component in self.components.values() if component.kind)
+        return next((engine for engine in engines if name in (engine.name, *engine.aliases)), None)
 
 
 def make_draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> Draft:
@@ -158,16 +152,15 @@ def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> It
     elif is_explicit and name != kind and (name in kinds or name in reserved):
         message = f"a layer of kind {kind} cannot be called {name}"
         yield FieldError(("layers", name), message, "choose another name", on_key=True)
-    elif kind not in kinds and engine and name in (engine.name, *engine.aliases):
-        hint = f"{engine.name} serves layer {engine.kind}: write {engine.kind}" + (choice and f": {{{choice}}}")
-        yield FieldError(("layers", name), f"unknown layer {quote_input(name)}", hint, on_key=True)
-    elif name in reserved and name not in kinds:
-        hint = "choose another name"
-        yield FieldError(("layers", name), f"unknown layer {quote_input(name)}", hint, on_key=True)
     elif kind not in kinds:
-        hint = (
-            did_you_mean(name, kinds) if closest_match(name, kinds) else f"set its kind to one of: {', '.join(kinds)}"
-        )
+        if engine and name in (engine.name, *engine.aliases):
+            hint = f"{engine.name} serves layer {engine.kind}: write {engine.kind}" + (choice and f": {{{choice}}}")
+        elif name in reserved:
+            hint = "choose another name"
+        elif closest_match(name, kinds):
+            hint = did_you_mean(name, kinds)
+        else:
+            hint = f"set its kind to one of: {', '.join(kinds)}"
         yield FieldError(("layers", name), f"unknown layer {quote_input(name)}", hint, on_key=True)
 
 

@@ -5,9 +5,12 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import Any
 
+from holdfast.host import records
 from holdfast.model.errors import KnownError
+from holdfast.model.stored_keys import stored_keys
 
 
+@stored_keys(message="text")
 @dataclass(frozen=True, slots=True)
 class LocatedError:
     """A fault with its position in a file; ``line`` and ``column`` count from 1."""
@@ -33,16 +36,7 @@ class SpecError(KnownError):
 
     def faults(self) -> list[dict[str, Any]]:
         """Return every fault of the file with its position, as JSON data."""
-        return [
-            {
-                "file": problem.file,
-                "line": problem.line,
-                "column": problem.column,
-                "text": problem.message,
-                "hint": problem.hint,
-            }
-            for problem in self.problems
-        ]
+        return [records.dump(problem) for problem in self.problems]
 
 
 class SourceError(KnownError):

@@ -37,24 +37,14 @@ class Setting:
         return ".".join(self.path)
 
 
-def list_settings(spec: Spec, explicit_paths: frozenset[Path]) -> tuple[Setting, ...]:
-    """Return every setting of a spec. ``explicit_paths`` has the paths that are set in the cluster file."""
-    return tuple(
-        Setting(
-            (*section_path, key),
-            value,
-            _origin_of((*section_path, key), explicit_paths),
-            model.model_fields[key].description or "",
-        )
-        for section_path, model, values in _list_sections(spec)
-        for key, value in values.items()
-    )
-
-
-def _origin_of(path: tuple[str, ...], explicit_paths: frozenset[Path]) -> Literal["given", "default"]:
-    # A host may be written as just its address, without the key.
-    is_address = path[0] == "hosts" and path[2] == "address"
-    return "given" if path in explicit_paths or is_address else "default"
+def list_settings(spec: Spec, explicit_paths: frozenset[Path]) -> Iterator[Setting]:
+    """Yield every setting of a spec. ``explicit_paths`` has the paths that are set in the cluster file."""
+    for section_path, model, values in _list_sections(spec):
+        for key, value in values.items():
+            path = (*section_path, key)
+            # A host may be written as just its address, without the key.
+            is_given = path in explicit_paths or (model is HostEntry and key == "address")
+            yield Setting(path, value, "given" if is_given else "default", model.model_fields[key].description or "")
 
 
 def as_json(all_settings: Iterable[Setting]) -> list[dict[str, Any]]:

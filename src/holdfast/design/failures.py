@@ -76,11 +76,9 @@ class Cost:
 
 def single_failures(design: Design) -> Iterator[Failure]:
     """Yield the failure of each host, each zone with several hosts, and each component that customers depend on."""
-    zones: dict[str, list[str]] = {}
     for host in design.spec.hosts:
         yield Failure(host.name, frozenset({host.name}))
-        zones.setdefault(host.zone, []).append(host.name)
-    for zone, hosts in zones.items():
+    for zone, hosts in group_by_key((host.zone, host.name) for host in design.spec.hosts).items():
         if 1 < len(hosts) < len(design.spec.hosts):
             yield Failure(f"zone {zone}", frozenset(hosts))
     for name, component in design.components.items():

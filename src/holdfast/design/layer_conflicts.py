@@ -22,22 +22,13 @@ def layer_conflicts(spec: Spec, components: Mapping[str, Component]) -> Iterator
     yield from _port_conflicts(spec, instances, declarations)
 
 
-def unreachable_layers(spec: Spec, instances: Instances) -> tuple[Finding, ...]:
-    """Return a finding if the firewall will admit no outside connections except SSH."""
-    if any(
-        offer.public for declaration in bind.declare_members(spec, instances).values() for offer in declaration.offers
-    ):
-        return ()
-    layer_names = ", ".join(sorted(spec.layers))
-    message = "the firewall admits only hosts of the cluster: clients elsewhere reach nothing but SSH"
-    return (
-        Finding(
-            message,
-            layer_names,
-            "run the clients on hosts of the cluster (layers app and edge)",
-            severity=Severity.LOW,
-        ),
-    )
+def unreachable_layers(spec: Spec, instances: Instances) -> Iterator[Finding]:
+    """Yield a finding if the firewall will admit no outside connections except SSH."""
+    declarations = bind.declare_members(spec, instances).values()
+    if not any(offer.public for declaration in declarations for offer in declaration.offers):
+        message = "the firewall admits only hosts of the cluster: clients elsewhere reach nothing but SSH"
+        remedy = "run the clients on hosts of the cluster (layers app and edge)"
+        yield Finding(message, ", ".join(sorted(spec.layers)), remedy, Severity.LOW)
 
 
 def _duplicate_layers(spec: Spec, components: Mapping[str, Component]) -> Iterator[Problem]:

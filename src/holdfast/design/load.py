@@ -100,7 +100,8 @@ def weaknesses(path: Path, spec: Spec, components: Components = None) -> tuple[F
 def explain(path: Path, components: Components = None) -> tuple[Setting, ...]:
     """Return every setting of a cluster file, defaults included. Raises SpecError with every fault."""
     text = cluster_text(path)
-    return list_settings(parse(text, str(path), _make_release_reader(path), components), explicit_key_paths(text))
+    spec = parse(text, str(path), _make_release_reader(path), components)
+    return tuple(list_settings(spec, explicit_key_paths(text)))
 
 
 def private_files(file: Path, spec: Spec, components: Components = None) -> FileIds:

@@ -75,18 +75,15 @@ def explicit_key_paths(text: str) -> frozenset[Path]:
 def _not_a_mapping_error(root: Node | None, text: str, file: str) -> LocatedError:
     hint = "a cluster needs name, hosts and layers"
     if root is None or root.value is None:
-        only_comments = root is None and text.strip()
-        return LocatedError(
-            file, 1, 1, "the file holds only comments" if only_comments else "the file is empty", hint
-        )
+        message = "the file holds only comments" if root is None and text.strip() else "the file is empty"
+        return LocatedError(file, 1, 1, message, hint)
     kind = "a list" if isinstance(root.value, tuple) else "a single value"
-    return LocatedError(file, root.at.line, root.at.column, f"the file must be a mapping of keys, not {kind}", hint)
+    return root.at.to_error(file, f"the file must be a mapping of keys, not {kind}", hint)
 
 
 def _locate_faults(root: Node, file: str, faults: Iterable[Problem]) -> Iterator[LocatedError]:
     for fault in faults:
-        mark = yamltext.locate(root, fault.path, fault.on_key)
-        yield LocatedError(file, mark.line, mark.column, fault.message, fault.hint)
+        yield yamltext.locate(root, fault.path, fault.on_key).to_error(file, fault.message, fault.hint)
 
 
 def _placement_faults(spec_draft: Draft, components: Mapping[str, Component]) -> Iterator[Problem]:

@@ -17,14 +17,21 @@ def schema(components: Mapping[str, Component] | None = None) -> dict[str, Any]:
     root: dict[str, Any] = Document.model_json_schema()
     definitions = root["$defs"]
     common = definitions.pop("LayerEntry")
-    layers = _layer_schemas(registry() if components is None else components, common, definitions)
+    available = registry() if components is None else components
+    variants_by_kind = {
+        kind: [_engine_schema(available[name], name == names[0], common, definitions) for name in names]
+        for kind, names in engines_by_kind(available).items()
+    }
+    layers = {
+        kind: {"anyOf": variants} if variants[1:] else variants[0] for kind, variants in variants_by_kind.items()
+    }
     root["properties"]["hosts"]["additionalProperties"] = False
     root["properties"]["layers"] |= {
         "properties": layers,
         "propertyNames": {"pattern": f"^{LAYER_NAME}$"},
         # A layer with a custom name must state its kind.
         "additionalProperties": {
-            "anyOf": [_require_kind(branch) for layer in layers.values() for branch in _schema_branches(layer)]
+            "anyOf": [_require_kind(variant) for variants in variants_by_kind.values() for variant in variants]
         },
     }
     return {"$schema": DIALECT, "title": "cluster.yaml", **_strip_noise(root)}
@@ -43,24 +50,6 @@ def keys_at(root: Mapping[str, Any], path: Path) -> frozenset[str]:
     for step in path:
         nodes = [child for node in nodes for child in _child_schemas(root, node, step)]
     return frozenset(key for node in nodes for key in node.get("properties", {}))
-
-
-def _layer_schemas(
-    components: Mapping[str, Component], common: dict[str, Any], definitions: dict[str, Any]
-) -> dict[str, Any]:
-    return {
-        layer: _any_of([_engine_schema(components[name], name == names[0], common, definitions) for name in names])
-        for layer, names in engines_by_kind(components).items()
-    }
-
-
-def _any_of(branches: list[dict[str, Any]]) -> dict[str, Any]:
-    return branches[0] if len(branches) == 1 else {"anyOf": branches}
-
-
-def _schema_branches(layer: dict[str, Any]) -> list[dict[str, Any]]:
-    branches: list[dict[str, Any]] = layer.get("anyOf", [layer])
-    return branches
 
 
 def _require_kind(branch: dict[str, Any]) -> dict[str, Any]:

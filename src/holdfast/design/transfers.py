@@ -58,7 +58,7 @@ def final_hosts(target: Design) -> Iterator[tuple[str, tuple[str, ...]]]:
 
 def layer_of(design: Design, component: str) -> str:
     """Return the name of the layer that a component belongs to."""
-    return design.contexts[design.members_of(component)[0]].layer.name
+    return design.context_of(component).layer.name
 
 
 def layout_during_transfers(start: Layout, end: Layout, transfers: tuple[Transfer, ...]) -> Layout:

@@ -151,18 +151,15 @@ def _renamed_hosts(current: Layout, target: Design) -> dict[str, str]:
 
 def dead_hosts(current: Layout, target: Design, excluded_hosts: frozenset[str]) -> tuple[Host, ...]:
     """Return the hosts that are both left out and removed from the design, and so leave without being contacted."""
-    return tuple(
-        host
-        for host in current.hosts
-        if host.name in excluded_hosts - {declared.name for declared in target.spec.hosts}
-    )
+    dead_names = excluded_hosts - {host.name for host in target.spec.hosts}
+    return tuple(host for host in current.hosts if host.name in dead_names)
 
 
 def _layers(design: Design) -> dict[str, Layer]:
     """Return the layers of a design, plus one for each replicated component that chose its own hosts."""
     layers = dict(design.spec.layers)
     for component, hosts in layout_of(design).copies.items():
-        layer = design.contexts[design.members_of(component)[0]].layer
+        layer = design.context_of(component).layer
         if layer.name not in layers:
             layers[layer.kind] = replace(layer, name=layer.kind, hosts=hosts)
     return dict(sorted(layers.items()))

@@ -1,13 +1,13 @@
 """Translate validation errors of the models into messages in the terms of the cluster file."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from itertools import groupby
 from typing import Any
 
 from holdfast.design.errors import closest_match, did_you_mean
 from holdfast.design.yamltext import Path, find_missing_space
 from holdfast.model.fields import quote_input
+from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Problem
 
 # The model library's error types for a value of the wrong type, and the type that each expects.
@@ -69,16 +69,20 @@ class FieldError(Problem):
 
 def translate_errors(errors: Iterable[Any], data: Any, prefix: Path, known_keys: KeysAtPath) -> list[FieldError]:
     """Translate a model's errors about the data at ``prefix``; ``known_keys`` gives the keys allowed at a path."""
-    located = [(existing_path(data, error["loc"]), error) for error in errors]
-    unknown = [
-        _unknown_key_error((*prefix, *path), known_keys)
-        for path, error in located
-        if error["type"] == "extra_forbidden"
-    ]
-    bad_keys = [_bad_key_error((*prefix, *path), error) for path, error in located if error["loc"][-1:] == ("[key]",)]
-    missing = [_missing_key_error(prefix, path, error) for path, error in located if error["type"] == "missing"]
-    invalid = [pair for pair in located if not _is_key_error(pair[1])]
-    return [*unknown, *bad_keys, *missing, *_value_errors(prefix, invalid)]
+    field_errors: list[FieldError] = []
+    invalid_values: list[tuple[Path, Any]] = []
+    for error in errors:
+        path = (*prefix, *existing_path(data, error["loc"]))
+        if error["type"] == "extra_forbidden":
+            field_errors.append(_unknown_key_error(path, known_keys))
+        elif error["loc"][-1:] == ("[key]",):
+            field_errors.append(_bad_key_error(path, error))
+        elif error["type"] == "missing":
+            key = str(error["loc"][-1])
+            field_errors.append(FieldError(path, f"missing key {key!r} in {describe_path(path)}", missing_key=key))
+        else:
+            invalid_values.append((path, error))
+    return field_errors + _value_errors(group_by_key(invalid_values))
 
 
 def drop_consequences(errors: Iterable[FieldError]) -> tuple[FieldError, ...]:
@@ -134,10 +138,6 @@ def describe_path(path: Path) -> str:
     return ".".join(map(str, path)) or "the file"
 
 
-def _is_key_error(error: Any) -> bool:
-    return error["type"] in {"extra_forbidden", "missing"} or error["loc"][-1:] == ("[key]",)
-
-
 def _unknown_key_error(path: Path, known_keys: KeysAtPath) -> FieldError:
     message = f"unknown key {str(path[-1])!r} in {describe_path(path[:-1])}"
     return FieldError(path, message, _unknown_key_hint(str(path[-1]), path[:-1], known_keys), on_key=True)
@@ -163,17 +163,10 @@ def _bad_key_error(path: Path, error: Any) -> FieldError:
     return FieldError(path, f"the name {name} in {describe_path(path[:-1])} {text}", _hint(error), on_key=True)
 
 
-def _missing_key_error(prefix: Path, path: Path, error: Any) -> FieldError:
-    parent, key = (*prefix, *path), str(error["loc"][-1])
-    return FieldError(parent, f"missing key {key!r} in {describe_path(parent)}", missing_key=key)
-
-
-def _value_errors(prefix: Path, located: list[tuple[Path, Any]]) -> list[FieldError]:
-    ordered = sorted(located, key=lambda pair: tuple(map(str, pair[0])))
-    groups = [(path, [error for _, error in group]) for path, group in groupby(ordered, key=lambda pair: pair[0])]
-    parents = {path[:length] for path, _ in groups for length in range(len(path))}
+def _value_errors(errors_by_path: Mapping[Path, list[Any]]) -> list[FieldError]:
+    parents = {path[:length] for path in errors_by_path for length in range(len(path))}
     # For a fault inside a value, the library also rejects the whole value. Keep only the more specific inner error.
-    return [_value_error((*prefix, *path), errors) for path, errors in groups if path not in parents]
+    return [_value_error(path, errors) for path, errors in errors_by_path.items() if path not in parents]
 
 
 def _no_value_error(path: Path, expected: str) -> FieldError:
@@ -186,11 +179,9 @@ def _no_value_error(path: Path, expected: str) -> FieldError:
 
 
 def _value_error(path: Path, errors: list[Any]) -> FieldError:
-    if all(error["input"] is None for error in errors) and not any(
-        error["type"] in _EXPECTED_TYPES for error in errors
-    ):
-        return _no_value_error(path, "")
     kinds = [_EXPECTED_TYPES[error["type"]] for error in errors if error["type"] in _EXPECTED_TYPES]
+    if not kinds and all(error["input"] is None for error in errors):
+        return _no_value_error(path, "")
     if len(kinds) == len(errors):
         return _wrong_type_error(path, list(dict.fromkeys(kinds)), errors[0]["input"])
     # A value that may have several types gets one error for each of them.

@@ -65,7 +65,6 @@ _PARSER_MESSAGES = (
     ("expected the node content", "a value is missing here", ""),
     ("cannot start any token", "this character cannot begin a value", "put the value in quotes"),
     ("unknown escape character", "an unknown escape in double quotes", "use single quotes"),
-    ("undefined alias", "this alias has no anchor before it", ""),
 )
 
 
@@ -90,6 +89,10 @@ class Mark:
 
     line: int = 1
     column: int = 1
+
+    def to_error(self, file: str, message: str, hint: str = "") -> LocatedError:
+        """Return an error at this position in ``file``."""
+        return LocatedError(file, self.line, self.column, message, hint)
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,10 +132,9 @@ def read(text: str, file: str) -> tuple[Node | None, tuple[LocatedError, ...]]:
         tab_errors = _tab_errors(text, file)
         if any(tab_error.line == error.at.line for tab_error in tab_errors):
             return None, tab_errors
-        if cause := _find_root_cause(text, error):
-            return None, (_error_at(file, *cause),)
-        return None, (_error_at(file, error.at, error.message, error.hint),)
-    return root, tuple(_error_at(file, at, message, hint) for at, message, hint in builder.faults)
+        at, message, hint = _find_root_cause(text, error) or (error.at, error.message, error.hint)
+        return None, (at.to_error(file, message, hint),)
+    return root, tuple(at.to_error(file, message, hint) for at, message, hint in builder.faults)
 
 
 def to_plain_data(node: Node) -> Any:
@@ -151,9 +153,8 @@ def locate(root: Node, path: Path, on_key: bool = False) -> Mark:
         entry = child(node, step)
         if entry is None:
             break
-        node, mark = entry.node, _entry_mark(entry)
-        if on_key:
-            mark = entry.at
+        node = entry.node
+        mark = entry.at if on_key or isinstance(node.value, dict | tuple | None) else node.at
     return mark
 
 
@@ -173,14 +174,6 @@ def paths(node: Node, prefix: Path = ()) -> Iterator[Path]:
             if entry.node.value is not None:
                 yield (*prefix, key)
             yield from paths(entry.node, (*prefix, key))
-
-
-def _entry_mark(entry: Entry) -> Mark:
-    return entry.at if isinstance(entry.node.value, dict | tuple | None) else entry.node.at
-
-
-def _error_at(file: str, at: Mark, message: str, hint: str = "") -> LocatedError:
-    return LocatedError(file, at.line, at.column, message, hint)
 
 
 def _from_parser_mark(parser_mark: Any) -> Mark:
@@ -207,7 +200,7 @@ def _tab_errors(text: str, file: str) -> tuple[LocatedError, ...]:
     matches = ((number, _TAB.match(line)) for number, line in enumerate(text.splitlines(), start=1))
     marks = [Mark(number, tab.end()) for number, tab in matches if tab]
     return tuple(
-        _error_at(file, at, f"line {at.line} is indented by a tab", "YAML allows spaces only: use two spaces")
+        at.to_error(file, f"line {at.line} is indented by a tab", "YAML allows spaces only: use two spaces")
         for at in marks
     )
 
@@ -261,17 +254,13 @@ def _parse_events(text: str) -> Iterator[Any]:
             at = _from_parser_mark(event.start_mark)
             yield event
     except ReaderError as error:
-        message = f"the character U+{_code_point(error):04X} is not allowed in YAML"
+        message = f"the character U+{ord(text[error.position]):04X} is not allowed in YAML"
         raise _FatalSyntaxError(_mark_at_offset(text, error.position), message, "remove it") from error
     except MarkedYAMLError as error:
         raise _translate_parser_error(error) from error
     except Exception as error:
         # Hostile input (bad escapes, odd directives) makes the parser raise arbitrary exceptions.
         raise _FatalSyntaxError(at, "not valid YAML: the parser cannot read what follows") from error
-
-
-def _code_point(error: ReaderError) -> int:
-    return error.character if isinstance(error.character, int) else ord(error.character[:1] or "\0")
 
 
 def _translate_parser_error(error: MarkedYAMLError) -> _FatalSyntaxError:

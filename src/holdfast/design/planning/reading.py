@@ -287,7 +287,7 @@ def read_answers(text: str, file: str) -> Answers:
             if key == "database" and not errors:
                 interpret_answers(texts)
         except FieldError as error:
-            errors.append(LocatedError(file, entry.at.line, entry.at.column, f"{key[:60]}: {error}", error.hint))
+            errors.append(entry.at.to_error(file, f"{key[:60]}: {error}", error.hint))
     if errors:
         raise SpecError(errors)
     return interpret_answers(texts)
