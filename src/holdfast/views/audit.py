@@ -1,13 +1,12 @@
 """Render a security audit for the terminal, and as a report in Markdown or HTML."""
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterator, Sequence
 
 from rich.console import RenderableType
 
 from holdfast.audit.result import Audit
 from holdfast.drills.record import Verdict
-from holdfast.model.finding import Finding
 from holdfast.views.findings import finding_lines
 from holdfast.views.page import BLANK, Page, make_line
 from holdfast.views.report.document import banner, html_document, markdown_to_html
@@ -55,7 +54,8 @@ def audit_lines(audit: Audit) -> RenderableType:
             make_line((UNKNOWN_SYMBOL.symbol, UNKNOWN_SYMBOL.style), f" {prefix}{clean(failed_check.why)}", hang=2)
         )
     if audit.former:
-        lines += [BLANK, make_line(_describe_changes(audit))]
+        changes = f"since the audit of {format_minute(audit.former)}: {len(audit.new)} new, {len(audit.gone)} gone"
+        lines += [BLANK, make_line(changes)]
         lines += [
             make_line(("gone: ", "green"), f"{format_list(finding.hosts)}: {clean(finding.message)}", indent=2)
             for finding in audit.gone
@@ -65,10 +65,6 @@ def audit_lines(audit: Audit) -> RenderableType:
         *(make_line((f"{check.name}: ", "dim"), (clean(check.looked_at), "dim")) for check in audit.checks),
     ]
     return Page(tuple(lines))
-
-
-def _describe_changes(audit: Audit) -> str:
-    return f"since the audit of {format_minute(audit.former)}: {len(audit.new)} new, {len(audit.gone)} gone"
 
 
 def format_minute(iso: str) -> str:
@@ -92,53 +88,31 @@ def audit_page(audit: Audit) -> str:
     )
 
 
-def _report_blocks(audit: Audit) -> list[str]:
-    return [
-        f"# {escape_markdown(audit.cluster)}: security audit of {format_minute(audit.at)} UTC",
-        f"**{capitalize_first(headline(audit))}.**",
-        f"Made by Holdfast {audit.holdfast}, against the design {audit.digest[:12]}.",
-        "## Findings",
-        _findings_table(audit.findings) or "None.",
-        *_changes_section(audit),
-        "## What could not be checked",
-        table(
-            ("what", "where", "why"),
-            (
-                (failed_check.check, format_hosts(failed_check.hosts), failed_check.why)
-                for failed_check in audit.unknown
-            ),
-        )
-        or "Nothing: all checks ran.",
-        "## What was checked",
-        table(("what", "how much"), ((check.name, check.looked_at) for check in audit.checks)),
-        "## Who may log in",
-        table(("user", "by", "where"), ((login.user, login.by, format_hosts(login.hosts)) for login in audit.logins))
-        or "Nobody.",
-        "## What the severities mean",
-        table(("severity", "meaning"), SEVERITY_MEANINGS),
-    ]
-
-
-def _findings_table(findings: Iterable[Finding]) -> str:
-    rows = (
+def _report_blocks(audit: Audit) -> Iterator[str]:
+    yield f"# {escape_markdown(audit.cluster)}: security audit of {format_minute(audit.at)} UTC"
+    yield f"**{capitalize_first(headline(audit))}.**"
+    yield f"Made by Holdfast {audit.holdfast}, against the design {audit.digest[:12]}."
+    yield "## Findings"
+    finding_rows = (
         (finding.severity.label, format_hosts(finding.hosts), finding.message, finding.evidence, finding.remedy)
-        for finding in findings
+        for finding in audit.findings
     )
-    return table(("severity", "where", "what", "evidence", "what to do"), rows)
-
-
-def _changes_section(audit: Audit) -> Sequence[str]:
-    if not audit.former:
-        return ()
-    lines = [
-        f"new: {escape_markdown(finding.message)} ({escape_markdown(format_hosts(finding.hosts))})"
-        for finding in audit.new
-    ]
-    lines += [
-        f"gone: {escape_markdown(finding.message)} ({escape_markdown(format_hosts(finding.hosts))})"
-        for finding in audit.gone
-    ]
-    return f"## What changed since {format_minute(audit.former)} UTC", bullets(lines) or "Nothing."
+    yield table(("severity", "where", "what", "evidence", "what to do"), finding_rows) or "None."
+    if audit.former:
+        changes = [("new", finding) for finding in audit.new] + [("gone", finding) for finding in audit.gone]
+        lines = (f"{change}: {finding.message} ({format_hosts(finding.hosts)})" for change, finding in changes)
+        yield f"## What changed since {format_minute(audit.former)} UTC"
+        yield bullets(map(escape_markdown, lines)) or "Nothing."
+    yield "## What could not be checked"
+    incomplete_rows = ((check.check, format_hosts(check.hosts), check.why) for check in audit.unknown)
+    yield table(("what", "where", "why"), incomplete_rows) or "Nothing: all checks ran."
+    yield "## What was checked"
+    yield table(("what", "how much"), ((check.name, check.looked_at) for check in audit.checks))
+    yield "## Who may log in"
+    login_rows = ((login.user, login.by, format_hosts(login.hosts)) for login in audit.logins)
+    yield table(("user", "by", "where"), login_rows) or "Nobody."
+    yield "## What the severities mean"
+    yield table(("severity", "meaning"), SEVERITY_MEANINGS)
 
 
 def format_hosts(hosts: Sequence[str]) -> str:

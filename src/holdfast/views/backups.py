@@ -33,7 +33,7 @@ def backups_lines(backups: Iterable[BackupListing], canaries: Iterable[Canary] =
         rows = [[Text(title, "dim") for title in _TITLES], *map(_repository_row, database_repos)]
         lines += [make_line((database, "bold")), *columns(rows, indent=2)]
         lines += [
-            make_line(("✖ " + problem, "red"), indent=2, hang=2)
+            make_line((f"✖ {repo.location}: {problem}", "red"), indent=2, hang=2)
             for repo in database_repos
             for problem in _list_problems(repo)
         ]
@@ -51,16 +51,11 @@ def _canary_line(canary: Canary) -> Line:
 
 def _list_problems(repo: BackupListing) -> Iterable[str]:
     if repo.unrestorable_reason:
-        yield f"{repo.location}: {clean(repo.unrestorable_reason)}" + (
-            "" if repo.problem else ": run holdfast backup run"
-        )
+        yield clean(repo.unrestorable_reason) + ("" if repo.problem else ": run holdfast backup run")
     if repo.newest_backup_problem:
-        yield f"{repo.location}: {clean(repo.newest_backup_problem)}"
+        yield clean(repo.newest_backup_problem)
     for begin, end in repo.gaps:
-        yield (
-            f"{repo.location}: the archive has a gap: "
-            f"nothing from {_format_time(begin)} to {_format_time(end)} can be restored"
-        )
+        yield f"the archive has a gap: nothing from {_format_time(begin)} to {_format_time(end)} can be restored"
 
 
 def _repository_row(repo: BackupListing) -> list[Text]:

@@ -1,6 +1,6 @@
 """Render the diagnosis of an outage: its cause, consequences and remedies."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from datetime import datetime
 
 from holdfast.design.cluster_status import Status
@@ -51,7 +51,7 @@ def diagnosis_lines(diagnosis: Diagnosis, since: datetime, until: datetime, is_h
         _section_lines("What else went wrong", diagnosis.other_failures),
         _section_lines("What followed", diagnosis.consequences),
         _section_lines("What customers noticed", diagnosis.customer_effects)
-        or (make_line(("What customers noticed", "bold")), make_line(NO_ERRORS)),
+        or [make_line(("What customers noticed", "bold")), make_line(NO_ERRORS)],
     ]
     remedies = dict.fromkeys(
         event.remedy for event in (diagnosis.first_cause, *diagnosis.other_failures) if event.remedy
@@ -67,14 +67,10 @@ def diagnosis_lines(diagnosis: Diagnosis, since: datetime, until: datetime, is_h
     )
 
 
-def _section_lines(title: str, events: Iterable[Event]) -> tuple[Line, ...]:
-    lines = tuple(_event_lines(events))
-    return (make_line((title, "bold")), *lines) if lines else ()
-
-
-def _event_lines(events: Iterable[Event]) -> Iterator[Line]:
+def _section_lines(title: str, events: Sequence[Event]) -> list[Line]:
+    """Return a title and a line for each event, or no lines if there are no events."""
+    lines = [make_line((title, "bold"))] if events else []
     for event in events:
-        repeats = f" ({event.count} times)" if event.count > 1 else ""
-        yield make_line(
-            (f"  {event.at.astimezone():%H:%M:%S}  ", "dim"), f"{clean(event.description)}{repeats}", hang=12
-        )
+        description = clean(event.description) + (f" ({event.count} times)" if event.count > 1 else "")
+        lines.append(make_line((f"  {event.at.astimezone():%H:%M:%S}  ", "dim"), description, hang=12))
+    return lines

@@ -1,6 +1,6 @@
 """Describe the cost of each failure, grouping failures that cost the same."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 
 from holdfast.design.failures import Cost
 from holdfast.model.grouping import group_by_key
@@ -41,37 +41,32 @@ def failure_lines(singles: Iterable[Cost], doubles: Iterable[Cost], remedy: str)
 
 def additional_costs(singles: Iterable[Cost], doubles: Iterable[Cost]) -> Iterator[Cost]:
     """Yield the cost of each double failure, reduced to the lasting outages that neither failure causes alone."""
-    outages_by_failure = {cost.failure.name: cost.outages for cost in singles}
+    lasting_by_failure = {
+        cost.failure.name: [name for name, outage in cost.outages.items() if outage.lasts_until_repair]
+        for cost in singles
+    }
     for cost in doubles:
-        single_outages = [outages_by_failure[name] for name in cost.failure.parts]
+        caused_alone = {name for part in cost.failure.parts for name in lasting_by_failure[part]}
         extra_outages = {
             name: outage
             for name, outage in cost.outages.items()
-            if outage.lasts_until_repair
-            and not any(
-                outages.get(name, outage).lasts_until_repair and name in outages for outages in single_outages
-            )
+            if outage.lasts_until_repair and name not in caused_alone
         }
         if extra_outages:
             yield Cost(cost.failure, extra_outages)
 
 
 def _group_lines(costs: Iterable[Cost]) -> Iterator[Line]:
-    groups = group_by_outages(costs)
+    # Failures that cause the same outages are listed together.
+    groups = group_by_key((tuple(cost.outages.items()), cost.failure.name) for cost in costs)
     if not groups:
         yield make_line("  nothing more")
     for outages, names in groups.items():
-        yield make_line("  ", (names, "bold"), hang=4)
+        yield make_line("  ", (format_list(names, MAX_NAMES), "bold"), hang=4)
         for name, outage in outages:
             yield make_line(f"{name}: {describe_outage(outage)}", indent=4, hang=2)
         if not outages:
             yield make_line("nobody notices", indent=4)
-
-
-def group_by_outages(costs: Iterable[Cost]) -> Mapping[tuple[tuple[str, Outage], ...], str]:
-    """Map each distinct set of outages to the formatted names of the failures that cause it."""
-    groups = group_by_key((tuple(cost.outages.items()), cost.failure.name) for cost in costs)
-    return {outages: format_list(names, MAX_NAMES) for outages, names in groups.items()}
 
 
 def describe_outage(outage: Outage) -> str:

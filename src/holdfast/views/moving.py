@@ -41,32 +41,27 @@ def arrival_lines(
     """
     rows = [heading_row("", "sent", "arrived")]
     if contents:
-        mismatched_tables = [name for name in contents.rows if contents.rows[name] != loaded_rows.get(name)]
-        tables_by_size = sorted(contents.rows, key=lambda name: -contents.rows[name])
-        shown_tables = tuple(dict.fromkeys((*mismatched_tables, *tables_by_size)))[
-            : max(MAX_TABLES_SHOWN, len(mismatched_tables))
-        ]
-        rows += [
-            _comparison_row(f"table {name}", contents.rows[name], loaded_rows.get(name)) for name in shown_tables
-        ]
-        if len(shown_tables) < len(contents.rows):
-            other_tables = set(contents.rows) - {*shown_tables}
-            rows.append(
-                _comparison_row(
-                    f"{len(other_tables)} smaller tables",
-                    sum(map(contents.rows.__getitem__, other_tables)),
-                    sum(loaded_rows[name] or 0 for name in other_tables),
-                )
-            )
-        rows.append(
-            _comparison_row(
-                "all rows", sum(contents.rows.values()), sum(count or 0 for count in loaded_rows.values())
-            )
-        )
+        rows += [_comparison_row(*counts) for counts in _count_rows(contents.rows, loaded_rows)]
     for location, (sent_size, arrived_size) in files.items():
         rows.append(_comparison_row(f"files {location}", sent_size.file_count, arrived_size.file_count))
         rows.append(_comparison_row(f"bytes {location}", sent_size.size_bytes, arrived_size.size_bytes))
     return Page(columns(rows))
+
+
+def _count_rows(
+    sent_rows: Mapping[str, int], loaded_rows: Mapping[str, int | None]
+) -> Iterable[tuple[str, int, int | None]]:
+    """Yield a label, the rows sent and the rows loaded: for each listed table, for the other tables, and for all."""
+    mismatched_tables = {name for name in sent_rows if sent_rows[name] != loaded_rows.get(name)}
+    tables = sorted(sent_rows, key=lambda name: (name not in mismatched_tables, -sent_rows[name]))
+    shown_count = max(MAX_TABLES_SHOWN, len(mismatched_tables))
+    for name in tables[:shown_count]:
+        yield f"table {name}", sent_rows[name], loaded_rows.get(name)
+    if other_tables := tables[shown_count:]:
+        # The counts of these tables match, or they would have been listed.
+        row_count = sum(sent_rows[name] for name in other_tables)
+        yield f"{len(other_tables)} smaller tables", row_count, row_count
+    yield "all rows", sum(sent_rows.values()), sum(count or 0 for count in loaded_rows.values())
 
 
 def _comparison_row(label: str, sent_count: int, arrived_count: int | None) -> tuple[Text, ...]:

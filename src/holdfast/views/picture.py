@@ -5,10 +5,8 @@ from dataclasses import dataclass
 
 from holdfast.design.bind import topological_groups
 from holdfast.design.design import Design
-from holdfast.model.component import Binding
 from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
-from holdfast.model.terms import Terms
 from holdfast.views.text import unique
 
 
@@ -31,8 +29,7 @@ class Link:
     def sentence(self) -> str:
         """A sentence that describes the link."""
         ports = ", ".join(map(str, self.ports))
-        verb = "uses" if self.connects else "reads the terms of"
-        return f"{self.client.name} {verb} {self.kind} of {self.server.name} (port {ports})"
+        return f"{self.client.name} uses {self.kind} of {self.server.name} (port {ports})"
 
 
 def collect_links(design: Design) -> tuple[Link, ...]:
@@ -40,21 +37,12 @@ def collect_links(design: Design) -> tuple[Link, ...]:
     groups = group_by_key(
         ((binding.client, binding.server, binding.offer.kind), binding) for binding in design.bindings
     )
-    return tuple(_make_link(bindings) for bindings in groups.values())
-
-
-def _make_link(bindings: list[Binding[Terms]]) -> Link:
-    first_binding = bindings[0]
-    ports = tuple(sorted({port for binding in bindings for port in binding.offer.ports}))
-    connects = any(binding.need.connects for binding in bindings)
-    return Link(
-        first_binding.client,
-        first_binding.server,
-        first_binding.offer.kind,
-        ports,
-        first_binding.need.scope == "here",
-        connects,
-    )
+    links = []
+    for (client, server, kind), bindings in groups.items():
+        ports = tuple(sorted({port for binding in bindings for port in binding.offer.ports}))
+        connects = any(binding.need.connects for binding in bindings)
+        links.append(Link(client, server, kind, ports, bindings[0].need.scope == "here", connects))
+    return tuple(links)
 
 
 def system_components(design: Design) -> tuple[str, ...]:

@@ -1,13 +1,11 @@
 """The picture's curves, which run from a client's bottom edge to its server's top edge and avoid other boxes."""
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable
 from itertools import pairwise
 
 from holdfast.model.member import Member
 from holdfast.views.picture import Link
 from holdfast.views.picture_layout import BOX_HEIGHT, GUTTER, Box, PictureLayout
-from holdfast.views.text import unique
 
 # The margin at each end of a box's edge in which no curve attaches.
 _PORT_PAD = 24
@@ -17,30 +15,35 @@ _TRACK_GAP = 6
 _BEND_HEIGHT = 30
 
 
-@dataclass(frozen=True)
 class AttachmentPoints:
     """The points where curves attach to boxes. A box has one point for each component that it is linked to.
 
-    - ``servers_by_component``: the components that are linked to a box's bottom edge, from left to right.
-    - ``clients_by_component``: the components that are linked to its top edge.
+    The points of an edge are sorted by the row of the other component, so that curves rarely cross.
     """
 
-    layout: PictureLayout
-    servers_by_component: Mapping[str, tuple[str, ...]]
-    clients_by_component: Mapping[str, tuple[str, ...]]
+    def __init__(self, layout: PictureLayout, links: Iterable[Link]) -> None:
+        self.layout = layout
+        self._component_pairs = {(link.client.component, link.server.component) for link in links}
+
+    def clients_of(self, component: str) -> list[str]:
+        """Return the components that are linked to the top edge of a component's boxes, from left to right."""
+        return sorted(
+            (client for client, server in self._component_pairs if server == component), key=self.layout.row_of
+        )
 
     def start_point(self, link: Link) -> tuple[float, float]:
         """Return where the curve of a link leaves its client."""
         box = self.layout.boxes[link.client]
-        return _port_x(box, self.servers_by_component[link.client.component], link.server.component), box.bottom
+        servers = (server for client, server in self._component_pairs if client == link.client.component)
+        return _port_x(box, sorted(servers, key=self.layout.row_of), link.server.component), box.bottom
 
     def end_point(self, link: Link) -> tuple[float, float]:
         """Return where the curve of a link reaches its server."""
         box = self.layout.boxes[link.server]
-        return _port_x(box, self.clients_by_component[link.server.component], link.client.component), box.y
+        return _port_x(box, self.clients_of(link.server.component), link.client.component), box.y
 
 
-def _port_x(box: Box, linked_components: tuple[str, ...], component: str) -> float:
+def _port_x(box: Box, linked_components: list[str], component: str) -> float:
     step = (box.width - 2 * _PORT_PAD) / (len(linked_components) + 1)
     return box.x + _PORT_PAD + step * (linked_components.index(component) + 1)
 
@@ -57,25 +60,20 @@ def drawable_links(layout: PictureLayout, links: Iterable[Link]) -> tuple[Link, 
     )
 
 
-def assign_attachment_points(layout: PictureLayout, links: Iterable[Link]) -> AttachmentPoints:
-    """Assign attachment points to all links. They are sorted by the other end's row, so that curves rarely cross."""
-    pairs = unique((link.client.component, link.server.component) for link in links)
-    names = [row.component for row in layout.rows]
-    servers_by_component = {
-        name: tuple(sorted((server for client, server in pairs if client == name), key=names.index)) for name in names
-    }
-    clients_by_component = {
-        name: tuple(sorted((client for client, server in pairs if server == name), key=names.index)) for name in names
-    }
-    return AttachmentPoints(layout, servers_by_component, clients_by_component)
-
-
 def curve_path(points: AttachmentPoints, link: Link) -> str:
     """Return the SVG path data of a link."""
-    start, end = points.start_point(link), points.end_point(link)
+    (x1, y1), (x2, y2) = points.start_point(link), points.end_point(link)
     if not _has_obstacles(points.layout, link):
-        return _direct_path(start, end)
-    return _detour_path(start, end, _track_x(points, link), points.layout.boxes[link.server])
+        bend = (y2 - y1) / 2
+        return f"M{x1:g} {y1:g}C{x1:g} {y1 + bend:g} {x2:g} {y2 - bend:g} {x2:g} {y2:g}"
+    # The curve descends at x, in that gutter of the server which faces the client.
+    client_box, server_box = points.layout.boxes[link.client], points.layout.boxes[link.server]
+    track = points.clients_of(link.server.component).index(link.client.component) % 2
+    offset = GUTTER / 2 - _TRACK_GAP / 2 + _TRACK_GAP * track
+    x = server_box.x - offset if client_box.x < server_box.x else server_box.right + offset
+    track_top, track_bottom = y1 + _BEND_HEIGHT + 8, y2 - _BEND_HEIGHT
+    descent = f"C{x1:g} {y1 + _BEND_HEIGHT:g} {x:g} {y1 + 8:g} {x:g} {track_top:g}V{track_bottom:g}"
+    return f"M{x1:g} {y1:g}{descent}C{x:g} {y2 - 6:g} {x2:g} {y2 - _BEND_HEIGHT + 4:g} {x2:g} {y2:g}"
 
 
 def _has_obstacles(layout: PictureLayout, link: Link) -> bool:
@@ -85,27 +83,6 @@ def _has_obstacles(layout: PictureLayout, link: Link) -> bool:
     if link.client.host == link.server.host:
         return any(Member(name, link.server.host) in layout.boxes for name in components_between)
     return bool(components_between)
-
-
-def _direct_path(start: tuple[float, float], end: tuple[float, float]) -> str:
-    (x1, y1), (x2, y2) = start, end
-    bend = (y2 - y1) / 2
-    return f"M{x1:g} {y1:g}C{x1:g} {y1 + bend:g} {x2:g} {y2 - bend:g} {x2:g} {y2:g}"
-
-
-def _track_x(points: AttachmentPoints, link: Link) -> float:
-    """Return the x coordinate at which the curve descends, in the server's gutter that faces the client."""
-    box = points.layout.boxes[link.server]
-    clients = points.clients_by_component[link.server.component]
-    offset = GUTTER / 2 - _TRACK_GAP / 2 + _TRACK_GAP * (clients.index(link.client.component) % 2)
-    return box.x - offset if points.layout.boxes[link.client].x < box.x else box.right + offset
-
-
-def _detour_path(start: tuple[float, float], end: tuple[float, float], x: float, server: Box) -> str:
-    (x1, y1), (x2, y2) = start, end
-    track_top, track_bottom = y1 + _BEND_HEIGHT + 8, server.y - _BEND_HEIGHT
-    descent = f"C{x1:g} {y1 + _BEND_HEIGHT:g} {x:g} {y1 + 8:g} {x:g} {track_top:g}V{track_bottom:g}"
-    return f"M{x1:g} {y1:g}{descent}C{x:g} {y2 - 6:g} {x2:g} {y2 - _BEND_HEIGHT + 4:g} {x2:g} {y2:g}"
 
 
 def peer_path(layout: PictureLayout, component: str, hosts: Iterable[str]) -> str:

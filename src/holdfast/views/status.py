@@ -18,6 +18,9 @@ from holdfast.views.text import clean, counted, format_list, plural, unique
 NOT_AVAILABLE = "not available here"
 _RUNBOOK_HINT = "→ troubleshooting, step by step: holdfast runbook"
 
+_HOST_PREFIX = "host "
+_WATCH_COMMAND = "holdfast status --watch"
+
 
 @dataclass(frozen=True, slots=True)
 class Problem:
@@ -159,31 +162,16 @@ def list_problems(status: Status) -> tuple[Problem, ...]:
     return tuple(sorted(all_problems, key=lambda problem: urgency_key(problem.state), reverse=True))
 
 
-def _problems_on(host: str, readings: Mapping[Member, Reading]) -> tuple[Problem, ...]:
-    reasons = {(reading.state, reading.reason) for reading in readings.values()}
-    if len(readings) > 1 and len(reasons) == 1:
-        ((state, reason),) = reasons
-        return () if state is State.OK else (_host_problem(host, state, reason),)
-    return tuple(
-        Problem(member.name, reading.state, clean(reading.reason), _remedy(reading))
-        for member, reading in readings.items()
-        if reading.state is not State.OK
-    )
-
-
-def _host_problem(host: str, state: State, reason: str) -> Problem:
-    remedy = f"check its power and network (in the lab: holdfast lab power on {host})"
-    return Problem(
-        f"{_HOST_PREFIX}{host}", state, clean(reason), remedy if state is not State.STARTING else _WATCH_COMMAND
-    )
-
-
-_HOST_PREFIX = "host "
-_WATCH_COMMAND = "holdfast status --watch"
-
-
-def _remedy(reading: Reading) -> str:
-    return _WATCH_COMMAND if reading.state is State.STARTING else clean(reading.remedy)
+def _problems_on(host: str, readings: Mapping[Member, Reading]) -> Iterable[Problem]:
+    """Yield the problem of each member of a host, or a single problem if all members have the same one."""
+    readings_by_subject = {member.name: reading for member, reading in readings.items()}
+    if len(readings) > 1 and len({(reading.state, reading.reason) for reading in readings.values()}) == 1:
+        remedy = f"check its power and network (in the lab: holdfast lab power on {host})"
+        readings_by_subject = {_HOST_PREFIX + host: replace(next(iter(readings.values())), remedy=remedy)}
+    for subject, reading in readings_by_subject.items():
+        if reading.state is not State.OK:
+            remedy = _WATCH_COMMAND if reading.state is State.STARTING else clean(reading.remedy)
+            yield Problem(subject, reading.state, clean(reading.reason), remedy)
 
 
 def _warning_lines(status: Status) -> Iterable[Line]:

@@ -9,7 +9,12 @@ from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
 from holdfast.views.picture import collect_links, find_public_members, offered_ports, peer_reasons
-from holdfast.views.picture_curves import assign_attachment_points, curve_path, drawable_links, peer_path
+from holdfast.views.picture_curves import (
+    AttachmentPoints,
+    curve_path,
+    drawable_links,
+    peer_path,
+)
 from holdfast.views.picture_layout import (
     LABELS_WIDTH,
     LEGEND_HEIGHT,
@@ -128,9 +133,9 @@ def _entry_point(design: Design, layout: PictureLayout, status: Status | None) -
     public_members = find_public_members(design)
     if not public_members:
         return
-    holder = status.vip_holder if status else ""
+    box, holder = layout.entry_point, status.vip_holder if status else ""
     for host in sorted(unique(member.host for member in public_members), key=lambda name: name == holder):
-        yield _entry_arrow(layout.entry_point, layout.host_boxes[host], host, host == holder)
+        yield _entry_arrow(box, layout.host_boxes[host], host, host == holder)
     kinds = {
         kind: numbers
         for member in public_members
@@ -140,21 +145,9 @@ def _entry_point(design: Design, layout: PictureLayout, status: Status | None) -
         f"{kind}: port {format_list([str(port) for port in numbers])}" for kind, numbers in kinds.items()
     )
     yield group(
-        rect(layout.entry_point, "door", 25),
-        text(
-            layout.entry_point.centre_x,
-            layout.entry_point.y + 22,
-            design.spec.edge.vip or "clients",
-            "door-name",
-            "middle",
-        ),
-        text(
-            layout.entry_point.centre_x,
-            layout.entry_point.y + 39,
-            _entry_caption(design, status),
-            "door-note detail",
-            "middle",
-        ),
+        rect(box, "door", 25),
+        text(box.centre_x, box.y + 22, design.spec.edge.vip or "clients", "door-name", "middle"),
+        text(box.centre_x, box.y + 39, _entry_caption(design, status), "door-note detail", "middle"),
         title=f"everybody may reach {port_summary}",
     )
 
@@ -182,13 +175,13 @@ def _failed_host_state(host: str, readings: Mapping[Member, Reading]) -> State |
 def _host_box(design: Design, host: str, box: Box, failed_state: State | None, holds_vip: bool) -> str:
     address, zone = design.spec.host(host).address, design.spec.host(host).zone
     badge = _draw_badge(box.right - 18, box.y + 15, "VIP") if holds_vip else ""
+    if failed_state:
+        badge = _draw_badge(box.right - 18, box.y + 15, failed_state.value, f"pill {failed_state}")
     return group(
         rect(box, "card holder" if holds_vip else "card", 12),
         text(box.x + 18, box.y + 27, truncate(host, 12 if holds_vip or failed_state else 17), "host"),
         text(box.x + 18, box.y + 45, address, "address"),
-        _draw_badge(box.right - 18, box.y + 15, failed_state.value, f"pill {failed_state}")
-        if failed_state
-        else badge,
+        badge,
         title=f"{host}, {address}, zone {zone}",
         data_host=xml(host),
     )
@@ -210,7 +203,7 @@ def _draw_peer_links(design: Design, layout: PictureLayout) -> Iterable[str]:
 
 def _link_curves(design: Design, layout: PictureLayout, readings: Mapping[Member, Reading]) -> Iterable[str]:
     drawn_links = drawable_links(layout, collect_links(design))
-    box_ports = assign_attachment_points(layout, drawn_links)
+    points = AttachmentPoints(layout, drawn_links)
     unavailable_members = {member for member, reading in readings.items() if reading.state in _NO_ANSWER}
     pairs = group_by_key(((link.client, link.server), link) for link in drawn_links)
     for (client, server), pair_links in pairs.items():
@@ -220,9 +213,9 @@ def _link_curves(design: Design, layout: PictureLayout, readings: Mapping[Member
         if unavailable_members & {client, server}:
             classes.append("off")
         yield path(
-            curve_path(box_ports, pair_links[0]), " ".join(classes), "; ".join(link.sentence for link in pair_links)
+            curve_path(points, pair_links[0]), " ".join(classes), "; ".join(link.sentence for link in pair_links)
         )
-    for x, y, component in dict.fromkeys((*box_ports.end_point(link), link.server.component) for link in drawn_links):
+    for x, y, component in dict.fromkeys((*points.end_point(link), link.server.component) for link in drawn_links):
         yield tag("circle", cx=x, cy=y, r=2.6, class_=f"port {_hue_class(layout, component)}")
 
 

@@ -1,13 +1,15 @@
 """A design as plain text: zones as boxes, hosts with their members, and the allowed connections."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from math import isinf
 
+from rich.text import Text
+
 from holdfast.design.design import Design
-from holdfast.model.component import Flow
 from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Host, Promises
-from holdfast.views.picture import Link, collect_links, find_public_members, row_components, system_components
+from holdfast.views.page import columns
+from holdfast.views.picture import collect_links, find_public_members, row_components, system_components
 from holdfast.views.text import counted, format_hosts, format_list, unique, wrap_into_rows
 
 WIDTH = 100
@@ -22,14 +24,10 @@ def topology_text(design: Design, width: int = WIDTH) -> str:
         [_title(design), f"promised: {format_promises(design.spec.promises)}"],
         _entry_lines(design),
         [line for row in wrap_into_rows(boxes, lambda box: len(box[0]), width, _GAP) for line in _side_by_side(row)],
-        _section("Connections between machines", _flow_table(design)),
-        _section("On the same machine", _local_table(design)),
+        _table("Connections between machines", _flow_rows(design)),
+        _table("On the same machine", _local_rows(design)),
     ]
     return "\n\n".join("\n".join(lines) for lines in parts if lines) + "\n"
-
-
-def _section(title: str, lines: list[str]) -> list[str]:
-    return [title, *lines] if lines else []
 
 
 def _title(design: Design) -> str:
@@ -100,37 +98,28 @@ def _side_by_side(boxes: Sequence[list[str]]) -> list[str]:
     return [(" " * _GAP).join(cells).rstrip() for cells in zip(*padded, strict=True)]
 
 
-def _table(lines: Sequence[Sequence[str]]) -> list[str]:
-    widths = [max(len(cell) for cell in column) for column in zip(*lines, strict=True)]
-    return [
-        "  " + "  ".join(f"{cell:<{width}}" for cell, width in zip(line, widths, strict=True)).rstrip()
-        for line in lines
-    ]
+def _table(title: str, rows: Iterable[Sequence[str]]) -> list[str]:
+    """Return the lines of a table with its title, or no lines if there are no rows."""
+    lines = [line.text.plain for line in columns(([Text(cell) for cell in row] for row in rows), indent=2)]
+    return [title, *lines] if lines else []
 
 
-def _flow_table(design: Design) -> list[str]:
-    reasons = group_by_key((flow.reason, flow) for flow in design.flows)
-    return _table([_flow_line(design, reason, flows) for reason, flows in reasons.items()])
+def _flow_rows(design: Design) -> Iterator[tuple[str, str, str]]:
+    all_hosts = [host.name for host in design.spec.hosts]
+    for reason, flows in group_by_key((flow.reason, flow) for flow in design.flows).items():
+        ports = ", ".join(map(str, sorted({flow.port for flow in flows})))
+        sources = {flow.source for flow in flows}
+        origin = (", ".join(flows[0].networks) or "anywhere") if "" in sources else format_hosts(sources, all_hosts)
+        targets = format_hosts((flow.target for flow in flows), all_hosts)
+        yield f"{flows[0].protocol} {ports}", reason, f"{origin} ──▶ {targets}"
 
 
-def _flow_line(design: Design, reason: str, flows: Iterable[Flow]) -> tuple[str, str, str]:
-    all_flows, all_hosts = tuple(flows), [host.name for host in design.spec.hosts]
-    ports = ", ".join(map(str, sorted({flow.port for flow in all_flows})))
-    sources = {flow.source for flow in all_flows}
-    targets = format_hosts((flow.target for flow in all_flows), all_hosts)
-    external_sources = ", ".join(all_flows[0].networks) or "anywhere"
-    route = f"{external_sources if '' in sources else format_hosts(sources, all_hosts)} ──▶ {targets}"
-    return f"{all_flows[0].protocol} {ports}", reason, route
-
-
-def _local_table(design: Design) -> list[str]:
-    hosts_by_link = group_by_key(
-        (_local_cells(link), link.client.host) for link in collect_links(design) if link.same_host
+def _local_rows(design: Design) -> Iterator[tuple[str, str, str]]:
+    hosts_by_use = group_by_key(
+        ((link.ports, f"{link.client.component} uses {link.kind} of {link.server.component}"), link.client.host)
+        for link in collect_links(design)
+        if link.same_host
     )
     all_hosts = [host.name for host in design.spec.hosts]
-    return _table([(*cells, format_hosts(hosts, all_hosts)) for cells, hosts in hosts_by_link.items()])
-
-
-def _local_cells(link: Link) -> tuple[str, str]:
-    ports = ", ".join(map(str, link.ports))
-    return f"port {ports}", f"{link.client.component} uses {link.kind} of {link.server.component}"
+    for (ports, use), hosts in hosts_by_use.items():
+        yield f"port {', '.join(map(str, ports))}", use, format_hosts(hosts, all_hosts)

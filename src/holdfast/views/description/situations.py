@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from holdfast.design.design import Design
 from holdfast.design.failures import Cost, Failure, cost_of, double_failures, single_failures
 from holdfast.model.outage import UNTIL_REPAIRED, Impact
 from holdfast.views.description.subject import Subject
@@ -21,7 +22,7 @@ class Situation(NamedTuple):
 
 def describe_server_failure(subject: Subject) -> str:
     """Return a sentence that says whether the main site survives the failure of any one server."""
-    costs = _server_costs(subject)
+    costs = _server_costs(subject.main_design)
     if fatal_servers := [cost.failure.name for cost in costs if cost.longest_impact_s == UNTIL_REPAIRED]:
         return f"There is a single point of failure: server {join_names(fatal_servers, 'or')}."
     return "If any one server fails, the others take over automatically."
@@ -29,23 +30,19 @@ def describe_server_failure(subject: Subject) -> str:
 
 def list_situations(subject: Subject) -> Iterator[Situation]:
     """Yield the events that matter to an owner, from the most likely to the rarest."""
-    design, server_costs = subject.main_design, _server_costs(subject)
+    design = subject.main_design
+    server_costs = _server_costs(design)
     zone_costs = [cost_of(design, failure) for failure in single_failures(design) if len(failure.hosts) > 1]
-    pair_costs = [
-        cost_of(design, failure) for failure in double_failures(design) if failure.hosts == set(failure.parts)
-    ]
+    pair_costs = [cost_of(design, pair) for pair in double_failures(design) if pair.hosts == set(pair.parts)]
     for costs in _group_by_recovery(server_costs):
+        names = join_names([cost.failure.name for cost in costs], "or")
         covers_all_servers = len(costs) == len(server_costs) > 1
-        yield _make_situation(
-            "Any one server fails" if covers_all_servers else f"Server {_name_failures(costs)} fails", costs
-        )
+        yield _make_situation("Any one server fails" if covers_all_servers else f"Server {names} fails", costs)
     for costs in _group_by_recovery(zone_costs):
-        yield _make_situation(f"All of {_name_failures(costs)} fails", costs)
+        yield _make_situation(f"All of {join_names([cost.failure.name for cost in costs], 'or')} fails", costs)
     for costs in _group_by_recovery(pair_costs):
-        some_pairs_event = f"Two servers fail at once ({len(costs)} of the {len(pair_costs)} possible pairs)"
-        yield _make_situation(
-            "Any two servers fail at once" if len(costs) == len(pair_costs) else some_pairs_event, costs
-        )
+        event = f"Two servers fail at once ({len(costs)} of the {len(pair_costs)} possible pairs)"
+        yield _make_situation("Any two servers fail at once" if len(costs) == len(pair_costs) else event, costs)
     if subject.spec.sites:
         yield Situation(
             "The main site is cut off or destroyed",
@@ -58,16 +55,8 @@ def list_situations(subject: Subject) -> Iterator[Situation]:
         yield _total_loss(subject)
 
 
-def _server_costs(subject: Subject) -> list[Cost]:
-    return [
-        cost_of(subject.main_design, failure)
-        for failure in single_failures(subject.main_design)
-        if len(failure.hosts) == 1
-    ]
-
-
-def _name_failures(costs: Sequence[Cost]) -> str:
-    return join_names([cost.failure.name for cost in costs], "or")
+def _server_costs(design: Design) -> list[Cost]:
+    return [cost_of(design, failure) for failure in single_failures(design) if len(failure.hosts) == 1]
 
 
 def _group_by_recovery(costs: Sequence[Cost]) -> list[list[Cost]]:
@@ -89,11 +78,8 @@ def _make_situation(event: str, costs: Sequence[Cost]) -> Situation:
 
 def _describe_data_loss(cost: Cost) -> str:
     """Describe the confirmed data that a failure may lose. Cached data does not count."""
-    outages = [
-        outage
-        for outage in cost.outages.values()
-        if outage.impact in (Impact.DATABASE, Impact.UPLOADS, Impact.EVERYBODY)
-    ]
+    impacts_on_saved_data = (Impact.DATABASE, Impact.UPLOADS, Impact.EVERYBODY)
+    outages = [outage for outage in cost.outages.values() if outage.impact in impacts_on_saved_data]
     if losses := unique(outage.data_loss for outage in outages if outage.data_loss):
         return f"Possibly {join_names(losses)}"
     return "None, if the disks survive" if any(outage.lasts_until_repair for outage in outages) else "None"

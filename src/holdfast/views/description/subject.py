@@ -47,8 +47,7 @@ class Subject:
     @cached_property
     def main_design(self) -> Design:
         """The design without its standby site."""
-        sites = self.design.spec.sites
-        return self.design.at(sites[0].name if sites else "")
+        return self.design.at_main_site()
 
     @property
     def spec(self) -> Spec:
@@ -69,10 +68,8 @@ class Subject:
     @property
     def stores_data(self) -> bool:
         """Whether the cluster has a database or a folder for uploads."""
-        app_options = (
-            layer.options for layer in self.spec.layers.values() if isinstance(layer.options, ApplicationOptions)
-        )
-        return bool(self.spec.of_kind("database")) or any(options.files for options in app_options)
+        has_files = any(ApplicationOptions.of(layer).files for layer in self.spec.of_kind("app"))
+        return has_files or bool(self.spec.of_kind("database"))
 
     @property
     def has_alert_receiver(self) -> bool:
