@@ -48,13 +48,12 @@ def read(keys: str, started_s: float, ended_s: float, session: str = "r1", endpo
     return SetRead(session, endpoint, started_s, ended_s, tuple(keys))
 
 
-def ledger(*operations: Request | SetRead, final: str | None = None, bound_s: float | None = None) -> LedgerHistory:
+def ledger(*operations: Request | SetRead, final: str | None = None) -> LedgerHistory:
     """``final``: one letter for each key that all three members have; None: unread."""
     return LedgerHistory(
         tuple(each for each in operations if isinstance(each, Request)),
         tuple(each for each in operations if isinstance(each, SetRead)),
         {} if final is None else {member: tuple(final) for member in MEMBERS},
-        bound_s,
     )
 
 
@@ -84,12 +83,12 @@ class Draft:
     moment_s: float
 
 
-BOUND_S = 0.8
+REPLICA_LAG_S = 0.8
 TAKEOVERS_S = (4.0, 9.0)
 
 
 def run(seed: int, sessions: int = 6, each: int = 60) -> LedgerHistory:
-    """A run of a correct ledger: two failovers, doubts that come true late, replicas that lag within the bound."""
+    """A run of a correct ledger: two failovers, doubts that come true late, replicas that lag."""
     dice = random.Random(seed)
     store = Store()
     writes: list[Request] = []
@@ -109,13 +108,13 @@ def run(seed: int, sessions: int = 6, each: int = 60) -> LedgerHistory:
     store.effects.sort()
     reads = tuple(replace(each.read, keys=store.at(each.moment_s)) for each in drafts)
     final = {member: tuple(dice.sample(keys, len(keys))) for member in MEMBERS if (keys := store.at(1e9))}
-    return LedgerHistory(tuple(writes), reads, final, BOUND_S)
+    return LedgerHistory(tuple(writes), reads, final)
 
 
 def draft(dice: random.Random, session: str, started_s: float, ended_s: float) -> Draft:
     moment_s = dice.uniform(started_s, ended_s)
     if dice.random() < 0.3:
-        return Draft(SetRead(session, REPLICA, started_s, ended_s, ()), moment_s - dice.uniform(0, BOUND_S))
+        return Draft(SetRead(session, REPLICA, started_s, ended_s, ()), moment_s - dice.uniform(0, REPLICA_LAG_S))
     return Draft(SetRead(session, PRIMARY, started_s, ended_s, ()), moment_s)
 
 

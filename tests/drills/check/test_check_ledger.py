@@ -144,12 +144,6 @@ def test_findings_count_in_words() -> None:
     assert result(history, "phantom").text == "No read returned a key that was never written (4 reads)."
 
 
-@pytest.mark.parametrize(("bound_s", "verdict"), [(0.5, Verdict.BROKEN), (1, Verdict.KEPT), (None, Verdict.UNKNOWN)])
-def test_a_replica_may_be_as_stale_as_its_bound_says(bound_s: float | None, verdict: Verdict) -> None:
-    history = ledger(write("a", 0, 1), read("", 2, 3, endpoint=REPLICA), final="a", bound_s=bound_s)
-    assert result(history, "stale").verdict is verdict
-
-
 def test_what_healthy_replicas_do_is_no_violation() -> None:
     """Two commits in two orders on two replicas, and one seen there before the leader shows it."""
     history = ledger(
@@ -161,7 +155,6 @@ def test_what_healthy_replicas_do_is_no_violation() -> None:
         read("", 3, 4, "r1"),
         read("ab", 10, 11, "r2"),
         final="ab",
-        bound_s=0,
     )
     assert not histories.broken(check_ledger(history))
 

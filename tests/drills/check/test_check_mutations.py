@@ -24,7 +24,7 @@ from holdfast.drills.history import Outcome, Request
 from holdfast.drills.record import Verdict
 from tests.support import histories
 from tests.support.effort import tries
-from tests.support.histories import BOUND_S, DOUBT, FAIL, OK
+from tests.support.histories import DOUBT, FAIL, OK, REPLICA_LAG_S
 
 SEEDS = range(tries(12))
 run = cache(histories.run)
@@ -130,17 +130,6 @@ def hide_a_known_key(dice: random.Random, good: LedgerHistory) -> LedgerHistory:
     return with_read(good, old, without(old.keys, key))
 
 
-def hide_a_key_older_than_the_bound(dice: random.Random, good: LedgerHistory) -> LedgerHistory:
-    pairs = [
-        (each, known.key)
-        for each in reads_at(good, REPLICA)
-        for known in writes_that(good, OK)
-        if known.ended_s < each.started_s - BOUND_S
-    ]
-    old, key = dice.choice(pairs)
-    return with_read(good, old, without(old.keys, key))
-
-
 def hide_an_own_key(dice: random.Random, good: LedgerHistory) -> LedgerHistory:
     pairs = [
         (each, own.key)
@@ -215,7 +204,6 @@ MUTATIONS: list[tuple[str, Mutation]] = [
     ("duplicated", read_a_key_twice),
     ("vanished", take_back_what_was_in_doubt),
     ("stale", hide_a_known_key),
-    ("stale", hide_a_key_older_than_the_bound),
     ("stale", hide_an_own_key),
     ("session", hide_an_own_key),
     ("stale", set_a_read_back),
@@ -248,7 +236,7 @@ def allow_a_replica_to_lag(dice: random.Random, good: LedgerHistory) -> LedgerHi
         (each, young.key)
         for each in reads_at(good, REPLICA)
         for young in writes_that(good, OK)
-        if young.key in each.keys and each.started_s - BOUND_S <= young.started_s
+        if young.key in each.keys and each.started_s - REPLICA_LAG_S <= young.started_s
         if not any(later.key in each.keys and later.started_s > each.started_s for later in good.writes)
     ]
     old, key = dice.choice(pairs)

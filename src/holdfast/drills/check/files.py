@@ -3,13 +3,13 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from holdfast.drills.record import CheckResult, Verdict
+from holdfast.drills.check.messages import make_result, unknown_result
+from holdfast.drills.record import CheckResult
 
 RULE = "no stale file"
 ORIGINAL_TEXT, CHANGED_TEXT = "the original text, which is the longer one", "changed"
 # The kernel and the mount's client each cache a file's attributes for a second.
 ATTRIBUTE_CACHE_S = 2.0
-MAX_EXAMPLES = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,13 +47,11 @@ def check_files(history: FileHistory) -> tuple[CheckResult, ...]:
         if change.acknowledged_s + ATTRIBUTE_CACHE_S < listing.started_s
     ]
     if not reads:
-        return (CheckResult(RULE, Verdict.UNKNOWN, "no file was read after it had been changed"),)
+        return (unknown_result(RULE, "no file was read after it had been changed"),)
     stale_reads = [
         f"{change.name} on {listing.host} at {listing.started_s:.1f} s"
         for listing, change in reads
         if listing.contents.get(change.name) != change.content
     ]
     text = f"{len(stale_reads)} of {len(reads)} reads of {len(history.changes)} changed files were stale"
-    return (
-        CheckResult(RULE, Verdict.BROKEN if stale_reads else Verdict.KEPT, text, tuple(stale_reads[:MAX_EXAMPLES])),
-    )
+    return (make_result(RULE, stale_reads, text, text),)

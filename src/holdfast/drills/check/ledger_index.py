@@ -12,7 +12,7 @@ from functools import reduce
 from itertools import repeat
 from operator import and_, or_
 
-from holdfast.drills.check.values import PRIMARY, REPLICA, LedgerHistory, SetRead
+from holdfast.drills.check.values import PRIMARY, REPLICA, LedgerHistory, SetRead, require_ordered_times
 from holdfast.drills.history import Outcome, Request
 
 ASCII_ONE = ord("1")
@@ -52,7 +52,6 @@ class LedgerIndex:
     - ``acked_bits``, ``refused_bits``: the writes that were acknowledged, and those that certainly failed.
     - ``primary_reads``, ``replica_reads``: the reads at the primary endpoint and at the replica endpoint.
     - ``final_keys``: the keys that each member had in the end, by member name.
-    - ``replica_bound_s``: how far a replica may lag; None means no limit.
     - ``known_since_s``: for each write, the time from which every primary read must contain its key. That is when the
       write was acknowledged or a primary read first returned the key, or infinity if neither happened.
     """
@@ -63,7 +62,6 @@ class LedgerIndex:
     primary_reads: tuple[IndexedRead, ...]
     replica_reads: tuple[IndexedRead, ...]
     final_keys: Mapping[str, Keys]
-    replica_bound_s: float | None
     known_since_s: tuple[float, ...]
 
     @property
@@ -103,7 +101,6 @@ def build_index(history: LedgerHistory) -> LedgerIndex:
         primary_reads=primary,
         replica_reads=tuple(indexed_read for indexed_read in reads if indexed_read.read.endpoint == REPLICA),
         final_keys={member: encode_keys(keys, index) for member, keys in history.final_keys.items()},
-        replica_bound_s=history.replica_bound_s,
         known_since_s=visibility_deadlines(writes, primary),
     )
 
@@ -166,12 +163,7 @@ def _validate_history(history: LedgerHistory) -> None:
     duplicate_keys = [key for key, count in Counter(write.key for write in history.writes).items() if count > 1]
     if duplicate_keys:
         raise ValueError(f"key {duplicate_keys[0]} is written by two operations: a retry belongs to the same write")
-    operations: tuple[Request | SetRead, ...] = (*history.writes, *history.reads)
-    for operation in operations:
-        if not operation.started_s <= operation.ended_s:
-            raise ValueError(
-                f"an operation of {operation.session} ended at {operation.ended_s} and began at {operation.started_s}"
-            )
+    require_ordered_times((*history.writes, *history.reads))
     invalid_endpoints = sorted({read.endpoint for read in history.reads} - {PRIMARY, REPLICA})
     if invalid_endpoints:
         raise ValueError(f"unknown endpoint {invalid_endpoints[0]!r}: a read is judged as {PRIMARY} or as {REPLICA}")

@@ -8,10 +8,11 @@ start, or never.
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from holdfast.drills.check.values import RegisterRead, RegisterWrite
 from holdfast.drills.history import Outcome
+from holdfast.model.grouping import group_by_key
 
 MAX_STATES = 100_000
 """The search gives up without a result after this many states."""
@@ -64,8 +65,8 @@ class SearchProblem:
     """
 
     calls: tuple[Call, ...]
-    indeterminate_writes: Mapping[str, tuple[tuple[int, RegisterWrite], ...]]
-    acked_versions: frozenset[int] = field(default_factory=frozenset)
+    indeterminate_writes: Mapping[str, Sequence[tuple[int, RegisterWrite]]]
+    acked_versions: frozenset[int]
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,12 +116,12 @@ def _build_problem(
     calls += [Call(read.started_s, read.ended_s, (read.value, read.version)) for read in reads]
     if final:
         calls.append(Call(math.inf, math.inf, final))
-    indeterminate_writes: dict[str, list[tuple[int, RegisterWrite]]] = {}
-    for position, write in enumerate(write for write in writes if write.outcome is Outcome.INDETERMINATE):
-        indeterminate_writes.setdefault(write.expected_value, []).append((position, write))
+    indeterminate_writes = (write for write in writes if write.outcome is Outcome.INDETERMINATE)
     return SearchProblem(
         tuple(sorted(calls, key=lambda call: call.started_s)),
-        {value: tuple(group) for value, group in indeterminate_writes.items()},
+        group_by_key(
+            (write.expected_value, (position, write)) for position, write in enumerate(indeterminate_writes)
+        ),
         frozenset(map(version_of, acked)),
     )
 

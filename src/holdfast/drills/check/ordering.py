@@ -14,58 +14,56 @@ from holdfast.drills.history import Request
 from holdfast.drills.record import CheckResult
 from holdfast.model.grouping import group_by_key
 
+# A requirement is (time in seconds, bits, shift): after that time, reads must contain ``bits << shift``. A single
+# write is stored as (time, 1, position), because the integer ``1 << position`` can be as large as a bitset of all
+# keys.
+Requirement = tuple[float, int, int]
+
 
 def check_stale(index: LedgerIndex) -> CheckResult:
-    """Rule 6: a read contains every key that was known before the read could take effect.
+    """Rule 6: a primary read contains every key that was known before the read could take effect.
 
-    A key is known once its write was acknowledged or a primary read returned it. A read at a replica may lack the
-    keys of the last ``replica_bound_s`` seconds. If that bound is None, replica reads are not checked.
+    A key is known once its write was acknowledged or a primary read returned it. Replica reads are exempt, because
+    nothing limits how far a replica may lag.
     """
-    bound_s = index.replica_bound_s
-    replicas = index.replica_reads if bound_s is not None else ()
-    if not index.primary_reads and not replicas:
-        return unknown_result("stale", "No read at the primary endpoint, and none at a replica that has a bound.")
-    total = len(index.primary_reads) + len(replicas)
+    if not (total := len(index.primary_reads)):
+        return unknown_result("stale", "No read at the primary endpoint.")
     return make_result(
         "stale",
-        [*_find_stale_reads(index, index.primary_reads, 0.0), *_find_stale_reads(index, replicas, bound_s or 0.0)],
-        f"Each of {_describe_read_counts(index)} contained all required keys.",
-        f"{{count}} of {total} reads ({_describe_read_counts(index)}) lacked keys that were known before.",
+        _find_stale_reads(index),
+        f"Each of {total} reads at the primary endpoint contained all required keys.",
+        f"{{count}} of {total} reads at the primary endpoint lacked keys that were known before.",
     )
 
 
-def _describe_read_counts(index: LedgerIndex) -> str:
-    primary = f"{len(index.primary_reads)} reads at the primary endpoint"
-    if not index.replica_reads:
-        return primary
-    if index.replica_bound_s is None:
-        return f"{primary} ({len(index.replica_reads)} at replicas are not judged: no bound is declared)"
-    return f"{primary} and {len(index.replica_reads)} at replicas (at most {index.replica_bound_s:g} s behind)"
+def _find_stale_reads(index: LedgerIndex) -> Iterator[str]:
+    requirements = sorted((known_s, 1, position) for position, known_s in enumerate(index.known_since_s))
+    timed_reads = ((_earliest_effect_s(index, indexed_read), indexed_read) for indexed_read in index.primary_reads)
+    return _find_incomplete_reads(index, timed_reads, requirements)
 
 
-def _find_stale_reads(index: LedgerIndex, reads: Sequence[IndexedRead], bound_s: float) -> Iterator[str]:
-    """Describe each read that lacks required keys. Reads are visited in time order, so the required set grows."""
-    positions = sorted(range(len(index.writes)), key=index.known_since_s.__getitem__)
+def _find_incomplete_reads(
+    index: LedgerIndex, timed_reads: Iterable[tuple[float, IndexedRead]], requirements: Sequence[Requirement]
+) -> Iterator[str]:
+    """Describe each read that lacks a key which was required before the time that is paired with the read.
+
+    ``requirements`` must be sorted. The reads are visited in time order, so the set of required keys only grows.
+    """
     required_bits = cursor = 0
-    for moment_s, indexed_read in sorted(
-        ((_earliest_effect_s(index, read), read) for read in reads), key=lambda pair: pair[0]
-    ):
-        while cursor < len(positions) and index.known_since_s[positions[cursor]] < moment_s - bound_s:
-            required_bits |= 1 << positions[cursor]
+    for moment_s, indexed_read in sorted(timed_reads, key=lambda timed_read: timed_read[0]):
+        while cursor < len(requirements) and requirements[cursor][0] < moment_s:
+            _, bits, shift = requirements[cursor]
+            required_bits |= bits << shift
             cursor += 1
-        if required_bits & ~indexed_read.bits:
-            missing_keys = index.key_names(required_bits & ~indexed_read.bits)
-            yield f"{format_read(indexed_read)} lacks {abbreviate(missing_keys)}"
+        if missing_bits := required_bits & ~indexed_read.bits:
+            yield f"{format_read(indexed_read)} lacks {abbreviate(index.key_names(missing_bits))}"
 
 
 def _earliest_effect_s(index: LedgerIndex, indexed_read: IndexedRead) -> float:
     """Return the earliest time a read can take effect: its start, or the latest start of a write that it saw."""
-    latest_start_s = (
-        index.writes[indexed_read.bits.bit_length() - 1].started_s
-        if indexed_read.bits
-        else indexed_read.read.started_s
-    )
-    return max(latest_start_s, indexed_read.read.started_s)
+    if not indexed_read.bits:
+        return indexed_read.read.started_s
+    return max(index.writes[indexed_read.bits.bit_length() - 1].started_s, indexed_read.read.started_s)
 
 
 def format_read(indexed_read: IndexedRead) -> str:
@@ -160,61 +158,25 @@ def _find_old_timeline_writes(acknowledged: Sequence[tuple[Request, int]]) -> It
 
 def check_session(index: LedgerIndex) -> CheckResult:
     """Rule 9: at the primary endpoint a session sees its own acknowledged writes and every key it read before."""
-    ordered = sorted(
-        index.primary_reads, key=lambda indexed_read: (indexed_read.read.session, indexed_read.read.started_s)
+    reads_by_session = group_by_key((indexed_read.read.session, indexed_read) for indexed_read in index.primary_reads)
+    positions = group_by_key(
+        (index.writes[position].session, position) for position in bit_positions(index.acked_bits)
     )
-    reads = group_by_key((indexed_read.read.session, indexed_read) for indexed_read in ordered)
-    requirements = _required_by_session(index)
-    checked_reads = sum(
-        _has_earlier_operation(requirements.get(name, ()), indexed_read)
-        for name, session_reads in reads.items()
-        for indexed_read in session_reads
-    )
-    if not checked_reads:
-        return unknown_result(
-            "session", "No session read at the primary endpoint after a write or a read of its own."
-        )
+    checked_count, violations = 0, list[str]()
+    for session, reads in sorted(reads_by_session.items()):
+        requirements = [(index.writes[position].ended_s, 1, position) for position in positions.get(session, ())]
+        requirements += [(indexed_read.read.ended_s, indexed_read.bits, 0) for indexed_read in reads]
+        requirements.sort()
+        timed_reads = [(indexed_read.read.started_s, indexed_read) for indexed_read in reads]
+        # Only reads that follow another operation of their session can break this rule.
+        checked_count += sum(started_s > requirements[0][0] for started_s, _ in timed_reads)
+        violations += _find_incomplete_reads(index, timed_reads, requirements)
+    if not checked_count:
+        reason = "No session read at the primary endpoint after a write or a read of its own."
+        return unknown_result("session", reason)
     return make_result(
         "session",
-        [
-            text
-            for name, session_reads in reads.items()
-            for text in _find_session_violations(index, session_reads, requirements.get(name, ()))
-        ],
-        f"{checked_reads} reads contained all keys that their session had written or read before.",
-        f"{{count}} of {checked_reads} reads lacked keys that their session had written or read before.",
+        violations,
+        f"{checked_count} reads contained all keys that their session had written or read before.",
+        f"{{count}} of {checked_count} reads lacked keys that their session had written or read before.",
     )
-
-
-# Entries of (time in seconds, bits, shift): after that time, reads must contain ``bits << shift``. A write is stored
-# as (time, 1, position), because the integer ``1 << position`` can take as much memory as a bitset of all keys.
-RequiredKeys = tuple[tuple[float, int, int], ...]
-
-
-def _required_by_session(index: LedgerIndex) -> dict[str, RequiredKeys]:
-    """Return, for each session, the keys that its reads must contain and from when, sorted by time."""
-    by_session: dict[str, list[tuple[float, int, int]]] = {}
-    for position in bit_positions(index.acked_bits):
-        write = index.writes[position]
-        by_session.setdefault(write.session, []).append((write.ended_s, 1, position))
-    for indexed_read in index.primary_reads:
-        by_session.setdefault(indexed_read.read.session, []).append((indexed_read.read.ended_s, indexed_read.bits, 0))
-    return {name: tuple(sorted(requirements)) for name, requirements in by_session.items()}
-
-
-def _has_earlier_operation(requirements: RequiredKeys, indexed_read: IndexedRead) -> bool:
-    return bool(requirements) and requirements[0][0] < indexed_read.read.started_s
-
-
-def _find_session_violations(
-    index: LedgerIndex, reads: Iterable[IndexedRead], requirements: RequiredKeys
-) -> Iterator[str]:
-    required_bits = cursor = 0
-    for indexed_read in reads:
-        while cursor < len(requirements) and requirements[cursor][0] < indexed_read.read.started_s:
-            _, bits, shift = requirements[cursor]
-            required_bits |= bits << shift
-            cursor += 1
-        if required_bits & ~indexed_read.bits:
-            missing_keys = index.key_names(required_bits & ~indexed_read.bits)
-            yield f"{format_read(indexed_read)} lacks {abbreviate(missing_keys)}"

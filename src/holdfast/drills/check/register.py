@@ -6,7 +6,7 @@ from itertools import groupby
 
 from holdfast.drills.check.linearizability import RegisterState, find_linearization, version_of
 from holdfast.drills.check.messages import abbreviate, format_time, make_result, unknown_result
-from holdfast.drills.check.values import RegisterHistory, RegisterRead, RegisterWrite
+from holdfast.drills.check.values import RegisterHistory, RegisterRead, RegisterWrite, require_ordered_times
 from holdfast.drills.history import Outcome
 from holdfast.drills.record import CheckResult
 from holdfast.model.grouping import group_by_key
@@ -110,10 +110,7 @@ def _validate_history(history: RegisterHistory) -> None:
     for operation in operations:
         if operation.key not in history.initial_states:
             raise ValueError(f"register {operation.key} has no initial value")
-        if not operation.started_s <= operation.ended_s:
-            raise ValueError(
-                f"an operation of {operation.session} ended at {operation.ended_s} and began at {operation.started_s}"
-            )
+    require_ordered_times(operations)
     for write in history.writes:
         if write.outcome is Outcome.OK:
             version_of(write)
@@ -274,32 +271,23 @@ def _check_linearizable(registers: Sequence[Register], max_operations: int) -> C
     name, total = "register linearizable", sum(register.operation_count for register in registers)
     if not total:
         return unknown_result(name, "No register was written or read.")
-    searchable = [register for register in registers if register.operation_count <= max_operations]
-    results = {
-        register.key: find_linearization(
-            register.initial_state,
-            register.acked_writes + register.indeterminate_writes,
-            register.reads,
-            register.final_state,
-        )
-        for register in searchable
-    }
-    violations = [
-        f"{key}: no order explains more than {result.ordered_calls} operations, "
-        f"ending at version {result.value[1]} ({result.value[0]})"
-        for key, result in results.items()
-        if result.linearizable is False
-    ]
-    unchecked = [
-        register.key
-        for register in registers
-        if register.key not in results or results[register.key].linearizable is None
-    ]
-    if unchecked and not violations:
-        return unknown_result(
-            name,
-            f"Too large for the linearizability search: {abbreviate(unchecked)} (of {len(registers)} registers).",
-        )
+    violations, unchecked_keys = [], []
+    for register in registers:
+        if register.operation_count > max_operations:
+            unchecked_keys.append(register.key)
+            continue
+        writes = register.acked_writes + register.indeterminate_writes
+        result = find_linearization(register.initial_state, writes, register.reads, register.final_state)
+        if result.linearizable is None:
+            unchecked_keys.append(register.key)
+        elif not result.linearizable:
+            ending = f"ending at version {result.value[1]} ({result.value[0]})"
+            violations.append(
+                f"{register.key}: no order explains more than {result.ordered_calls} operations, {ending}"
+            )
+    if unchecked_keys and not violations:
+        scope = f"{abbreviate(unchecked_keys)} (of {len(registers)} registers)"
+        return unknown_result(name, f"Too large for the linearizability search: {scope}.")
     return make_result(
         name,
         violations,

@@ -1,9 +1,9 @@
 """The client histories that the checker reads. Times are seconds of one monotonic clock."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from holdfast.drills.history import History, Outcome
+from holdfast.drills.history import History, Outcome, Request
 
 PRIMARY, REPLICA = "primary", "replica"
 
@@ -26,13 +26,11 @@ class LedgerHistory:
 
     - ``writes``: one entry for each new key; the retries of an insert belong to the same entry.
     - ``final_keys``: each member's keys after recovery, by member name. Empty if no member could be read.
-    - ``replica_bound_s``: how far a replica's answer may lag; None means no limit.
     """
 
     writes: History
     reads: tuple[SetRead, ...]
     final_keys: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    replica_bound_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,3 +111,11 @@ class CacheHistory:
     final_keys: frozenset[str] | None
     bound_s: float
     failures_s: tuple[tuple[float, float], ...] = ()
+
+
+def require_ordered_times(operations: Iterable[Request | SetRead | RegisterWrite | RegisterRead]) -> None:
+    """Raise ValueError if an operation ended before it began."""
+    for operation in operations:
+        if not operation.started_s <= operation.ended_s:
+            times = f"ended at {operation.ended_s} and began at {operation.started_s}"
+            raise ValueError(f"an operation of {operation.session} {times}")

@@ -40,15 +40,9 @@ def overall_verdict(
     reasons = [reason for applies, reason in evidence_gaps if applies]
     if reasons:
         return Verdict.UNKNOWN, f"Not enough evidence: {'; '.join(reasons)}."
-    return Verdict.KEPT, _describe_kept(results, acknowledged, reads, attempted_during_fault)
-
-
-def _describe_kept(
-    checks: tuple[CheckResult, ...], acknowledged: int, reads: int, attempted_during_fault: int
-) -> str:
-    unjudged_rules = tuple(check.rule for check in checks if check.verdict is Verdict.UNKNOWN)
+    unjudged_rules = tuple(check.rule for check in results if check.verdict is Verdict.UNKNOWN)
     suffix = f" Not judged: {abbreviate(unjudged_rules)}." if unjudged_rules else ""
-    return (
-        f"{len(checks) - len(unjudged_rules)} rules found no violation in {acknowledged} acknowledged writes "
+    return Verdict.KEPT, (
+        f"{len(results) - len(unjudged_rules)} rules found no violation in {acknowledged} acknowledged writes "
         f"and {reads} reads; {attempted_during_fault} writes were tried during the fault.{suffix}"
     )
