@@ -193,7 +193,7 @@ def test_ports_that_take_anybody_for_a_member_are_spared(design: Design) -> None
         assert all(((address, flow.port) in targets[each]) is not transient for each in ("", flow.source))
 
 
-FINDING = make_finding("x", "one", Severity.HIGH, "what", "evidence", "remedy", ("a",))
+FINDING = make_finding("x", "one", Severity.HIGH, "what", "evidence", "remedy", "a")
 
 
 def an_audit(*findings: Finding, **more: Any) -> Audit:

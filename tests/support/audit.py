@@ -4,7 +4,8 @@ import zlib
 from datetime import UTC, datetime
 from typing import Any
 
-from holdfast.audit.facts import AuditFacts, read_facts
+from holdfast.audit.facts import AuditFacts
+from holdfast.host import records
 
 NOW = datetime(2026, 12, 24, 21, tzinfo=UTC)
 KEY = {"kind": "ssh-ed25519", "bits": 0, "fingerprint": "SHA256:abc", "comment": "anna@laptop"}
@@ -50,4 +51,4 @@ def packed(text: str) -> bytes:
 
 
 def facts(**changes: Any) -> AuditFacts:
-    return read_facts(ANSWER | changes)
+    return records.load(AuditFacts, ANSWER | changes)

@@ -45,13 +45,13 @@ def _judge_files(host: str, facts: AuditFacts, designed_files: Mapping[str, File
             continue
         evidence = f"{permissions.owner} {mode:04o} instead of {part.owner} {part.mode:04o}"
         yield make_finding(
-            SECRETS, path, severity, f"{path} {summary}", evidence, "holdfast apply corrects them", (host,)
+            SECRETS, path, severity, f"{path} {summary}", evidence, "holdfast apply corrects them", host
         )
     for path in set(facts.open_keys) - designed_files.keys():
         summary = f"the private key {path} can be read by every user and service of the server"
         remedy = f"chmod 600 {path}; if anyone may have read it, replace the key"
         yield make_finding(
-            SECRETS, path, Severity.HIGH, summary, "all users may read the file and enter its folder", remedy, (host,)
+            SECRETS, path, Severity.HIGH, summary, "all users may read the file and enter its folder", remedy, host
         )
 
 
@@ -61,19 +61,17 @@ def _judge_accounts(host: str, accounts: Iterable[Account]) -> Iterator[Finding]
         if not account.uid and user != "root":
             remedy = f"userdel {user}, unless you know why it is there"
             yield make_finding(
-                ACCOUNTS, user, Severity.HIGH, f"{user} is a second root account", "its UID is 0", remedy, (host,)
+                ACCOUNTS, user, Severity.HIGH, f"{user} is a second root account", "its UID is 0", remedy, host
             )
         if account.no_password:
             summary, remedy = f"{user} has an empty password", f"passwd --lock {user}"
-            yield make_finding(
-                ACCOUNTS, f"password of {user}", Severity.HIGH, summary, "/etc/shadow", remedy, (host,)
-            )
+            yield make_finding(ACCOUNTS, f"password of {user}", Severity.HIGH, summary, "/etc/shadow", remedy, host)
         for key in account.keys:
             if key.kind == "ssh-dss" or 0 < key.bits < MIN_RSA_BITS:
                 summary = f"{user} has an authorized key that is too weak"
                 remedy = "create a new key (ssh-keygen -t ed25519), and remove this one from authorized_keys"
                 yield make_finding(
-                    ACCOUNTS, key.fingerprint, Severity.MEDIUM, summary, _describe_key(key), remedy, (host,)
+                    ACCOUNTS, key.fingerprint, Severity.MEDIUM, summary, _describe_key(key), remedy, host
                 )
 
 
@@ -90,15 +88,8 @@ def find_unlisted_keys(host: str, facts: AuditFacts, ssh: Ssh) -> Iterator[Findi
         )
         for key in account.keys:
             if key.fingerprint not in operator_keys:
-                yield make_finding(
-                    ACCOUNTS,
-                    f"{key.fingerprint} of {account.user}",
-                    severity,
-                    summary,
-                    _describe_key(key),
-                    remedy,
-                    (host,),
-                )
+                subject = f"{key.fingerprint} of {account.user}"
+                yield make_finding(ACCOUNTS, subject, severity, summary, _describe_key(key), remedy, host)
 
 
 def _judge_sshd(host: str, settings: Mapping[str, str]) -> Iterator[Finding]:
@@ -109,7 +100,7 @@ def _judge_sshd(host: str, settings: Mapping[str, str]) -> Iterator[Finding]:
     if methods:
         severity = Severity.HIGH if permits_empty else Severity.MEDIUM
         evidence = f"sshd -T says {' and '.join(methods)} yes"
-        yield make_finding(SSH, "passwords", severity, PASSWORD_LOGIN, evidence, KEYS_ONLY_REMEDY, (host,))
+        yield make_finding(SSH, "passwords", severity, PASSWORD_LOGIN, evidence, KEYS_ONLY_REMEDY, host)
 
 
 def _describe_key(key: AuthorizedKey) -> str:

@@ -7,10 +7,11 @@ from pathlib import Path
 
 from holdfast import __version__
 from holdfast.audit import access, packages, ports, tls
-from holdfast.audit.facts import AuditFacts, read_facts
+from holdfast.audit.facts import AuditFacts
 from holdfast.audit.lists import VulnerabilityLists
 from holdfast.audit.result import SERVERS, Audit, Check, IncompleteCheck, merge_incomplete_checks, rank_findings
 from holdfast.design.design import Design
+from holdfast.host import records
 from holdfast.model.finding import Finding
 from holdfast.runner import agent
 from holdfast.runner.agent import HelperError
@@ -70,8 +71,8 @@ async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, aut
 async def _fetch_facts(design: Design, host: str, wire: Wire) -> AuditFacts:
     answer = await agent.ask(wire, "audit", {"secrets": sorted(access.secret_files(design, host))})
     try:
-        return read_facts(answer)
-    except ValueError as error:
+        return records.load(AuditFacts, answer)
+    except records.MalformedError as error:
         raise HelperError(f"{host} sent an invalid response: {error}") from error
 
 

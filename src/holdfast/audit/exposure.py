@@ -3,11 +3,10 @@
 from dataclasses import dataclass
 from typing import Any
 
-from pydantic import TypeAdapter
-
 from holdfast.audit.facts import InstalledPackage
 from holdfast.audit.lists import TRACKER_FILE, VulnerabilityLists
 from holdfast.audit.packages import urgent_vulnerabilities
+from holdfast.host import records
 from holdfast.runner.patching import call_patch_tool
 from holdfast.wire.base import Wire
 
@@ -39,12 +38,11 @@ async def send_exposure(wire: Wire, lists: VulnerabilityLists) -> dict[str, Any]
     """Send a server the list of its vulnerabilities, and return that list.
 
     If Debian's security tracker could not be read, nothing is sent, and the server keeps its previous list. Raises
-    HelperError, WireError, and ValidationError for an unreadable answer.
+    HelperError, WireError, and MalformedError for an unreadable answer.
     """
     if TRACKER_FILE not in lists.dates:
         return {}
-    report = build_exposure_report(
-        TypeAdapter(InstalledSoftware).validate_json(await call_patch_tool(wire, "installed", {})), lists
-    )
+    installed = records.parse(InstalledSoftware, await call_patch_tool(wire, "installed", {}))
+    report = build_exposure_report(installed, lists)
     await call_patch_tool(wire, "holes", report)
     return report

@@ -1,9 +1,6 @@
 """The facts that a server reports for an audit. They are validated first, since the server may be compromised."""
 
 from dataclasses import dataclass
-from typing import Any
-
-from pydantic import TypeAdapter, ValidationError
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,15 +81,3 @@ class AuditFacts:
     lists_s: float
     updates: tuple[str, ...]
     debians: frozenset[str]
-
-
-_ADAPTER = TypeAdapter(AuditFacts)
-
-
-def read_facts(answer: Any) -> AuditFacts:
-    """Validate a server's response and return it as `AuditFacts`. Raises ValueError if it is malformed."""
-    try:
-        return _ADAPTER.validate_python(answer)
-    except ValidationError as error:
-        first_error = error.errors()[0]
-        raise ValueError(f"{'.'.join(map(str, first_error['loc']))}: {first_error['msg']}") from error

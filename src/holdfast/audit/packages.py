@@ -16,6 +16,8 @@ DEBIAN = "Debian"
 MAX_LIST_AGE, MAX_APT_AGE = timedelta(days=2), timedelta(days=7)
 REMEDY = "holdfast host patch installs security updates, host by host; with --all, the other updates too"
 
+_LIST_LABELS = {TRACKER_FILE: "the list of vulnerabilities", EXPLOITED_FILE: "the list of exploited vulnerabilities"}
+
 
 def judge_packages(host: str, facts: AuditFacts, lists: VulnerabilityLists) -> Iterator[Finding]:
     """Yield the package findings of one host."""
@@ -32,11 +34,11 @@ def judge_packages(host: str, facts: AuditFacts, lists: VulnerabilityLists) -> I
         elif source_of.get(update.name) not in reported_sources:
             summary = f"{update.name} is missing a security update"
             evidence = f"{update.old} is installed, {update.new} is available"
-            yield make_finding(UPDATES, update.name, Severity.MEDIUM, summary, evidence, REMEDY, (host,))
+            yield make_finding(UPDATES, update.name, Severity.MEDIUM, summary, evidence, REMEDY, host)
     if other_updates:
         evidence = join_limited(other_updates)
         yield make_finding(
-            UPDATES, "other updates", Severity.LOW, "packages have newer versions", evidence, REMEDY, (host,)
+            UPDATES, "other updates", Severity.LOW, "packages have newer versions", evidence, REMEDY, host
         )
     yield from _find_third_party(host, facts, {update.name for update in updates if DEBIAN in update.origin})
 
@@ -75,7 +77,7 @@ def _vulnerability_finding(
         if any(entry.has_update for entry in urgent_entries)
         else "Debian has no update yet: stop or firewall it"
     )
-    return make_finding(VULNERABILITIES, source, severity, f"{source} {summary}", evidence, remedy, (host,))
+    return make_finding(VULNERABILITIES, source, severity, f"{source} {summary}", evidence, remedy, host)
 
 
 def _find_third_party(host: str, facts: AuditFacts, updatable_from_debian: set[str]) -> Iterator[Finding]:
@@ -92,7 +94,7 @@ def _find_third_party(host: str, facts: AuditFacts, updatable_from_debian: set[s
                 f"{package.name} is not from Debian, so its vulnerabilities are not tracked",
                 f"no Debian repository has version {package.version}",
                 "use Debian's package, or follow its vendor's security advisories",
-                (host,),
+                host,
             )
 
 
@@ -118,33 +120,22 @@ def summarize_checks(
     yield Check(VULNERABILITIES, f"{package_count} packages on {len(facts)} servers{unfixed_remark}")
     yield Check(UPDATES, f"{package_count} packages")
     yield Check(THIRD_PARTY, f"{package_count} packages")
-    for name, label in (
-        (TRACKER_FILE, "the list of vulnerabilities"),
-        (EXPLOITED_FILE, "the list of exploited vulnerabilities"),
-    ):
-        if now - lists.dates.get(name, _NEVER) > MAX_LIST_AGE:
-            yield IncompleteCheck(
-                VULNERABILITIES,
-                f"{label}: {_format_unknown_since(lists.dates.get(name))}"
-                f"{_format_reason(lists.errors.get(name, ''))}",
-            )
+    for name, label in _LIST_LABELS.items():
+        if _is_outdated(list_date := lists.dates.get(name), now - MAX_LIST_AGE):
+            reason = f" ({lists.errors[name]})" if name in lists.errors else ""
+            yield IncompleteCheck(VULNERABILITIES, f"{label}: {_format_unknown_since(list_date)}{reason}")
     for host, host_facts in facts.items():
-        lists_date = datetime.fromtimestamp(host_facts.lists_s, UTC) if host_facts.lists_s else None
-        if now - (lists_date or _NEVER) > MAX_APT_AGE:
-            remedy = " (apt-get update on the server fetches its lists)"
-            yield IncompleteCheck(UPDATES, f"available updates: {_format_unknown_since(lists_date)}{remedy}", (host,))
+        list_date = datetime.fromtimestamp(host_facts.lists_s, UTC) if host_facts.lists_s else None
+        if _is_outdated(list_date, now - MAX_APT_AGE):
+            problem = f"{_format_unknown_since(list_date)} (apt-get update on the server fetches its lists)"
+            yield IncompleteCheck(UPDATES, f"available updates: {problem}", (host,))
             if not host_facts.debians:
-                yield IncompleteCheck(
-                    THIRD_PARTY, f"origins of packages: {_format_unknown_since(lists_date)}{remedy}", (host,)
-                )
+                yield IncompleteCheck(THIRD_PARTY, f"origins of packages: {problem}", (host,))
 
 
-_NEVER = datetime.fromtimestamp(0, UTC)
+def _is_outdated(list_date: datetime | None, oldest_acceptable: datetime) -> bool:
+    return list_date is None or list_date < oldest_acceptable
 
 
 def _format_unknown_since(lists_date: datetime | None) -> str:
     return f"unknown since {lists_date:%Y-%m-%d}" if lists_date else "unknown"
-
-
-def _format_reason(reason: str) -> str:
-    return f" ({reason})" if reason else ""

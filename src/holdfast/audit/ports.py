@@ -211,7 +211,7 @@ def _port_finding(
     firewall_remedy = ("holdfast apply removes firewall rules that were added by hand",) if sources else ()
     remedy = "; ".join((*listener_remedy, *firewall_remedy))
     return make_finding(
-        CHECK_NAME, f"{number}/{protocol}", severity, f"port {number}/{protocol} {summary}", evidence, remedy, (host,)
+        CHECK_NAME, f"{number}/{protocol}", severity, f"port {number}/{protocol} {summary}", evidence, remedy, host
     )
 
 

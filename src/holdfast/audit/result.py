@@ -1,6 +1,6 @@
 """The result of an audit, and its differences from the previous audit. Pure."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
@@ -69,10 +69,10 @@ class Audit:
 
 
 def make_finding(
-    check: str, subject: str, severity: Severity, summary: str, evidence: str, remedy: str, hosts: tuple[str, ...]
+    check: str, subject: str, severity: Severity, summary: str, evidence: str, remedy: str, host: str
 ) -> Finding:
     """Return a finding with every field that an audit needs. ``subject`` must stay the same between audits."""
-    return Finding(summary, "", remedy, severity, hosts, evidence, check, subject)
+    return Finding(summary, "", remedy, severity, (host,), evidence, check, subject)
 
 
 def join_limited(names: Iterable[str], limit: int = 12) -> str:
@@ -106,38 +106,26 @@ def compare_with_previous(audit: Audit, previous: Mapping[str, Any]) -> Audit:
     previous_keys, current_keys = set(_finding_keys(previous_findings)), set(_finding_keys(audit.findings))
     # A finding that could not be checked this time may still exist.
     unchecked_pairs = {(entry.check, host) for entry in audit.unknown for host in entry.hosts or ("",)}
-    resolved_findings = (
-        replace(
-            finding,
-            hosts=tuple(
-                host for host in finding.hosts if unchecked_pairs.isdisjoint(_required_checks(finding.check, host))
-            ),
-        )
-        for finding in _exclude_known(previous_findings, current_keys)
-    )
-    new_findings = tuple(_exclude_known(audit.findings, previous_keys))
-    return replace(
-        audit,
-        former=previous["at"],
-        new=new_findings,
-        gone=tuple(finding for finding in resolved_findings if finding.hosts),
-    )
 
+    def is_resolved(finding: Finding, host: str) -> bool:
+        was_checked = unchecked_pairs.isdisjoint({(finding.check, ""), (finding.check, host), (SERVERS, host)})
+        return was_checked and (finding.check, finding.subject, host) not in current_keys
 
-def _required_checks(check: str, host: str) -> set[tuple[str, str]]:
-    """Return the (check, host) pairs that must have been completed before a host's finding counts as resolved."""
-    return {(check, ""), (check, host), (SERVERS, host)}
+    def is_new(finding: Finding, host: str) -> bool:
+        return (finding.check, finding.subject, host) not in previous_keys
+
+    new, gone = _select_hosts(audit.findings, is_new), _select_hosts(previous_findings, is_resolved)
+    return replace(audit, former=previous["at"], new=new, gone=gone)
 
 
 def _finding_keys(findings: Iterable[Finding]) -> Iterable[tuple[str, str, str]]:
     return ((finding.check, finding.subject, host) for finding in findings for host in finding.hosts)
 
 
-def _exclude_known(findings: Iterable[Finding], known_keys: set[tuple[str, str, str]]) -> Iterable[Finding]:
-    """Yield each finding, reduced to the hosts for which it is not in ``known_keys``."""
-    for finding in findings:
-        if hosts := tuple(host for host in finding.hosts if (finding.check, finding.subject, host) not in known_keys):
-            yield replace(finding, hosts=hosts)
+def _select_hosts(findings: Iterable[Finding], applies: Callable[[Finding, str], bool]) -> tuple[Finding, ...]:
+    """Reduce each finding to the hosts for which ``applies`` is true, and drop the findings that have none left."""
+    pairs = ((finding, tuple(host for host in finding.hosts if applies(finding, host))) for finding in findings)
+    return tuple(replace(finding, hosts=hosts) for finding, hosts in pairs if hosts)
 
 
 def _finding_json(finding: Finding) -> dict[str, Any]:

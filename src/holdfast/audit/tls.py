@@ -138,7 +138,7 @@ def judge_handshakes(handshakes: Iterable[Handshake], now: datetime) -> tuple[Fi
 
 
 def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
-    endpoint, hosts = f"{handshake.endpoint.name}:{handshake.endpoint.port}", (handshake.endpoint.host,)
+    endpoint, host = f"{handshake.endpoint.name}:{handshake.endpoint.port}", handshake.endpoint.host
     if handshake.expires_at and handshake.expires_at < now + EXPIRY_MARGIN:
         is_expired = handshake.expires_at < now
         yield make_finding(
@@ -148,7 +148,7 @@ def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
             f"the certificate of {endpoint} {'has expired' if is_expired else 'expires soon and was not renewed'}",
             f"valid until {handshake.expires_at.astimezone(UTC):%Y-%m-%d %H:%M} UTC",
             "holdfast status names the reason; for your own certificate, replace its file and run holdfast apply",
-            hosts,
+            host,
         )
     elif handshake.trust_error:
         yield make_finding(
@@ -158,7 +158,7 @@ def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
             f"browsers do not trust the certificate of {endpoint}",
             f"{handshake.trust_error}{'; it is signed by the internal CA' if handshake.signed_by_cluster else ''}",
             "set domains and acme in the cluster file, or bring your own certificate",
-            hosts,
+            host,
         )
     if handshake.deprecated_versions:
         yield make_finding(
@@ -168,7 +168,7 @@ def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
             f"{endpoint} accepts deprecated versions of TLS",
             f"a handshake with {' and '.join(handshake.deprecated_versions)} succeeded",
             "holdfast check drift shows who changed the edge's settings; holdfast apply restores them",
-            hosts,
+            host,
         )
 
 
