@@ -14,6 +14,7 @@ from holdfast.drills.check.register import check_register
 from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.clients.endpoints import Application, applications
 from holdfast.drills.clients.loads import Loads
+from holdfast.drills.clients.sessions import SessionLoad
 from holdfast.drills.clients.sql import run_on_leader
 from holdfast.drills.history import RequestKind
 from holdfast.drills.record import CheckResult, Verdict
@@ -125,7 +126,8 @@ def test_what_all_clients_saw_fits_together(cluster: LabCluster, measured: Measu
     writes = [each for history in loads.histories.values() for each in history if each.kind is RequestKind.WRITE]
     measured("operations", sum(map(len, loads.histories.values())))
     measured("of these writes", len(writes))
-    measured("refused by the limit of sessions", sum(each.skipped_requests for each in loads.active_loads))
+    pools = (pool for load in loads.active_loads if isinstance(load, SessionLoad) for pool in load._pools)
+    measured("refused by the limit of sessions", sum(pool.skipped_requests for pool in pools))
 
 
 async def given_up(cluster: LabCluster) -> tuple[float, int]:

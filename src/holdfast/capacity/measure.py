@@ -67,16 +67,13 @@ class CapacityTest:
         """Close all connections."""
         await asyncio.gather(*(wire.close() for wire in self._wires.values()), return_exceptions=True)
 
-    async def find_capacity(self) -> Capacity:
-        """Raise the rate until visitors wait too long, then narrow down the limit."""
-        return await self._find("", INITIAL_RATE_PER_S)
-
     async def find_capacity_without(self, host: str, first_per_s: float) -> Capacity:
         """Find the capacity with the services of ``host`` stopped. Then restart them and wait for the recovery."""
         async with self._out_of_service(host):
-            return await self._find(host, first_per_s)
+            return await self.find_capacity(host, first_per_s)
 
-    async def _find(self, stopped_host: str, first_per_s: float) -> Capacity:
+    async def find_capacity(self, stopped_host: str = "", first_per_s: float = INITIAL_RATE_PER_S) -> Capacity:
+        """Raise the rate from ``first_per_s`` until visitors wait too long, then narrow down the limit."""
         steps: list[RateStep] = []
         lowest_overload: tuple[RateStep, tuple[HostUsage, ...]] | None = None
         request_ms = 0.0
@@ -124,10 +121,8 @@ class CapacityTest:
 
     @asynccontextmanager
     async def _out_of_service(self, host: str) -> AsyncIterator[None]:
-        injector, injection = (
-            Injector(self._environment.connect),
-            stop_services_injection(self._environment.design, host),
-        )
+        injector = Injector(self._environment.connect)
+        injection = stop_services_injection(self._environment.design, host)
         self._environment.say(f"taking {host} out of service")
         try:
             # The name is unique, because a killed test may have left its own (harmless) undo timer on the host.

@@ -81,9 +81,6 @@ def sum_activities(activities: Iterable[Activity]) -> tuple[Activity, ...]:
 
 def _previous_cpu_s(before: Mapping[str, Any], pid: str, process: Mapping[str, Any]) -> float:
     """Return the processor time of a process in the earlier sample, or 0 if it is new or its PID was reused."""
-    previous = before["processes"].get(pid, {"spent_s": 0.0, "name": ""})
-    return (
-        float(previous["spent_s"])
-        if previous["name"] == process["name"] and previous["spent_s"] <= process["spent_s"]
-        else 0.0
-    )
+    previous = before["processes"].get(pid)
+    is_same_process = previous and previous["name"] == process["name"] and previous["spent_s"] <= process["spent_s"]
+    return float(previous["spent_s"]) if is_same_process else 0.0

@@ -18,6 +18,7 @@ from holdfast.drills.history import History, Outcome, RequestKind, qualify_path,
 from holdfast.drills.maintenance import MaintenanceResult
 from holdfast.drills.raw_data import DrillRun
 from holdfast.drills.record import (
+    WORST_FIRST,
     CheckResult,
     DrillRecord,
     LatencyPoint,
@@ -346,23 +347,19 @@ def judge_self_healing(drill: DrillRun) -> Promise:
 
 def describe_first_unkept(promises: Iterable[Promise]) -> str:
     """Describe the first broken promise, or else the first unknown one; "" if all were kept."""
-    unkept_promises = (
-        promise for verdict in (Verdict.BROKEN, Verdict.UNKNOWN) for promise in promises if promise.verdict is verdict
-    )
-    return next(
-        (f"{promise.sentence}: {promise.measured} (target {promise.target})." for promise in unkept_promises), ""
+    promise = min(promises, key=lambda candidate: WORST_FIRST.index(candidate.verdict))
+    return (
+        ""
+        if promise.verdict is Verdict.KEPT
+        else f"{promise.sentence}: {promise.measured} (target {promise.target})."
     )
 
 
 def collect_moments(drill: DrillRun) -> tuple[Moment, ...]:
     """Return all observed events, sorted by time."""
     maintenance = (Moment(drill.fault_s, "maintenance", drill.maintenance.text),) if drill.maintenance.text else ()
-    return tuple(
-        sorted(
-            (*drill.observations.moments, *drill.observations.violations, *maintenance),
-            key=lambda moment: moment.at_s,
-        )
-    )
+    moments = (*drill.observations.moments, *drill.observations.violations, *maintenance)
+    return tuple(sorted(moments, key=lambda moment: moment.at_s))
 
 
 def latency_points(drill: DrillRun) -> tuple[LatencyPoint, ...]:

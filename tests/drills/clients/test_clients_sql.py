@@ -248,7 +248,7 @@ def test_a_hanging_database_is_joined_by_more_sessions_until_the_limit_refuses()
     # 20 are inside at any time, where 6 may be: the limit is met on the slowest computer too.
     load = ledger_on(Database(rule=hang), for_s=0.4, pace=replace(PACE, max_sessions_per_host=2))
     assert {each.outcome for each in load.history.writes} == {Outcome.INDETERMINATE}
-    assert load.skipped_requests > 0
+    assert load._pool.skipped_requests > 0
     latencies = [each.ended_s - each.intended_s for each in load.histories[ledger.WRITE]]
     assert min(latencies) >= 0.19
 

@@ -57,16 +57,11 @@ async def _read_balances(session: SqlSession, dialect: SqlDialect) -> Balances:
 
 
 class Bank(SqlLoad):
-    """Transfers of small amounts between accounts, and reads of all balances in one transaction.
+    """Transfers of small amounts between accounts, and reads of all balances in one transaction."""
 
-    The same ``seed`` gives the same sequence of accounts and amounts.
-    """
-
-    def __init__(
-        self, connector: SqlConnector, pace: LoadPace, run_name: str, clock: Clock = time.monotonic, seed: int = 0
-    ) -> None:
+    def __init__(self, connector: SqlConnector, pace: LoadPace, run_name: str, clock: Clock = time.monotonic) -> None:
         super().__init__(connector, pace, run_name, clock)
-        self._random = random.Random(seed)  # noqa: S311  # Not a secret, and must be reproducible.
+        self._random = random.Random(0)  # noqa: S311  # Not a secret, and must be reproducible.
         self._query_balances = partial(_read_balances, dialect=connector.dialect)
         self._reads: list[BankRead] = []
         self._transfers_ok = 0

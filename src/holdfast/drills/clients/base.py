@@ -144,11 +144,6 @@ class Load:
         return {path: tuple(requests) for path, requests in list(self._requests.items())}
 
     @property
-    def skipped_requests(self) -> int:
-        """The number of requests that were skipped because every session of their host was busy."""
-        return 0
-
-    @property
     def final_keys(self) -> Mapping[str, frozenset[str] | None]:
         """The keys read back in the end, by write path; None if they could not be read."""
         return {}
@@ -200,10 +195,9 @@ def outcome_of(error: Exception) -> Outcome:
     """Classify a write that raised an error: FAIL if it certainly had no effect, else INDETERMINATE."""
     if isinstance(error, NotSentError | NotCommittedError):
         return Outcome.FAIL
-    no_effect_states = NO_EFFECT_SQLSTATES | NO_EFFECT_CACHE_ERRORS
-    return (
-        Outcome.FAIL if isinstance(error, RefusedError) and error.state in no_effect_states else Outcome.INDETERMINATE
-    )
+    if isinstance(error, RefusedError) and error.state in NO_EFFECT_SQLSTATES | NO_EFFECT_CACHE_ERRORS:
+        return Outcome.FAIL
+    return Outcome.INDETERMINATE
 
 
 REQUEST_ERRORS = (NotSentError, RefusedError, UnansweredError, NotCommittedError, InDoubtError)

@@ -28,17 +28,16 @@ class CacheConnector(Connector):
         return await open_cache(CacheAddress(local_port, self.endpoints.user, self.password, self.ca), self.timeout_s)
 
 
-async def _put_key(session: CacheSession, key: str, timeout_s: float) -> bool:
+async def _put_key(session: CacheSession, key: str, timeout_s: float) -> None:
     await session.put(key, "1", EXPIRE_S, timeout_s=timeout_s)
-    return True
 
 
 async def _read_keys(session: CacheSession, prefix: str) -> frozenset[str]:
     return await session.keys(prefix, timeout_s=READ_TIMEOUT_S)
 
 
-async def _remove_keys(session: CacheSession, prefix: str) -> None:
-    await session.remove(await _read_keys(session, prefix), timeout_s=READ_TIMEOUT_S)
+async def _remove_drill_keys(session: CacheSession) -> None:
+    await session.remove(await _read_keys(session, f"{DRILL_NAMESPACE}:"), timeout_s=READ_TIMEOUT_S)
 
 
 class CacheLoad(SessionLoad[CacheSession]):
@@ -74,22 +73,20 @@ class CacheLoad(SessionLoad[CacheSession]):
         session, started_s = slot.session, self._clock()
         key = f"{self._prefix}{session}:{slot.write_count}"
         result = await self._pool.use(slot, partial(_put_key, key=key, timeout_s=self._pace.give_up_s))
-        self.record_result(RequestKind.WRITE, WRITE, intended_s, started_s, result, key, session=session)
+        self.record_result(RequestKind.WRITE, WRITE, intended_s, started_s, result, key=key, session=session)
 
     async def read_back(self) -> None:
         """Read the surviving keys. If that fails on every host, store the reason in ``read_errors``."""
         try:
-            self._final_keys = await self._run_from_any_host(
-                partial(_read_keys, prefix=self._prefix), FINAL_READ_TIMEOUT_S
-            )
+            self._final_keys = await self._run_from_any_host(partial(_read_keys, prefix=self._prefix))
         except LoadError as error:
             self.read_errors = {"cache": str(error)}
 
     async def clear(self) -> None:
         """Remove the keys of this and of earlier drills. Raises LoadError."""
-        await self._run_from_any_host(partial(_remove_keys, prefix=f"{DRILL_NAMESPACE}:"), FINAL_READ_TIMEOUT_S)
+        await self._run_from_any_host(_remove_drill_keys)
 
-    async def _run_from_any_host(self, work: Callable[[CacheSession], Awaitable[T]], timeout_s: float) -> T:
+    async def _run_from_any_host(self, work: Callable[[CacheSession], Awaitable[T]]) -> T:
         return await run_from_any_host(
-            self._connector.endpoints.client_hosts, self._connector.open_primary, work, timeout_s, "the cache"
+            self._hosts, self._connector.open_primary, work, FINAL_READ_TIMEOUT_S, "the cache"
         )

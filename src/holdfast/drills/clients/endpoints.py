@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from itertools import groupby
 from pathlib import Path
 from typing import TypeVar
 
@@ -12,6 +11,7 @@ from holdfast.design.design import Design
 from holdfast.drills.faults.targets import is_additional_layer
 from holdfast.model.component import Binding, bindings_of_kind
 from holdfast.model.domains import requestable_names
+from holdfast.model.grouping import group_by_key
 from holdfast.model.probes import Output
 from holdfast.model.spec import Spec
 from holdfast.model.sql import SqlDialect, SqlTerms
@@ -159,8 +159,8 @@ def _router_bindings(design: Design, terms: type[T], servers: Sequence[Binding[T
 
 
 def _unique_by_server(bindings: Iterable[Binding[T]]) -> list[Binding[T]]:
-    ordered = sorted(bindings, key=lambda binding: binding.server)
-    return [next(group) for _, group in groupby(ordered, key=lambda binding: binding.server)]
+    bindings_by_server = group_by_key((binding.server, binding) for binding in bindings)
+    return [bindings_by_server[server][0] for server in sorted(bindings_by_server)]
 
 
 def _make_server(binding: Binding[Terms]) -> MemberEndpoint:
@@ -215,11 +215,8 @@ class Tunnels:
         connect_tasks = list(self._wires.values())
         self._wires.clear()
         for connect_task in connect_tasks:
-            if not connect_task.done():
-                connect_task.cancel()
-        await asyncio.gather(
-            *(_close_connection(connect_task) for connect_task in connect_tasks), return_exceptions=True
-        )
+            connect_task.cancel()
+        await asyncio.gather(*map(_close_connection, connect_tasks), return_exceptions=True)
 
 
 def _is_connected(connect_task: asyncio.Future[Wire]) -> bool:

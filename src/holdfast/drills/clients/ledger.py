@@ -31,13 +31,6 @@ async def _read_keys(session: SqlSession, statement: LiteralString) -> tuple[tup
     return tuple(text.split()), str(address)
 
 
-async def _insert_key(
-    session: SqlSession, statement: LiteralString, key: tuple[str, str, int], timeout_s: float
-) -> tuple[int | None, str]:
-    timeline, address = (await execute(session, statement, *key, timeout_s=timeout_s)).rows[0]
-    return None if timeline is None else int(timeline), str(address)
-
-
 class Ledger(SqlLoad):
     """The clients of the ledger. They insert keys at the leader, and read all keys at the leader and at replicas.
 
@@ -56,11 +49,8 @@ class Ledger(SqlLoad):
     @property
     def final_keys(self) -> dict[str, frozenset[str] | None]:
         """The keys that are on every member that could be read."""
-        return {
-            WRITE: frozenset.intersection(*map(frozenset, self._final_by_member.values()))
-            if self._final_by_member
-            else None
-        }
+        key_sets = [frozenset(keys) for keys in self._final_by_member.values()]
+        return {WRITE: frozenset.intersection(*key_sets) if key_sets else None}
 
     @property
     def history(self) -> LedgerHistory:
@@ -82,18 +72,27 @@ class Ledger(SqlLoad):
         if (slot := self.take_slot(number)) is None:
             return
         slot.write_count += 1
-        session, sequence, started_s = slot.session, slot.write_count, self._clock()
-        insert = partial(
-            _insert_key,
-            statement=self._connector.dialect.insert,
-            key=(self._run_name, session, sequence),
-            timeout_s=self._pace.give_up_s,
-        )
+        session, started_s = slot.session, self._clock()
+        row, statement = (self._run_name, session, slot.write_count), self._connector.dialect.insert
+
+        async def insert(connection: SqlSession) -> tuple[int | None, str]:
+            timeline, address = (await execute(connection, statement, *row, timeout_s=self._pace.give_up_s)).rows[0]
+            return None if timeline is None else int(timeline), str(address)
+
         result = await self._pool.use(slot, insert)
-        key = f"{self._run_name}/{session}/{sequence}"
         timeline, address = result.value or (None, "")
-        node = self._connector.endpoints.host_name(address)
-        self.record_result(RequestKind.WRITE, WRITE, intended_s, started_s, result, key, node, session, timeline)
+        key, host = "/".join(map(str, row)), self._connector.endpoints.host_name(address)
+        self.record_result(
+            RequestKind.WRITE,
+            WRITE,
+            intended_s,
+            started_s,
+            result,
+            key=key,
+            host=host,
+            session=session,
+            timeline=timeline,
+        )
 
     async def _read(
         self, pool: SessionPool[SqlSession], path: str, endpoint: str, number: int, intended_s: float

@@ -77,16 +77,11 @@ class Loads:
         self._http_clients = [
             client for application in applications for client in (application.client, *application.fallbacks)
         ]
-        self.customers = {
-            application.name if len(applications) > 1 else "": CustomerLoad(
-                FailoverHttpClient((application.client, *application.fallbacks)),
-                pace,
-                run_name,
-                clock,
-                application.page,
-            )
-            for application in applications
-        }
+        self.customers: dict[str, CustomerLoad] = {}
+        for application in applications:
+            name = application.name if len(applications) > 1 else ""
+            client = FailoverHttpClient((application.client, *application.fallbacks))
+            self.customers[name] = CustomerLoad(client, pace, run_name, clock, application.page)
         self.ledger = Ledger(sql_connector, pace, run_name, clock) if sql_connector else None
         self.registers = (
             Registers(sql_connector, pace, run_name, clock) if sql_connector and not ledgers_only else None

@@ -2,7 +2,6 @@
 
 import time
 from functools import partial
-from typing import LiteralString
 
 from holdfast.drills.check.values import RegisterHistory, RegisterRead, RegisterWrite
 from holdfast.drills.clients.base import Clock, LoadPace
@@ -33,14 +32,6 @@ SELECT_ALL = "SELECT k, v, ver FROM register"
 async def _read_register(session: SqlSession, key: str) -> tuple[str, int]:
     value, version = (await session.ask(SELECT_ONE, (key,), timeout_s=READ_TIMEOUT_S)).rows[0]
     return str(value), int(version)
-
-
-async def _compare_and_set(
-    session: SqlSession, statement: LiteralString, key: str, value: str, expected_value: str, timeout_s: float
-) -> int:
-    """Compare and set. Return the new version (at least 1), or 0 if the register had another value."""
-    rows = (await execute(session, statement, value, key, expected_value, timeout_s=timeout_s)).rows
-    return int(rows[0][0]) if rows else 0
 
 
 async def _read_all_registers(session: SqlSession) -> dict[str, tuple[str, int]]:
@@ -79,7 +70,7 @@ class Registers(SqlLoad):
     async def _read(self, slot: Slot[SqlSession], key: str, intended_s: float) -> str | None:
         session, started_s = slot.session, self._clock()
         result = classify_read_result(await self._pool.use(slot, partial(_read_register, key=key)))
-        ended_s = self.record_result(RequestKind.READ, READ, intended_s, started_s, result, key)
+        ended_s = self.record_result(RequestKind.READ, READ, intended_s, started_s, result, key=key)
         if result.value is None:
             return None
         value, version = result.value
@@ -91,16 +82,16 @@ class Registers(SqlLoad):
         session, started_s = slot.session, self._clock()
         value = f"{session}:{slot.write_count}"
         statement, timeout_s = self._connector.dialect.compare_and_set, self._pace.give_up_s
-        operation = partial(
-            _compare_and_set,
-            statement=statement,
-            key=key,
-            value=value,
-            expected_value=expected_value,
-            timeout_s=timeout_s,
-        )
-        result = classify_cas_result(await self._pool.use(slot, operation))
-        ended_s = self.record_result(RequestKind.WRITE, SET, started_s, started_s, result, key)
+
+        async def compare_and_set(connection: SqlSession) -> int | None:
+            """Return the register's new version, or None if it did not have the expected value."""
+            rows = (await execute(connection, statement, value, key, expected_value, timeout_s=timeout_s)).rows
+            return int(rows[0][0]) if rows else None
+
+        result = await self._pool.use(slot, compare_and_set)
+        if result.outcome is Outcome.OK and result.value is None:
+            result = Result(Outcome.FAIL, reason="the register had another value")
+        ended_s = self.record_result(RequestKind.WRITE, SET, started_s, started_s, result, key=key)
         self._writes.append(
             RegisterWrite(session, key, value, expected_value, result.value, started_s, ended_s, result.outcome)
         )
@@ -108,10 +99,3 @@ class Registers(SqlLoad):
     async def read_back(self) -> None:
         """Read all registers at the leader. Raises LoadError."""
         self._final_states = await run_on_leader(self._connector, _read_all_registers, FINAL_READ_TIMEOUT_S)
-
-
-def classify_cas_result(result: Result[int]) -> Result[int]:
-    """Return the result of a compare-and-set, as a failure if it did not find the expected value."""
-    if result.outcome is Outcome.OK and not result.value:
-        return Result(Outcome.FAIL, reason="the register had another value")
-    return result

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Generic, Protocol, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 
 from holdfast.drills.clients.base import REQUEST_ERRORS, Clock, InDoubtError, Load, LoadError, LoadPace, outcome_of
 from holdfast.drills.clients.endpoints import Endpoints, Tunnels
@@ -41,7 +41,8 @@ async def run_from_any_host(
 ) -> T:
     """Run ``work`` in a session from any host, retrying for ``timeout_s``. Raises LoadError.
 
-    ``opener`` opens a session from a host. ``service_name`` is used in the error message.
+    ``opener`` opens a session from a host. ``work`` may raise LoadError to ask for another try. ``service_name`` is
+    used in the error message.
     """
     deadline_s = time.monotonic() + timeout_s
     while True:
@@ -53,8 +54,8 @@ async def run_from_any_host(
                     return await work(session)
                 finally:
                     await session.close()
-            except (*REQUEST_ERRORS, WireError) as error:
-                reason = f"{host}: {error}"
+            except (*REQUEST_ERRORS, WireError, LoadError, TimeoutError) as error:
+                reason = f"{host}: {str(error) or type(error).__name__}"
         if time.monotonic() > deadline_s:
             raise LoadError(f"{service_name} could not be queried within {timeout_s:g} s: {reason}")
         await asyncio.sleep(PAUSE_S)
@@ -257,43 +258,17 @@ class SessionLoad(Load, Generic[L]):
         self._pools.append(pool)
         return pool
 
-    @property
-    def skipped_requests(self) -> int:
-        """The number of requests for which no pool had a free session."""
-        return sum(pool.skipped_requests for pool in self._pools)
-
     def take_slot(self, number: int, pool: SessionPool[L] | None = None) -> Slot[L] | None:
         """Take a free slot for request ``number``, rotating through the hosts; None if none is available."""
         return (pool or self._pool).take(self._hosts[number % len(self._hosts)])
 
     def record_result(
-        self,
-        kind: RequestKind,
-        path: str,
-        intended_s: float,
-        started_s: float,
-        result: Result[T],
-        key: str = "",
-        host: str = "",
-        session: str = "",
-        timeline: int | None = None,
+        self, kind: RequestKind, path: str, intended_s: float, started_s: float, result: Result[T], **fields: Any
     ) -> float:
-        """Record a request that ends now, and return its end time."""
+        """Record a request that ends now, and return its end time. ``fields`` are optional fields of `Request`."""
         ended_s = self._clock()
         self.record(
-            Request(
-                kind,
-                path,
-                intended_s,
-                started_s,
-                ended_s,
-                result.outcome,
-                key=key,
-                host=host,
-                reason=result.reason,
-                session=session,
-                timeline=timeline,
-            )
+            Request(kind, path, intended_s, started_s, ended_s, result.outcome, reason=result.reason, **fields)
         )
         return ended_s
 

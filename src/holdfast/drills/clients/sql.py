@@ -11,12 +11,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, LiteralString, TypeVar
 
-from holdfast.drills.clients.base import REQUEST_ERRORS, Clock, InDoubtError, LoadError, LoadPace
+from holdfast.drills.clients.base import Clock, InDoubtError, LoadError, LoadPace
 from holdfast.drills.clients.endpoints import MemberEndpoint, SqlEndpoints
-from holdfast.drills.clients.sessions import PAUSE_S, Connector, Result, SessionLoad, run_from_any_host
+from holdfast.drills.clients.sessions import Connector, Result, SessionLoad, run_from_any_host
 from holdfast.drills.history import Outcome
 from holdfast.model.sql import SqlDialect
-from holdfast.wire.base import WireError
 from holdfast.wire.drivers import OPENERS
 from holdfast.wire.sql import Rows, SqlAddress, SqlSession
 
@@ -95,10 +94,6 @@ async def _run_all(session: SqlSession, statements: tuple[LiteralString, ...]) -
         await execute(session, statement, timeout_s=READ_TIMEOUT_S)
 
 
-async def _read_position(session: SqlSession, statement: LiteralString) -> str:
-    return str((await session.ask(statement, timeout_s=READ_TIMEOUT_S)).rows[0][0])
-
-
 async def read_all_members(
     connector: SqlConnector, read: Callable[[SqlSession], Awaitable[T]], timeout_s: float = FINAL_READ_TIMEOUT_S
 ) -> tuple[dict[str, T], dict[str, str]]:
@@ -106,50 +101,36 @@ async def read_all_members(
 
     Returns the answers by member, and the reasons for the members that did not answer in time.
     """
+    dialect, servers = connector.dialect, connector.endpoints.servers
+    answers: dict[str, T] = {}
+    read_errors: dict[str, str] = {}
+
+    async def read_position(session: SqlSession) -> str:
+        return str((await session.ask(dialect.position, timeout_s=READ_TIMEOUT_S)).rows[0][0])
+
     try:
-        position = await run_on_leader(
-            connector, partial(_read_position, statement=connector.dialect.position), timeout_s
-        )
+        position = await run_on_leader(connector, read_position, timeout_s)
     except LoadError as error:
-        return {}, {server.member: str(error) for server in connector.endpoints.servers}
-    servers = connector.endpoints.servers
-    results = await asyncio.gather(
-        *(_read_member(connector, server, position, read, timeout_s) for server in servers)
-    )
-    answers = {
-        server.member: result.value
-        for server, result in zip(servers, results, strict=True)
-        if result.value is not None
-    }
-    read_errors = {
-        server.member: result.reason for server, result in zip(servers, results, strict=True) if result.value is None
-    }
-    return answers, read_errors
+        return {}, {server.member: str(error) for server in servers}
 
+    async def read_if_replayed(session: SqlSession) -> T:
+        if not (await session.ask(dialect.has_replayed, (position,), timeout_s=READ_TIMEOUT_S)).rows[0][0]:
+            raise LoadError(f"it has not replayed {position} yet")
+        return await read(session)
 
-async def _read_member(
-    connector: SqlConnector,
-    server: MemberEndpoint,
-    position: str,
-    read: Callable[[SqlSession], Awaitable[T]],
-    timeout_s: float,
-) -> Result[T]:
-    deadline_s = time.monotonic() + timeout_s
-    while True:
+    async def read_member(server: MemberEndpoint) -> None:
+        def connect(_host: str) -> Awaitable[SqlSession]:
+            return asyncio.wait_for(connector.open_member(server), connector.timeout_s)
+
         try:
-            session = await asyncio.wait_for(connector.open_member(server), connector.timeout_s)
-            try:
-                replayed = await session.ask(connector.dialect.has_replayed, (position,), timeout_s=READ_TIMEOUT_S)
-                if replayed.rows[0][0]:
-                    return Result(Outcome.OK, await read(session))
-                reason = f"it has not replayed {position} yet"
-            finally:
-                await session.close()
-        except (*REQUEST_ERRORS, WireError, TimeoutError) as error:
-            reason = str(error) or type(error).__name__
-        if time.monotonic() > deadline_s:
-            return Result(Outcome.FAIL, reason=f"not read within {timeout_s:g} s: {reason}")
-        await asyncio.sleep(PAUSE_S)
+            answers[server.member] = await run_from_any_host(
+                (server.host,), connect, read_if_replayed, timeout_s, server.member
+            )
+        except LoadError as error:
+            read_errors[server.member] = str(error)
+
+    await asyncio.gather(*map(read_member, servers))
+    return answers, read_errors
 
 
 class SqlLoad(SessionLoad[SqlSession]):

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 
 from holdfast.components.injections import hang_unit, keep_down, kill_unit, on_each_host, restart_unit
 from holdfast.design.design import Design
-from holdfast.drills.faults.machines import machine_faults
+from holdfast.drills.faults.machines import SERVICE_PROMISE, machine_faults
 from holdfast.drills.faults.partitions import partial_partition_faults
 from holdfast.drills.faults.targets import members_offering, qualify_target
 from holdfast.model.fault import Fault, Injection
@@ -20,7 +20,6 @@ _TARGET_OF_KIND = {
     "http": "app",
     "entry": "vip_holder",
 }
-_SERVICE_PROMISE = "clients are served within the promised time, and nothing acknowledged is lost"
 _CACHE_PROMISE = (
     "clients are served within the promised time; the cache may lose its latest writes, but nothing else is lost"
 )
@@ -76,21 +75,15 @@ def _fault_prefix(component: str, unit: str, units: Iterable[str]) -> str:
 
 
 def _default_target(design: Design, component: str) -> str:
-    kinds = [
-        kind
-        for kind in _TARGET_OF_KIND
-        if any(member.component == component for member in members_offering(design, kind))
-    ]
-    if kinds:
-        return qualify_target(_TARGET_OF_KIND[kinds[0]], design, component)
+    for kind, target in _TARGET_OF_KIND.items():
+        if any(member.component == component for member in members_offering(design, kind)):
+            return qualify_target(target, design, component)
     if design.components[component].system:
         return "other"
-    local_bindings = [
-        binding
-        for binding in design.bindings
-        if binding.client.component == component and binding.need.scope == "here"
-    ]
-    return _TARGET_OF_KIND.get(local_bindings[0].offer.kind, "app") if local_bindings else "app"
+    for binding in design.bindings:
+        if binding.client.component == component and binding.need.scope == "here":
+            return _TARGET_OF_KIND.get(binding.offer.kind, "app")
+    return "app"
 
 
 # For each action on a unit: the injection, the fault's title, and its diagnosis.
@@ -116,7 +109,7 @@ _ACTIONS: dict[str, tuple[Callable[[str, str], Injection], str, str]] = {
 
 def _unit_fault(prefix: str, action: str, unit: str, hosts: frozenset[str], target: str) -> Fault:
     injection, title, diagnosis = _ACTIONS[action]
-    promise = _CACHE_PROMISE if target == "cache_primary" else _SERVICE_PROMISE
+    promise = _CACHE_PROMISE if target == "cache_primary" else SERVICE_PROMISE
     name, unit_title, unit_diagnosis = f"{prefix}-{action}", title.format(unit=unit), diagnosis.format(unit=unit)
     return Fault(
         name, unit_title, target, promise, unit_diagnosis, on_each_host(hosts, lambda host: injection(host, unit))

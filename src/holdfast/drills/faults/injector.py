@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
-from holdfast.model.probes import Output
 from holdfast.runner import agent
 from holdfast.runner.agent import HelperError
 from holdfast.runner.fleet import Connect
@@ -59,7 +58,7 @@ class Injector:
             "undo_after_s": undo_after_s,
             "switch": agent.read_helper_source("switch"),
         }
-        commands = {"inject": _as_lists(injection.inject), "heal": _as_lists(injection.heal)}
+        commands = {"inject": injection.inject, "heal": injection.heal}
         try:
             answer = await self._ask(injection.host, request | commands)
         except HelperError as error:
@@ -94,7 +93,7 @@ class Injector:
         """
         if injection.is_one_off:
             return False
-        request = {"do": "heal", "id": id, "heal": _as_lists(injection.heal)}
+        request = {"do": "heal", "id": id, "heal": injection.heal}
         begun_s = self._clock()
         while True:
             try:
@@ -137,12 +136,16 @@ class Injector:
             pass
 
     async def _check_evidence(self, machine: str, evidence: Evidence) -> str:
+        """Return the sentence for one piece of evidence; "" if its command fails or its output is unreadable."""
         try:
             async with self._wire(machine) as wire:
                 output = await wire.run(evidence.argv, timeout_s=evidence.timeout_s)
         except WireError:
             return ""
-        return _parse_evidence(evidence, output)
+        try:
+            return "" if output.timed_out else evidence.read(output)
+        except (ValueError, KeyError, IndexError, TypeError, AttributeError):
+            return ""
 
     async def _ask(self, machine: str, request: agent.Data) -> agent.Data:
         async with self._wire(machine) as wire:
@@ -165,17 +168,5 @@ class Injector:
             raise
 
 
-def _as_lists(commands: tuple[tuple[str, ...], ...]) -> list[list[str]]:
-    return [list(argv) for argv in commands]
-
-
 def _format_machine(machine: str) -> str:
     return machine or "this computer"
-
-
-def _parse_evidence(evidence: Evidence, output: Output) -> str:
-    """Return the evidence in a command's output; "" if the command timed out or its output is unreadable."""
-    try:
-        return "" if output.timed_out else evidence.read(output)
-    except (ValueError, KeyError, IndexError, TypeError, AttributeError):
-        return ""

@@ -9,7 +9,7 @@ from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Targets
 from holdfast.model.probes import Output
 from holdfast.model.quoting import python_argv, shell_argv
 
-_SERVICE_PROMISE = "clients are served within the promised time, and nothing acknowledged is lost"
+SERVICE_PROMISE = "clients are served within the promised time, and nothing acknowledged is lost"
 _SLOWDOWN_PROMISE = "clients notice nothing but slowness, and no role changes"
 # For comparison, a lab machine writes to its disk 8 to 13 times a second at rest, and 70 to 80 times in a drill.
 HARD_DISK_WRITES_PER_S, FAILING_DISK_WRITES_PER_S = 100, 20
@@ -58,7 +58,8 @@ nft --json list table inet "$1"
 
 def machine_faults() -> tuple[Fault, ...]:
     """Return the faults of every machine."""
-    faults = (*_power_faults(), *_partition_faults(), *_degraded_network_faults(), _dns_fault(), *_resource_faults())
+    network_faults = (*map(_packet_loss_fault, (5, 30)), *map(_delay_fault, (50, 200)), _dns_fault())
+    faults = (*_power_faults(), *_partition_faults(), *network_faults, *_resource_faults())
     return tuple(replace(fault, codes=_CODES.get(fault.name, ())) for fault in faults)
 
 
@@ -90,7 +91,7 @@ def _hypervisor_fault(
     make_injections: Callable[[Hypervisor, Targets], tuple[Injection, ...]],
     *,
     target: str = "leader",
-    promise: str = _SERVICE_PROMISE,
+    promise: str = SERVICE_PROMISE,
     hold_s: float = 30.0,
 ) -> Fault:
     def injections(targets: Targets, hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
@@ -205,13 +206,6 @@ def _separate_hosts(targets: Targets) -> tuple[tuple[str, str], ...]:
     return tuple((source, other) for source in targets.hosts for other in targets.hosts if source != other)
 
 
-def _degraded_network_faults() -> tuple[Fault, ...]:
-    return (
-        *(_packet_loss_fault(percent) for percent in (5, 30)),
-        *(_delay_fault(delay_ms) for delay_ms in (50, 200)),
-    )
-
-
 def _packet_loss_fault(percent: int) -> Fault:
     return _hypervisor_fault(
         f"machine-loss-{percent}",
@@ -219,7 +213,7 @@ def _packet_loss_fault(percent: int) -> Fault:
         f"{percent} % of the frames to and from {{hosts}} are lost",
         "loss",
         lambda hypervisor, targets: (hypervisor.drop_frames(targets.hosts, percent),),
-        promise=_SLOWDOWN_PROMISE if percent < 10 else _SERVICE_PROMISE,
+        promise=_SLOWDOWN_PROMISE if percent < 10 else SERVICE_PROMISE,
     )
 
 
@@ -230,7 +224,7 @@ def _delay_fault(delay_ms: int) -> Fault:
         f"the link to {{hosts}} has {delay_ms} ms more latency in each direction",
         "delay",
         lambda hypervisor, targets: tuple(hypervisor.delay(host, delay_ms, delay_ms // 5) for host in targets.hosts),
-        promise=_SLOWDOWN_PROMISE if delay_ms < 100 else _SERVICE_PROMISE,
+        promise=_SLOWDOWN_PROMISE if delay_ms < 100 else SERVICE_PROMISE,
     )
 
 
@@ -240,21 +234,13 @@ def _dns_fault() -> Fault:
     evidence = Evidence(shell_argv(_LOOK_UP_AND_LIST_RULES, table), dropped_packets_evidence(table).read)
 
     def injections(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-        injections = (drop_packets(host, "inside_dns", (), rules) for host in targets.hosts)
         return tuple(
-            Injection(injection.host, injection.inject, injection.heal, (evidence,)) for injection in injections
+            replace(drop_packets(host, "inside_dns", (), rules), evidence=(evidence,)) for host in targets.hosts
         )
 
     promise = "nothing changes: no engine needs a name server to find its peers"
     diagnosis = "{hosts} get no answers from name servers; everything else passes"
-    return Fault(
-        "inside-dns",
-        "drop all DNS queries of {hosts}",
-        "everyone",
-        promise,
-        diagnosis,
-        injections,
-    )
+    return Fault("inside-dns", "drop all DNS queries of {hosts}", "everyone", promise, diagnosis, injections)
 
 
 # Resource exhaustion
@@ -274,14 +260,14 @@ def _resource_faults() -> tuple[Fault, ...]:
             "machine-disk-full",
             "fill the disk of {hosts} to the last byte",
             "leader",
-            _SERVICE_PROMISE,
+            SERVICE_PROMISE,
             "the disk of {hosts} is full",
             _fill_disk,
             hold_s=35.0,
             needs=("full_disk",),
         ),
         _slow_disk_fault("machine-slow-disk", HARD_DISK_WRITES_PER_S, _SLOWDOWN_PROMISE),
-        _slow_disk_fault("machine-failing-disk", FAILING_DISK_WRITES_PER_S, _SERVICE_PROMISE),
+        _slow_disk_fault("machine-failing-disk", FAILING_DISK_WRITES_PER_S, SERVICE_PROMISE),
         _hypervisor_fault(
             "machine-disk-hang",
             "let every write to the disk of {hosts} hang",

@@ -8,13 +8,12 @@ from collections.abc import Callable, Iterable
 
 from holdfast.components.injections import drop_packets
 from holdfast.design.design import Design
+from holdfast.drills.faults.machines import SERVICE_PROMISE
 from holdfast.drills.faults.targets import members_offering
-from holdfast.model.component import Declaration
 from holdfast.model.fault import Fault, Hypervisor, Injection, Targets
 
 _DROP = "counter drop"
 _VRRP = "ip protocol 112 accept"
-_SERVICE_PROMISE = "clients are served within the promised time, and nothing acknowledged is lost"
 # A function that builds nftables rules. It takes the other hosts' addresses as an nftables set, and the address of
 # the fault's second target ("" if there is none). It returns the input rules and the output rules.
 _Rules = Callable[[str, str], tuple[tuple[str, ...], tuple[str, ...]]]
@@ -33,7 +32,7 @@ def partial_partition_faults(design: Design) -> tuple[Fault, ...]:
             "cut {hosts} off from the other members of the dcs, and from nothing else",
             "{hosts} reaches everything except the other members of the dcs",
             "leader",
-            lambda peer_set, _second_address: _drop_ports(peer_set, dcs_ports),
+            lambda peer_set, _second_address: _port_rules(peer_set, dcs_ports, _DROP),
         ),
         _partial_fault(
             design,
@@ -41,7 +40,7 @@ def partial_partition_faults(design: Design) -> tuple[Fault, ...]:
             "cut {hosts} off from the other hosts, except for their members of the dcs",
             "{hosts} reaches the dcs and nothing else of the other hosts",
             "leader",
-            lambda peer_set, _second_address: _drop_all_except(ssh_port, peer_set, *_accept_ports("", dcs_ports)),
+            lambda peer_set, _second_address: _drop_all_except(ssh_port, peer_set, *_port_rules("", dcs_ports)),
         ),
         _partial_fault(
             design,
@@ -50,7 +49,7 @@ def partial_partition_faults(design: Design) -> tuple[Fault, ...]:
             "the first of {hosts} is cut off from all hosts and the dcs, but the second still streams from it",
             "leader+sync_standby",
             lambda peer_set, second_address: _drop_all_except(
-                ssh_port, peer_set, *_accept_ports(second_address, sql_ports)
+                ssh_port, peer_set, *_port_rules(second_address, sql_ports)
             ),
         ),
     )
@@ -58,23 +57,13 @@ def partial_partition_faults(design: Design) -> tuple[Fault, ...]:
 
 def ports_of(design: Design, kind: str) -> tuple[int, ...]:
     """Return all TCP ports on which the members that offer a kind listen, for clients or for each other."""
-    peers = {
-        peer.port
-        for declaration in _declarations(design, kind)
-        for peer in declaration.peers
-        if peer.protocol == "tcp"
-    }
-    return tuple(sorted({*_client_ports(design, kind), *peers}))
+    peers = (peer for member in members_offering(design, kind) for peer in design.declarations[member].peers)
+    return tuple(sorted({*_client_ports(design, kind), *(peer.port for peer in peers if peer.protocol == "tcp")}))
 
 
 def _client_ports(design: Design, kind: str) -> tuple[int, ...]:
-    offers = (offer for declaration in _declarations(design, kind) for offer in declaration.offers)
+    offers = (offer for declaration in design.declarations.values() for offer in declaration.offers)
     return tuple(sorted({offer.port for offer in offers if offer.kind == kind}))
-
-
-def _declarations(design: Design, kind: str) -> tuple[Declaration, ...]:
-    """Return the declarations of the members that offer a kind."""
-    return tuple(design.declarations[member] for member in members_offering(design, kind))
 
 
 def _partial_fault(design: Design, name: str, title: str, diagnosis: str, target: str, rules: _Rules) -> Fault:
@@ -90,29 +79,20 @@ def _partial_fault(design: Design, name: str, title: str, diagnosis: str, target
             drop_packets(isolated_host, tag, *rules(peer_set, addresses[other_targets[0]] if other_targets else "")),
         )
 
-    return Fault(name, title, target, _SERVICE_PROMISE, diagnosis, injections, hold_s=40.0)
+    return Fault(name, title, target, SERVICE_PROMISE, diagnosis, injections, hold_s=40.0)
 
 
 def _nft_set(elements: Iterable[object]) -> str:
     return f"{{ {', '.join(map(str, elements))} }}"
 
 
-def _drop_ports(peer_set: str, ports: tuple[int, ...]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    port_set = _nft_set(ports)
-    return (
-        tuple(f"ip saddr {peer_set} tcp {field} {port_set} {_DROP}" for field in ("dport", "sport")),
-        tuple(f"ip daddr {peer_set} tcp {field} {port_set} {_DROP}" for field in ("dport", "sport")),
-    )
-
-
-def _accept_ports(address: str, ports: tuple[int, ...]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return rules that accept traffic with ``address`` ("" for any) on these ports, whichever side listens."""
+def _port_rules(
+    address: str, ports: tuple[int, ...], action: str = "accept"
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return input and output rules for traffic with ``address`` ("" for any) on these ports, on either side."""
     source, target = (f"ip {field} {address} " if address else "" for field in ("saddr", "daddr"))
-    port_set = _nft_set(ports)
-    return (
-        tuple(f"{source}tcp {field} {port_set} accept" for field in ("dport", "sport")),
-        tuple(f"{target}tcp {field} {port_set} accept" for field in ("dport", "sport")),
-    )
+    rules = [f"tcp {field} {_nft_set(ports)} {action}" for field in ("dport", "sport")]
+    return tuple(source + rule for rule in rules), tuple(target + rule for rule in rules)
 
 
 def _drop_all_except(

@@ -1,5 +1,6 @@
 """Resolve the target of a fault, such as ``leader``, to hosts, from the design and a status. Pure."""
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
@@ -94,12 +95,11 @@ def is_additional_layer(design: Design, component: str, *kinds: str) -> bool:
 
     A target without a prefix, such as ``leader``, refers to the default one. ``kinds`` limits the kinds to consider.
     """
-    offered = [
-        kind
-        for kind in kinds or _KINDS_WITH_LEADER
-        if kind in _KINDS_WITH_LEADER and _members(design, kind, component)
-    ]
-    return any(component != _members(design, kind)[0].component for kind in offered)
+    return any(
+        _members(design, kind, component) and component != _members(design, kind)[0].component
+        for kind in _KINDS_WITH_LEADER
+        if not kinds or kind in kinds
+    )
 
 
 # Kinds whose members have roles.
@@ -233,7 +233,7 @@ def _cache_shard(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tu
     return _pick_host(context, hosts, "a host with a cache shard", excluded_hosts)
 
 
-def _vip_holder(context: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
+def _vip_holder(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
     """The host that holds the floating address."""
     holders = _holders(context)
     if not context.design.spec.edge.vip:
@@ -265,18 +265,16 @@ def _app(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str,
     return _pick_host(context, context.design.spec.hosts_of("app"), "an application host", excluded_hosts)
 
 
-def _minority(context: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
+def _minority(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
     """As many dcs hosts as may fail without losing the quorum, including the database's leader if it is one."""
     voters = sorted(member.host for member in members_offering(context.design, "dcs"))
     size = (len(voters) - 1) // 2
     if not size:
         raise TargetError(f"the dcs has {len(voters)} members: it cannot tolerate any failure")
-    chosen_hosts = [
-        host for host in (*_leader_hosts(context, "sql"), *_leader_hosts(context, "dcs")) if host in voters
-    ][:1]
-    rest = [host for host in voters if host not in chosen_hosts]
+    leader_hosts = (*_leader_hosts(context, "sql"), *_leader_hosts(context, "dcs"))
+    chosen_hosts = [host for host in leader_hosts if host in voters][:1]
     while len(chosen_hosts) < size:
-        chosen_hosts.append(context.draw([host for host in rest if host not in chosen_hosts]))
+        chosen_hosts.append(context.draw([host for host in voters if host not in chosen_hosts]))
     return tuple(sorted(chosen_hosts))
 
 
@@ -286,7 +284,7 @@ def _majority(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple
     return tuple(sorted({member.host for member in members_offering(context.design, "dcs")} - set(minority_hosts)))
 
 
-def _everyone(context: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
+def _everyone(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
     """Every host of the cluster."""
     return tuple(host.name for host in context.design.spec.hosts)
 
@@ -294,33 +292,24 @@ def _everyone(context: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ..
 def _leader_side(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
     """The database's leader and, unless it runs the application itself, one host that does."""
     leader = _leader(context)
-    return (
-        leader
-        if leader[0] in context.design.spec.hosts_of("app")
-        else leader + _app(context, (*excluded_hosts, *leader))
-    )
+    if leader[0] in context.design.spec.hosts_of("app"):
+        return leader
+    return leader + _app(context, (*excluded_hosts, *leader))
 
 
-def _leader_zone(context: _TargetContext, _taken: tuple[str, ...]) -> tuple[str, ...]:
+def _leader_zone(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
     """Every host in the zone of the database's leader."""
     return _zone_hosts(context.design.spec.host(_leader(context)[0]).zone, context)
 
 
 def _other(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
     """The host with the fewest leading roles, never the database's leader."""
-    leading_hosts = [host for kind in ("sql", "dcs", "cache") for host in _leader_hosts(context, kind)] + [
-        *_holders(context)
-    ]
-    candidates = [
-        host for host in _everyone(context, ()) if host not in (*_leader_hosts(context, "sql"), *excluded_hosts)
-    ]
-    fewest = min((leading_hosts.count(host) for host in candidates), default=0)
-    return _pick_host(
-        context,
-        [host for host in candidates if leading_hosts.count(host) == fewest],
-        "without a leading role",
-        excluded_hosts,
-    )
+    role_counts = Counter(host for kind in _KINDS_WITH_LEADER for host in _leader_hosts(context, kind))
+    role_counts.update(_holders(context))
+    candidates = set(_everyone(context, ())) - {*_leader_hosts(context, "sql"), *excluded_hosts}
+    fewest_roles = min((role_counts[host] for host in candidates), default=0)
+    least_busy_hosts = [host for host in candidates if role_counts[host] == fewest_roles]
+    return _pick_host(context, least_busy_hosts, "without a leading role", excluded_hosts)
 
 
 _RESOLVERS: dict[str, Callable[[_TargetContext, tuple[str, ...]], tuple[str, ...]]] = {

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from holdfast.design.cluster_status import UNREACHABLE, Status
 from holdfast.drills.record import Moment
@@ -50,17 +50,11 @@ def _member_alarm(member: Member, reading: Reading) -> Alarm:
 
 def alarm_moments(history: Sequence[StatusSample]) -> tuple[Moment, ...]:
     """Return each alarm with its start and end. An alarm that is still active in the last sample has no end."""
-    open_alarms: dict[tuple[str, str], tuple[float, Alarm]] = {}
-    moments: list[Moment] = []
+    open_moments: dict[tuple[str, str], Moment] = {}
+    ended_moments: list[Moment] = []
     for sample in history:
-        current_alarms = {alarm.key: alarm for alarm in sample.alarms}
-        ended_keys = [key for key in open_alarms if key not in current_alarms]
-        for key in ended_keys:
-            moments.append(_alarm_moment(*open_alarms.pop(key), sample.at_s))
-        open_alarms = {key: (sample.at_s, alarm) for key, alarm in current_alarms.items()} | open_alarms
-    moments += [_alarm_moment(begun_s, alarm, None) for begun_s, alarm in open_alarms.values()]
-    return tuple(sorted(moments, key=lambda moment: (moment.at_s, moment.text)))
-
-
-def _alarm_moment(begun_s: float, alarm: Alarm, until_s: float | None) -> Moment:
-    return Moment(begun_s, "alarm", alarm.text, alarm.host, until_s)
+        new_moments = {alarm.key: Moment(sample.at_s, "alarm", alarm.text, alarm.host) for alarm in sample.alarms}
+        for key in open_moments.keys() - new_moments.keys():
+            ended_moments.append(replace(open_moments.pop(key), until_s=sample.at_s))
+        open_moments = new_moments | open_moments
+    return tuple(sorted((*ended_moments, *open_moments.values()), key=lambda moment: (moment.at_s, moment.text)))

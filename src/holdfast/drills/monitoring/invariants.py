@@ -7,6 +7,7 @@ shorter than the polling interval may be missed.
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations, pairwise
+from math import inf
 
 from holdfast.drills.record import Moment
 
@@ -85,29 +86,21 @@ def role_periods(samples: Iterable[Sample]) -> tuple[RolePeriod, ...]:
 
 
 def _split_into_periods(samples: list[Sample]) -> Iterable[RolePeriod]:
-    open_periods: dict[tuple[str, str], tuple[Sample, Sample]] = {}
+    """Yield the periods in the samples that one observer took of one role."""
+    open_periods: dict[tuple[str, str], RolePeriod] = {}
+    previous_asked_s = -inf
     for sample in sorted(samples, key=lambda entry: entry.asked_s):
-        holder_keys = {(host, sample.mark) for host in sample.holders}
-        for key, (first, last) in list(open_periods.items()):
-            if key not in holder_keys or _are_too_far_apart(last, sample):
-                del open_periods[key]
-                yield _make_period(key, first, last)
-        for key in holder_keys:
-            first = open_periods[key][0] if key in open_periods else sample
-            open_periods[key] = (first, sample)
-    for key, (first, last) in open_periods.items():
-        yield _make_period(key, first, last)
-
-
-def _are_too_far_apart(before: Sample, after: Sample) -> bool:
-    # Measure the widest possible span: either machine may have been frozen between request and answer.
-    return after.answered_s - before.asked_s > MAX_SAMPLE_GAP_S
-
-
-def _make_period(key: tuple[str, str], first: Sample, last: Sample) -> RolePeriod:
-    return RolePeriod(
-        first.role, first.observer, key[0], first.answered_s, max(last.asked_s, first.answered_s), key[1]
-    )
+        # Measure the widest possible span: either machine may have been frozen between request and answer.
+        is_continuous = sample.answered_s - previous_asked_s <= MAX_SAMPLE_GAP_S
+        current_periods = {}
+        for host in dict.fromkeys(sample.holders):
+            period = RolePeriod(sample.role, sample.observer, host, sample.answered_s, sample.answered_s, sample.mark)
+            if is_continuous and (earlier := open_periods.pop((host, sample.mark), None)):
+                period = replace(earlier, to_s=max(sample.asked_s, earlier.from_s))
+            current_periods[host, sample.mark] = period
+        yield from open_periods.values()
+        open_periods, previous_asked_s = current_periods, sample.asked_s
+    yield from open_periods.values()
 
 
 def find_overlaps(
@@ -129,11 +122,9 @@ def _do_periods_overlap(role: Role, first: RolePeriod, second: RolePeriod, error
     if first.host == second.host or (not role.self_reported and first.observer != second.observer):
         return False
     # Clock errors cancel out if the observer is the same.
-    slack_s = (
-        0.0
-        if first.observer == second.observer
-        else errors_s.get(first.observer, 0.0) + errors_s.get(second.observer, 0.0)
-    )
+    slack_s = 0.0
+    if first.observer != second.observer:
+        slack_s = errors_s.get(first.observer, 0.0) + errors_s.get(second.observer, 0.0)
     return min(first.to_s, second.to_s) - max(first.from_s, second.from_s) > slack_s
 
 

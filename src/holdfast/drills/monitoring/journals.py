@@ -136,15 +136,8 @@ def failover_milestones(design: Design) -> tuple[Milestone, ...]:
     engine = design.member_name_for("database")
     engine_milestones = component_milestones(design, engine) if engine else ()
     helpers = [name for name, component in design.components.items() if not component.kind]
-    return (
-        *engine_milestones,
-        *(
-            milestone
-            for name in helpers
-            for milestone in component_milestones(design, name)
-            if milestone.phase == "route"
-        ),
-    )
+    helper_milestones = (milestone for name in helpers for milestone in component_milestones(design, name))
+    return (*engine_milestones, *(milestone for milestone in helper_milestones if milestone.phase == "route"))
 
 
 def format_journal(journal: Iterable[JournalEntry], units: Sequence[str]) -> str:

@@ -2,7 +2,8 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from math import inf
 from typing import Self
@@ -17,7 +18,8 @@ from holdfast.drills.monitoring.journals import JournalEntry
 from holdfast.drills.monitoring.samples import SampleContext, extract_samples, max_clock_error_s
 from holdfast.drills.record import Moment
 from holdfast.model.component import Context
-from holdfast.model.fault import HYPERVISOR, Milestone
+from holdfast.model.fault import HYPERVISOR
+from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State, Watch
 from holdfast.model.spec import Spec
@@ -136,11 +138,34 @@ class Monitor:
         was undone, or None if the fault was instantaneous. Milestones after ``healed_s`` were not caused by the
         fault, so they do not count for the phases of the failover.
         """
-        end_s = self._clock()
-        entries = await self._read_journals()
+        design, begun_s, end_s = self._design, self._begun_s, self._clock()
+        entries_by_host = await self._read_journals()
         await asyncio.gather(*(machine.end() for machine in self._machines.values()))
-        fault_window = None if fault_s is None else (fault_s, end_s if healed_s is None else healed_s)
-        return self._build_observations(end_s, fault_window, entries)
+
+        entries = [entry for host_entries in entries_by_host.values() for entry in host_entries]
+        milestones = [
+            milestone for name in design.components for milestone in journals.component_milestones(design, name)
+        ]
+        failover_window = (begun_s, end_s if healed_s is None else healed_s)
+        failover_matches = journals.find_milestones(entries, journals.failover_milestones(design), failover_window)
+
+        roles, samples = self._roles(), self._samples()
+        errors_s = {machine_name: max_clock_error_s(logs) for machine_name, logs in self._logs().items()}
+        overlap_moments = find_violations(roles, samples, errors_s, self._period_s)
+        overlaps = tuple(moment for moment in overlap_moments if moment.kind == "role")
+        moments = (
+            *role_moments(roles, samples, begun_s, end_s),
+            *overlaps,
+            *alarm_moments(self._status_samples),
+            *journals.milestone_moments(journals.find_milestones(entries, milestones, (begun_s, end_s))),
+        )
+        return Observations(
+            moments=tuple(sorted(moments, key=lambda moment: moment.at_s)),
+            violations=tuple(moment for moment in overlap_moments if moment.kind != "role"),
+            overlaps=overlaps,
+            phases_s={} if fault_s is None else journals.measure_phases(failover_matches, fault_s),
+            journals=self._format_journals(entries_by_host),
+        )
 
     def _watch_request(self, machine_name: str) -> Data:
         watches = self._watches.get(machine_name, {})
@@ -153,9 +178,7 @@ class Monitor:
             "watches": [
                 {"key": key, "argv": list(watch.argv), "question": watch.question} for key, watch in watches.items()
             ],
-            "probes": probes_to_run(self._design, self._design.members_on(machine_name))
-            if machine_name in self._watches
-            else [],
+            "probes": probes_to_run(self._design, self._design.members_on(machine_name)),
         }
 
     def _handle_event(self, machine_name: str, event: Data) -> None:
@@ -209,62 +232,32 @@ class Monitor:
 
     async def _read_journals(self) -> dict[str, tuple[JournalEntry, ...]]:
         """Return the journals of all hosts that answer."""
-        hosts = list(self._watches)
-        results = await asyncio.gather(*(self._read_journal(host) for host in hosts), return_exceptions=True)
-        entries_by_host: dict[str, tuple[JournalEntry, ...]] = {}
-        for host, result in zip(hosts, results, strict=True):
-            if not isinstance(result, BaseException):
-                entries_by_host[host] = result
-            elif not isinstance(result, (WireError, TimeoutError)):
-                raise result
-        return entries_by_host
+        results = await asyncio.gather(*map(self._read_journal, self._watches))
+        return {host: entries for host, entries in zip(self._watches, results, strict=True) if entries is not None}
 
-    async def _read_journal(self, host: str) -> tuple[JournalEntry, ...]:
-        machine = self._machines[host]
+    async def _read_journal(self, host: str) -> tuple[JournalEntry, ...] | None:
+        machine, design = self._machines[host], self._design
         clock = machine.logs[-1].clock if machine.logs else None
         if machine.wire is None or clock is None or machine.silent_s > SILENT_S:
-            raise WireError(f"{host} does not answer")
-        units = dict.fromkeys(
-            unit for member in self._design.members_on(host) for unit in journals.journal_units(self._design, member)
-        )
-        journal_read = journals.read_journal(machine.wire, host, units, clock, self._begun_s)
-        return await asyncio.wait_for(journal_read, journals.TIMEOUT_S)
-
-    def _build_observations(
-        self, end_s: float, fault_window: tuple[float, float] | None, entries: Mapping[str, tuple[JournalEntry, ...]]
-    ) -> Observations:
-        begun_s = self._begun_s
-        roles, samples = self._roles(), self._samples()
-        milestone_entries = self._find_milestones(entries, (begun_s, end_s))
-        errors_s = {machine_name: max_clock_error_s(logs) for machine_name, logs in self._logs().items()}
-        overlap_moments = find_violations(roles, samples, errors_s, self._period_s)
-        overlaps = tuple(moment for moment in overlap_moments if moment.kind == "role")
-        moments = (
-            *role_moments(roles, samples, begun_s, end_s),
-            *overlaps,
-            *alarm_moments(self._status_samples),
-            *journals.milestone_moments(milestone_entries),
-        )
-        failover_milestones = journals.failover_milestones(self._design)
-        return Observations(
-            moments=tuple(sorted(moments, key=lambda moment: moment.at_s)),
-            violations=tuple(moment for moment in overlap_moments if moment.kind != "role"),
-            overlaps=overlaps,
-            phases_s=_failover_phases(milestone_entries, failover_milestones, fault_window),
-            journals=self._format_journals(entries),
-        )
+            return None
+        units = {unit for member in design.members_on(host) for unit in journals.journal_units(design, member)}
+        with suppress(WireError, TimeoutError):
+            async with asyncio.timeout(journals.TIMEOUT_S):
+                return await journals.read_journal(machine.wire, host, sorted(units), clock, self._begun_s)
+        return None
 
     def _logs(self) -> dict[str, list[StreamLog]]:
         return {machine_name or HYPERVISOR_LABEL: machine.logs for machine_name, machine in self._machines.items()}
 
     def _roles(self) -> tuple[Role, ...]:
-        hosts_by_role: dict[tuple[str, str], set[str]] = {}
-        for host, watches in self._watches.items():
-            for watch in watches.values():
-                hosts_by_role.setdefault((watch.role, watch.activity), set()).add(host)
+        hosts_by_role = group_by_key(
+            ((watch.role, watch.activity), host)
+            for host, watches in self._watches.items()
+            for watch in watches.values()
+        )
         roles = {
-            role: Role(role, activity, observers=frozenset(hosts))
-            for (role, activity), hosts in hosts_by_role.items()
+            name: Role(name, activity, observers=frozenset(hosts))
+            for (name, activity), hosts in hosts_by_role.items()
         }
         return (*roles.values(), *address_roles(self._design.spec))
 
@@ -273,28 +266,11 @@ class Monitor:
         machines_by_mac = {
             log.mac: machine_name for machine_name, machine_logs in logs.items() for log in machine_logs if log.mac
         }
-        contexts = {
-            machine_name: SampleContext(self._watches.get(machine_name, {}), ADDRESS_ROLE, machines_by_mac)
-            for machine_name in logs
-        }
-        return tuple(
-            sample
-            for machine_name, machine_logs in logs.items()
-            for log in machine_logs
-            for sample in extract_samples(log, machine_name, contexts[machine_name])
-        )
-
-    def _find_milestones(
-        self, entries: Mapping[str, tuple[JournalEntry, ...]], window: tuple[float, float]
-    ) -> tuple[tuple[Milestone, JournalEntry], ...]:
-        all_milestones = [
-            milestone
-            for name in self._design.components
-            for milestone in journals.component_milestones(self._design, name)
-        ]
-        return journals.find_milestones(
-            (entry for host_entries in entries.values() for entry in host_entries), all_milestones, window
-        )
+        samples: list[Sample] = []
+        for machine_name, machine_logs in logs.items():
+            context = SampleContext(self._watches.get(machine_name, {}), ADDRESS_ROLE, machines_by_mac)
+            samples += (sample for log in machine_logs for sample in extract_samples(log, machine_name, context))
+        return tuple(samples)
 
     def _format_journals(self, entries: Mapping[str, tuple[JournalEntry, ...]]) -> dict[str, str]:
         return {
@@ -336,19 +312,3 @@ def _scope_to_site(watch: Watch, context: Context) -> Watch:
     if not context.host.site or context.layer.kind == "database":
         return watch
     return replace(watch, role=f"{watch.role} at {context.host.site}")
-
-
-def _failover_phases(
-    milestone_entries: Iterable[tuple[Milestone, JournalEntry]],
-    failover_milestones: Sequence[Milestone],
-    fault_window: tuple[float, float] | None,
-) -> dict[str, float]:
-    if fault_window is None:
-        return {}
-    fault_s, healed_s = fault_window
-    failover_entries = [
-        (milestone, entry)
-        for milestone, entry in milestone_entries
-        if milestone in failover_milestones and entry.at_s <= healed_s
-    ]
-    return journals.measure_phases(failover_entries, fault_s)

@@ -1,9 +1,8 @@
 """Convert the event streams of hosts to samples on the drill's clock. Pure."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from holdfast.drills.monitoring.clocks import MachineClock
 from holdfast.drills.monitoring.host_monitor import StreamLog
 from holdfast.drills.monitoring.invariants import Sample
 from holdfast.model.probes import Watch
@@ -28,50 +27,26 @@ def extract_samples(log: StreamLog, machine: str, context: SampleContext) -> tup
     clock = log.clock
     if clock is None:
         return ()
+
+    def make_sample(role: str, holders: tuple[str, ...], asked_s: float, answered_s: float, mark: str = "") -> Sample:
+        return Sample(role, machine, holders, clock.from_monotonic(asked_s), clock.from_monotonic(answered_s), mark)
+
     samples: list[Sample] = []
     for event in log.watch_events:
-        samples += (_watch_sample(machine, context.watches[key], answer, clock) for key, *answer in event["answers"])
+        for key, asked_s, answered_s, text in event["answers"]:
+            watch = context.watches[key]
+            # An answer that cannot be read yields no sample.
+            if role_state := watch.read(text):
+                holders: tuple[str, ...] = (machine,) if role_state.has_role else ()
+                samples.append(make_sample(watch.role, holders, asked_s, answered_s, role_state.tenure))
         if event["arp"]:
             asked_s, answered_s, macs = event["arp"]
             holders = tuple(context.machines_by_mac.get(mac, mac) for mac in macs)
-            samples.append(
-                Sample(
-                    context.address_role,
-                    machine,
-                    holders,
-                    clock.from_monotonic(asked_s),
-                    clock.from_monotonic(answered_s),
-                )
-            )
+            samples.append(make_sample(context.address_role, holders, asked_s, answered_s))
         elif event["holds"]:
             asked_s, answered_s, is_holder = event["holds"]
-            holders = (machine,) if is_holder else ()
-            samples.append(
-                Sample(
-                    context.address_role,
-                    machine,
-                    holders,
-                    clock.from_monotonic(asked_s),
-                    clock.from_monotonic(answered_s),
-                )
-            )
-    return tuple(sample for sample in samples if sample.role)
-
-
-def _watch_sample(machine: str, watch: Watch, answer: Sequence[float | str], clock: MachineClock) -> Sample:
-    asked_s, answered_s, text = float(answer[0]), float(answer[1]), str(answer[2])
-    role_state = watch.read(text)
-    # An unreadable answer gets no role, so the caller discards it.
-    role = watch.role if role_state else ""
-    holders = (machine,) if role_state and role_state.has_role else ()
-    return Sample(
-        role,
-        machine,
-        holders,
-        clock.from_monotonic(asked_s),
-        clock.from_monotonic(answered_s),
-        role_state.tenure if role_state else "",
-    )
+            samples.append(make_sample(context.address_role, (machine,) if is_holder else (), asked_s, answered_s))
+    return tuple(samples)
 
 
 def max_clock_error_s(logs: Iterable[StreamLog]) -> float:
