@@ -1,15 +1,17 @@
-"""Commands that list the drills and run one."""
+"""The ``drill`` commands: list the drills, run one or a suite of them, and test the cluster under load."""
 
 from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, SeedOption
+from holdfast.cli.common import AppOption, FileOption, SeedOption
 from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
 from holdfast.design.design import to_json_data
 from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported_faults
+from holdfast.drills.record import worst
 from holdfast.drills.record_json import as_json
-from holdfast.views.report.terminal import drill_summary_lines
+from holdfast.model.errors import UsageError
+from holdfast.views.report.terminal import drill_summary_lines, proof_table_lines
 from holdfast.views.terminal import say
 from holdfast.workflows.clusters import CLUSTER_FILE, open_design
 from holdfast.workflows.drill_environment import environment_of
@@ -19,7 +21,11 @@ from holdfast.workflows.drill_suite import (
     exit_code_for,
     find_scenario,
     run_single_drill,
+    run_suite,
 )
+from holdfast.workflows.load import LoadOptions, run_load_test
+
+DEFAULT_DURATION_S = 60.0
 
 
 def drill_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
@@ -55,3 +61,60 @@ def drill_run(
     emit(output, as_json(record), drill_summary_lines(record))
     say(f"full results: {folder}")
     raise typer.Exit(exit_code_for(record.verdict))
+
+
+def drill_prove(
+    file: FileOption = CLUSTER_FILE,
+    full: Annotated[bool, typer.Option("--full/--fast", help="Every drill, or the dozen that matter most.")] = False,
+    only: Annotated[list[str] | None, typer.Option("--only", help="Only these drills. May be repeated.")] = None,
+    seed: SeedOption = None,
+    output: OutputOption = Format.TEXT,
+    yes: YesOption = False,
+) -> None:
+    """Run the standard suite of drills and write the report: Markdown, one HTML page, JUnit, JSON."""
+    design = open_design(file)
+    selected = tuple(find_scenario(design, name) for name in only or ()) or tuple(
+        scenario for scenario in scenarios(design) if full or scenario.fast
+    )
+    environment = environment_of(file, design)
+    confirm_by_name(environment, yes)
+    name = "full" if full else "fast"
+    proof, folder = run_suite(file, environment, name, selected, choose_seed(seed), output is Format.TEXT)
+    emit(output, as_json(proof), proof_table_lines(proof))
+    say(f"the report: {folder}/report.html (also report.md, junit.xml, proof.json)")
+    raise typer.Exit(exit_code_for(worst(record.verdict for record in proof.drills)))
+
+
+def drill_load(
+    file: FileOption = CLUSTER_FILE,
+    app: AppOption = "",
+    page: Annotated[
+        list[str] | None,
+        typer.Option("--page", help="A page that visitors read, such as /search?q=tea. May be repeated."),
+    ] = None,
+    within_s: Annotated[float, typer.Option("--within", min=0.05, help="Seconds an answer may take.")] = 0.5,
+    failures: Annotated[
+        bool, typer.Option("--failures", help="Repeat the measurement with each host down in turn.")
+    ] = False,
+    rate_per_s: Annotated[
+        float | None,
+        typer.Option("--rate", min=0.1, help="Hold this many requests a second instead, and count failures."),
+    ] = None,
+    duration_s: Annotated[
+        float | None,
+        typer.Option("--for", min=1, help=f"Seconds for which --rate is held; {DEFAULT_DURATION_S:g} unless given."),
+    ] = None,
+    output: OutputOption = Format.TEXT,
+    yes: YesOption = False,
+) -> None:
+    """Raise the number of visitors until they wait too long; report how many are served, and the bottleneck.
+
+    The test stops as soon as responses are too slow. With --rate it continues, even while a server dies or an apply
+    runs. If the application is the sample shop, the visitors also place orders.
+    """
+    if rate_per_s and failures:
+        raise UsageError("--rate and --failures cannot be combined: with --rate, cause the failure yourself")
+    if duration_s and not rate_per_s:
+        raise UsageError("--for sets how long a rate is held, so it needs --rate")
+    options = LoadOptions(app, tuple(page or ()), within_s, failures, rate_per_s, duration_s or DEFAULT_DURATION_S)
+    emit(output, *run_load_test(file, options, yes))

@@ -1,4 +1,4 @@
-"""The ``secret`` commands. An application's secrets are stored only in the vault, and are never listed."""
+"""The ``secret`` commands: applications' secrets, the rotation of the cluster's own, and the recovery key."""
 
 import re
 import sys
@@ -8,12 +8,15 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import AppOption, FileOption
-from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.cli.common import AppOption, FileOption, TimeoutOption
+from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
 from holdfast.model.errors import UsageError
 from holdfast.model.parts import operator_secret
-from holdfast.views.terminal import say
-from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design, resolve_application
+from holdfast.runner import gate
+from holdfast.runner.errors import RunError
+from holdfast.views.terminal import say, stdout_console
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster, open_design, resolve_application
+from holdfast.workflows.rotate import rotate_secrets
 
 NameArgument = Annotated[str, typer.Argument(help="The variable, in capital letters.")]
 APPLY_HINT = "holdfast apply rolls it out to the servers, one at a time"
@@ -51,13 +54,41 @@ def secret_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.T
 
 def _store_secret(file: Path, app: str, name: str, value: str) -> str:
     """Store a secret in the vault, or remove it if ``value`` is "". Return the layer's name. Raises UsageError."""
-    design = open_design(file)
-    layer = resolve_application(file, design.spec, app)
+    cluster = open_cluster(file)
+    layer = resolve_application(file, cluster.design.spec, app)
     if not re.fullmatch("[A-Z_][A-Z0-9_]*", name):
         raise UsageError(
             f"{name!r} is not a valid variable name: use capital letters, digits and _, as in STRIPE_KEY"
         )
-    vault = cluster_of(file, design).vault
-    vault.set_operator_secret(operator_secret(layer, name).name, value)
-    vault.save()
+    cluster.vault.set_operator_secret(operator_secret(layer, name).name, value)
+    cluster.vault.save()
     return layer
+
+
+def secret_rotate(
+    keep_recovery_key: Annotated[
+        bool, typer.Option("--keep-recovery-key", help="Keep the recovery key. Never use this after a theft.")
+    ] = False,
+    file: FileOption = CLUSTER_FILE,
+    yes: YesOption = False,
+    timeout_s: TimeoutOption = gate.TIMEOUT_S,
+) -> None:
+    """Replace the generated passwords, all certificates, their CAs and the recovery key while the cluster serves.
+
+    Every host must answer. After an interruption, run it again from any computer. It names the secrets that it cannot
+    replace. If a laptop was stolen, first remove its key from ssh.operators and apply.
+    """
+    rotate_secrets(file, keep_recovery_key, yes, timeout_s)
+
+
+def secret_recovery_key(file: FileOption = CLUSTER_FILE) -> None:
+    """Print the recovery key. Write it on paper: you need it to manage the cluster from another computer."""
+    vault = open_cluster(file).vault
+    if vault.is_new:
+        raise RunError(f"{vault.path} does not exist: the first apply creates the key")
+    recovery_key = vault.recovery_key
+    stdout_console.print(recovery_key, markup=False, highlight=False)
+    if vault.has_unsaved_changes:
+        # The key was just generated, because an older version set this cluster up.
+        vault.save()
+        say("the servers' state is not encrypted with this key yet: run holdfast apply")
