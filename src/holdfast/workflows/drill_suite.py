@@ -6,11 +6,10 @@ import platform
 import random
 import sys
 import time
-from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from collections.abc import Iterable
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
 from holdfast import __version__
 from holdfast.design.design import Design
@@ -19,6 +18,7 @@ from holdfast.drills.drill import DrillError, run_drill
 from holdfast.drills.environment import Environment, find_obstacle
 from holdfast.drills.faults.catalogue import scenarios, unsupported_faults
 from holdfast.drills.judgement import build_record
+from holdfast.drills.raw_data import DrillRun
 from holdfast.drills.record import DrillRecord, Proof, Unsupported, Verdict
 from holdfast.drills.record_json import as_json
 from holdfast.drills.scenario import Scenario, derive_drill_seed
@@ -38,14 +38,20 @@ INTERRUPT_MESSAGE = (
     "the drill's faults are undone, at the latest by their timers; check the cluster with holdfast status"
 )
 
+# Every report states what it does not prove.
+LIMITS = (
+    "A lab's machines share one kernel, clock and disk. A power cut loses what was not flushed, but tears no sector.",
+    "Testing shows the presence of faults, never their absence.",
+)
+
 
 def run_single_drill(file: Path, environment: Environment, scenario: Scenario, seed: int) -> tuple[DrillRecord, Path]:
     """Run one drill. Return its record and the folder of its full results. Raises RunError."""
     if reason := find_obstacle(scenario, environment):
         raise RunError(f"{scenario.name}: {reason}")
+    proof = _make_empty_proof(environment, "drill", seed, _format_drill_command(file, scenario, seed))
     with record_experiment(file, "drill", environment.design.digest, INTERRUPT_MESSAGE) as run:
-        suite = Suite("drill", file, seed, run)
-        (record,) = asyncio.run(run_drills(environment, suite, (scenario,), ())).drills
+        (record,) = asyncio.run(_run_drills(file, environment, run, proof, [(scenario, seed)], False)).drills
     return record, run.folder
 
 
@@ -78,128 +84,84 @@ def confirm_by_name(
         raise RunError("the name does not match; nothing was done")
 
 
-@dataclass(frozen=True, slots=True)
-class Suite:
-    """A running suite: its name (``drill`` for a single drill), cluster file, seed, and the run that records it."""
-
-    name: str
-    file: Path
-    seed: int
-    run: Run
-    shows_each_drill: bool = False
-
-    def seed_of(self, scenario: Scenario) -> int:
-        """Return the seed of one of its drills."""
-        return self.seed if self.name == "drill" else derive_drill_seed(self.seed, scenario.name)
-
-
-async def run_drills(
+async def _run_drills(
+    file: Path,
     environment: Environment,
-    suite: Suite,
-    drill_scenarios: tuple[Scenario, ...],
-    unsupported_drills: tuple[Unsupported, ...],
+    run: Run,
+    proof: Proof,
+    scenarios_with_seeds: Iterable[tuple[Scenario, int]],
+    shows_each_drill: bool,
 ) -> Proof:
-    """Run drills and return their results. The report is rewritten after each drill, in case the suite is aborted."""
+    """Run drills, and return ``proof`` with their records added. Raises RunError if a drill could not be run.
+
+    The report is rewritten after each drill, in case the suite is aborted.
+    """
     begun_s = time.monotonic()
-    engines = await engine_versions(environment)
-    records: list[DrillRecord] = []
-    proof = _build_proof(environment, suite, engines, 0.0, (), unsupported_drills)
-    for scenario in drill_scenarios:
-        records.append(await _run_and_record(environment, suite, scenario))
-        if suite.shows_each_drill:
-            show(drill_summary_lines(records[-1]))
-        proof = _build_proof(
-            environment, suite, engines, time.monotonic() - begun_s, tuple(records), unsupported_drills
-        )
-        _write_proof(suite.run, proof)
+    proof = replace(proof, engines=await engine_versions(environment))
+    for scenario, seed in scenarios_with_seeds:
+        started_at = _now()
+        environment.say(f"drill {scenario.name}: {scenario.title}")
+        try:
+            drill = await run_drill(environment, scenario, seed)
+        except DrillError as error:
+            raise RunError(str(error)) from error
+        record = build_record(drill, environment.design, started_at, _format_drill_command(file, scenario, seed))
+        _save_drill(run.folder / scenario.name, record, drill)
+        if shows_each_drill:
+            show(drill_summary_lines(record))
+        proof = replace(proof, drills=(*proof.drills, record), length_s=time.monotonic() - begun_s)
+        run.write(RESULT_FILES["prove"], as_json(proof))
+        run.write_text("report.md", render_markdown(proof))
+        run.write_text("report.html", render_html(proof))
+        run.write_text("junit.xml", render_junit(proof))
     return proof
 
 
-async def _run_and_record(environment: Environment, suite: Suite, scenario: Scenario) -> DrillRecord:
-    """Run one drill and save its record, journals and histories. Raises RunError if it could not be run."""
-    started_at, seed, folder = _now(), suite.seed_of(scenario), suite.run.folder / scenario.name
-    environment.say(f"drill {scenario.name}: {scenario.title}")
-    try:
-        drill = await run_drill(environment, scenario, seed)
-    except DrillError as error:
-        raise RunError(str(error)) from error
-    record = build_record(
-        drill, environment.design, started_at, f"holdfast drill run {scenario.name} --seed {seed} -f {suite.file}"
-    )
-    _save_record(folder, record, drill.observations.journals)
-    _write_histories(folder / "history.jsonl", drill.loads.histories)
-    return record
+def _format_drill_command(file: Path, scenario: Scenario, seed: int) -> str:
+    return f"holdfast drill run {scenario.name} --seed {seed} -f {file}"
+
+
+def _save_drill(folder: Path, record: DrillRecord, drill: DrillRun) -> None:
+    """Write a drill's record, the members' journals and the clients' requests into a folder."""
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    files.replace(folder.resolve() / "record.json", json.dumps(as_json(record), indent=1) + "\n")
+    (folder / "journals").mkdir(exist_ok=True)
+    for member, text in drill.observations.journals.items():
+        (folder / "journals" / f"{member}.log").write_text(text)
+    with (folder / "history.jsonl").open("w") as history_file:
+        for path, history in drill.loads.histories.items():
+            history_file.writelines(json.dumps(asdict(request) | {"path": path}) + "\n" for request in history)
 
 
 def _now() -> str:
     return datetime.now(UTC).isoformat(timespec="milliseconds")
 
 
-def _save_record(folder: Path, record: DrillRecord, journals: Mapping[str, str]) -> None:
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    files.replace(folder.resolve() / "record.json", json.dumps(as_json(record), indent=1) + "\n")
-    (folder / "journals").mkdir(exist_ok=True)
-    for member, text in journals.items():
-        (folder / "journals" / f"{member}.log").write_text(text)
-
-
-def _write_histories(path: Path, histories: Any) -> None:
-    with path.open("w") as file:
-        for name, history in histories.items():
-            for operation in history:
-                file.write(json.dumps(asdict(operation) | {"path": name}) + "\n")
-
-
-def _build_proof(
-    environment: Environment,
-    suite: Suite,
-    engines: Mapping[str, str],
-    length_s: float,
-    records: tuple[DrillRecord, ...],
-    unsupported_drills: tuple[Unsupported, ...],
-) -> Proof:
+def _make_empty_proof(environment: Environment, suite: str, seed: int, repeat_command: str) -> Proof:
+    """Return the proof of a suite that is about to begin: it describes the setup, and has no drills yet."""
     design, promises = environment.design, environment.design.spec.promises
     location = "a lab of machines on one computer" if environment.hypervisor else "real servers"
-    repeat_command = f"holdfast drill prove --{suite.name} --seed {suite.seed} -f {suite.file}"
-    if suite.name == "drill":
-        repeat_command = records[0].repeat if records else ""
     return Proof(
         cluster=design.spec.name,
         digest=design.digest,
         holdfast=__version__,
-        engines=engines,
-        suite=suite.name,
-        seed=suite.seed,
-        begun=records[0].begun if records else _now(),
-        length_s=length_s,
+        engines={},
+        suite=suite,
+        seed=seed,
+        begun=_now(),
+        length_s=0.0,
         machine=f"{location}; the clients ran on {platform.machine()}, Linux {platform.release()}",
         promises={
             "rto": f"{promises.rto_s:g} s",
             "rpo": f"{promises.rpo_s:g} s",
             "durability": promises.durability.value,
         },
-        drills=records,
-        unsupported=unsupported_drills,
+        drills=(),
+        unsupported=(),
         repeat=repeat_command,
         topology_svg=topology_svg(design),
         limits=LIMITS,
     )
-
-
-LIMITS = (
-    "A lab's machines share one kernel, clock and disk. A power cut loses what was not flushed, but tears no sector.",
-    "Testing shows the presence of faults, never their absence.",
-)
-
-
-def _write_proof(run: Run, proof: Proof) -> None:
-    run.write(RESULT_FILES["prove"], as_json(proof))
-    for name, text in (
-        ("report.md", render_markdown(proof)),
-        ("report.html", render_html(proof)),
-        ("junit.xml", render_junit(proof)),
-    ):
-        run.write_text(name, text)
 
 
 def exit_code_for(verdict: Verdict) -> Exit:
@@ -211,18 +173,14 @@ def run_suite(
     file: Path, environment: Environment, name: str, selected: tuple[Scenario, ...], seed: int, shows_each_drill: bool
 ) -> tuple[Proof, Path]:
     """Run those of the selected drills that are possible here. Return the proof and the folder of its reports."""
-    design = environment.design
-    obstacles = {scenario.name: reason for scenario in selected if (reason := find_obstacle(scenario, environment))}
-    unsupported_drills = (
-        *unsupported_faults(design),
-        *(
-            Unsupported(scenario.name, scenario.title, scenario.codes, obstacles[scenario.name])
-            for scenario in selected
-            if scenario.name in obstacles
-        ),
-    )
-    with record_experiment(file, "prove", design.digest, INTERRUPT_MESSAGE) as run:
-        suite = Suite(name, file, seed, run, shows_each_drill)
-        possible_drills = tuple(scenario for scenario in selected if scenario.name not in obstacles)
-        proof = asyncio.run(run_drills(environment, suite, possible_drills, unsupported_drills))
+    scenarios_with_seeds, unsupported_drills = [], list(unsupported_faults(environment.design))
+    for scenario in selected:
+        if reason := find_obstacle(scenario, environment):
+            unsupported_drills.append(Unsupported(scenario.name, scenario.title, scenario.codes, reason))
+        else:
+            scenarios_with_seeds.append((scenario, derive_drill_seed(seed, scenario.name)))
+    proof = _make_empty_proof(environment, name, seed, f"holdfast drill prove --{name} --seed {seed} -f {file}")
+    proof = replace(proof, unsupported=tuple(unsupported_drills))
+    with record_experiment(file, "prove", environment.design.digest, INTERRUPT_MESSAGE) as run:
+        proof = asyncio.run(_run_drills(file, environment, run, proof, scenarios_with_seeds, shows_each_drill))
     return proof, run.folder
