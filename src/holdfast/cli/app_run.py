@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from holdfast.cli.common import AppOption, FileOption
-from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design, resolve_application
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster, resolve_application
 from holdfast.workflows.remote_command import run_as_application
 
 
@@ -19,8 +19,6 @@ def app_run(
 
     Its output and exit code are those of the command.
     """
-    design = open_design(file)
-    cluster = cluster_of(file, design)
-    layer = resolve_application(file, design.spec, app)
-    exit_code = asyncio.run(run_as_application(cluster, design.member_name_for(layer), tuple(command)))
-    raise typer.Exit(exit_code)
+    cluster = open_cluster(file)
+    component = cluster.design.member_name_for(resolve_application(file, cluster.design.spec, app))
+    raise typer.Exit(asyncio.run(run_as_application(cluster, component, tuple(command))))

@@ -7,7 +7,7 @@ import typer
 
 from holdfast.cli.common import AppOption, FileOption
 from holdfast.model.errors import UsageError
-from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design, resolve_application
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster, resolve_application
 from holdfast.workflows.tunnel import open_tunnel
 
 # The environment variables that give an application the URLs of its database and cache.
@@ -27,8 +27,6 @@ def app_tunnel(
     """
     if what not in URL_VARIABLES:
         raise UsageError(f"{what!r} is neither database nor cache: holdfast app tunnel database -- {what}")
-    design = open_design(file)
-    layer, cluster = resolve_application(file, design.spec, app), cluster_of(file, design)
-    raise typer.Exit(
-        asyncio.run(open_tunnel(cluster, design.member_name_for(layer), URL_VARIABLES[what], command or []))
-    )
+    cluster = open_cluster(file)
+    component = cluster.design.member_name_for(resolve_application(file, cluster.design.spec, app))
+    raise typer.Exit(asyncio.run(open_tunnel(cluster, component, URL_VARIABLES[what], command or [])))

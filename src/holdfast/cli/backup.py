@@ -46,14 +46,10 @@ def backup_check(
     check_results = {"unlisted": unlisted_names, "canaries": [asdict(canary) for canary in canaries]}
     emit(output, _as_json(cluster, backups) | check_results, backups_lines(backups, canaries))
     faults = [
-        f"{entry.database} on {entry.location}: {entry.unrestorable_reason}"
+        f"{entry.database} on {entry.location}: {problem}"
         for entry in backups
-        if entry.unrestorable_reason
-    ]
-    faults += [
-        f"{entry.database} on {entry.location}: {entry.newest_backup_problem}"
-        for entry in backups
-        if entry.newest_backup_problem
+        for problem in (entry.unrestorable_reason, entry.newest_backup_problem)
+        if problem
     ]
     if unlisted_names:
         faults.append(f"no repository lists a backup of: {', '.join(unlisted_names)}. Next: holdfast backup run")

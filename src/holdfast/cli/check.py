@@ -42,11 +42,9 @@ def check(
         data["settings"] = as_json(rows)
         data["members"] = [member.name for member in design.members]
     if failures:
-        site_design = design.at(spec.sites[0].name) if spec.sites else design
-        singles, doubles = (
-            tuple(cost_of(site_design, failure) for failure in list_failures(site_design))
-            for list_failures in (single_failures, double_failures)
-        )
+        site_design = design.at_main_site()
+        singles = [cost_of(site_design, failure) for failure in single_failures(site_design)]
+        doubles = [cost_of(site_design, failure) for failure in double_failures(site_design)]
         data["failures"] = [cost.as_json() for cost in (*singles, *doubles)]
     if output is Format.TEXT and show_all:
         show(explain_lines(rows))

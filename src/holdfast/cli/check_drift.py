@@ -20,13 +20,8 @@ def check_drift(
 ) -> None:
     """Show where servers differ from what Holdfast left there (drift). Exit code 6 when they do."""
     full_plan = asyncio.run(open_cluster(file, without=without).plan())
-    drift = Plan(
-        full_plan.cluster,
-        full_plan.digest,
-        tuple(change for change in full_plan.changes if change.drift),
-        (),
-        full_plan.unreachable,
-    )
+    drifted_changes = tuple(change for change in full_plan.changes if change.drift)
+    drift = Plan(full_plan.cluster, full_plan.digest, drifted_changes, (), full_plan.unreachable)
     emit(output, drift.as_json(), plan_lines(drift, diffs=True))
     if full_plan.unreachable:
         print_error("\n".join(full_plan.unreachable.values()))

@@ -13,7 +13,7 @@ from holdfast.model.errors import Exit
 from holdfast.views.changes import plan_lines
 from holdfast.views.terminal import print_error, say
 from holdfast.workflows.changes import warn_of_unreleased_source
-from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 from holdfast.workflows.preflight import require_preflight_pass
 
 
@@ -32,13 +32,12 @@ def plan(
 
     New hosts get a preflight first. Exit code 7 when it refuses one, 3 when a host does not answer.
     """
-    design = open_design(file)
-    cluster = cluster_of(file, design, without=without)
+    cluster = open_cluster(file, without=without)
     cluster_plan = asyncio.run(cluster.plan())
     if not cluster_plan.unreachable:
         require_preflight_pass(cluster, cluster_plan)
     emit(output, cluster_plan.as_json(), plan_lines(cluster_plan, diffs, verbose))
-    warn_of_unreleased_source(file, design.spec)
+    warn_of_unreleased_source(file, cluster.design.spec)
     if cluster_plan.unreachable:
         print_error("\n".join(cluster_plan.unreachable.values()))
         if save is not None:

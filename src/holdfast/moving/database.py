@@ -66,7 +66,7 @@ class Database:
 
 def has_database(design: Design, application: str) -> bool:
     """Return whether a layer uses a database."""
-    context = design.contexts[design.members_of(design.member_name_for(application))[0]]
+    context = design.context_of(design.member_name_for(application))
     return bool(context.bindings_of(SqlTerms) and context.bindings_of(LocalSqlTerms))
 
 

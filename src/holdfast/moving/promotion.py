@@ -75,21 +75,12 @@ def list_changes(listing: Listing, paths: Sequence[str] = ()) -> tuple[Change, .
     """Return the changed files, sorted by name. If ``paths`` are given, include only files below them."""
     differences, absent = [], ("", 0)
     for name in sorted(listing.baseline.keys() | listing.current.keys()):
-        (old_digest, _), (new_digest, size_bytes) = (
-            listing.baseline.get(name, absent),
-            listing.current.get(name, absent),
-        )
+        old_digest, _ = listing.baseline.get(name, absent)
+        new_digest, size_bytes = listing.current.get(name, absent)
         is_wanted = not paths or any(map(PurePosixPath(name).is_relative_to, paths))
         if old_digest != new_digest and is_wanted and not _RUNTIME_FILES.search(name):
-            differences.append(
-                Change(
-                    name,
-                    old_digest,
-                    new_digest,
-                    size_bytes,
-                    _find_exclusion_reason(name, (old_digest, new_digest), size_bytes),
-                )
-            )
+            exclusion_reason = _find_exclusion_reason(name, (old_digest, new_digest), size_bytes)
+            differences.append(Change(name, old_digest, new_digest, size_bytes, exclusion_reason))
     return tuple(differences)
 
 
@@ -176,11 +167,8 @@ def apply_changes(source: Path, changes: Sequence[Change], folder: Path) -> None
     for change in sorted(changes, key=lambda change: bool(change.new_digest)):
         path = source / change.name
         if change.new_digest:
-            files.replace(
-                path,
-                (folder / change.new_digest).read_bytes(),
-                path.stat().st_mode & 0o777 if path.exists() else 0o644,
-            )
+            mode = path.stat().st_mode & 0o777 if path.exists() else 0o644
+            files.replace(path, (folder / change.new_digest).read_bytes(), mode)
         elif path.is_file():
             files.remove(path)
             for ancestor in (parent for parent in path.parents if source in parent.parents):

@@ -51,10 +51,7 @@ def take_backups(cluster: Cluster, yes: bool) -> None:
 def run_restore_tests(cluster: Cluster, yes: bool) -> None:
     """Test a restore of each database at the site in charge, after confirmation. Raises RunError."""
     active_design = cluster.design.at(site_in_charge(cluster))
-    readings = {
-        member: reading
-        for member, reading in asyncio.run(cluster.status()).members
-        if member in active_design.contexts
-    }
+    status = asyncio.run(cluster.status())
+    readings = {member: reading for member, reading in status.members if member in active_design.contexts}
     operation = plan_restore_tests(active_design, datetime.now(UTC), readings)
     show_and_perform(cluster, operation, yes)

@@ -31,11 +31,9 @@ def summarize_file(file: Path, design: Design) -> None:
 
 def collect_findings(file: Path, design: Design) -> tuple[Finding, ...]:
     """Return every weakness of a cluster file and its applications."""
-    spec = design.spec
-    site_design = design.at(spec.sites[0].name) if spec.sites else design
     return (
-        *weaknesses(file, spec),
-        *failure_findings(site_design),
+        *weaknesses(file, design.spec),
+        *failure_findings(design.at_main_site()),
         *site_findings(design),
         *source_findings(file, design),
     )

@@ -1,7 +1,8 @@
 """Open the cluster of a cluster file: its design, its state folder, and the connections to its hosts."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import cache
 from ipaddress import IPv4Address
@@ -127,6 +128,15 @@ async def connect(address: Address) -> Wire:
     from holdfast.wire import ssh
 
     return await ssh.connect(address)
+
+
+@asynccontextmanager
+async def closing_wire(wire: Wire) -> AsyncIterator[Wire]:
+    """Yield a connection, and close it when the block ends."""
+    try:
+        yield wire
+    finally:
+        await wire.close()
 
 
 def state_folder(file: Path) -> Path:

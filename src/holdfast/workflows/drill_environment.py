@@ -23,7 +23,7 @@ from holdfast.views.terminal import on_interrupt
 from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
 from holdfast.wire.ssh import connect
-from holdfast.workflows.clusters import address_of, authority_file, is_lab, refuse_real_addresses
+from holdfast.workflows.clusters import address_of, authority_file, closing_wire, is_lab, refuse_real_addresses
 from holdfast.workflows.drill_maintenance import maintenance_of
 from holdfast.workflows.lab import lab_of
 
@@ -96,11 +96,8 @@ async def engine_versions(environment: Environment) -> dict[str, str]:
     packages = environment.design.packages()
     versions: dict[str, str] = {}
     for host in environment.design.spec.hosts:
-        wire = await environment.connect(host.name)
-        try:
+        async with closing_wire(await environment.connect(host.name)) as wire:
             result = await wire.run(("dpkg-query", "-W", "-f", "${Package} ${Version}\\n", *packages))
-        finally:
-            await wire.close()
         # Packages missing on this host only cause errors on stderr; another host may have them.
         versions |= dict(line.split(" ", 1) for line in result.stdout.splitlines() if line.partition(" ")[2])
     return dict(sorted(versions.items()))

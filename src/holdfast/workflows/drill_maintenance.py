@@ -6,6 +6,7 @@ brings the live release back, however the drill has ended.
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -16,7 +17,6 @@ from holdfast.drills.faults.targets import is_additional_layer, members_offering
 from holdfast.drills.maintenance import ChangeCallback, Maintenance
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SITE_FAILOVER, SITE_SWITCH, SWITCHOVER
 from holdfast.model.event import Event
-from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File
 from holdfast.model.recipe import release_name, split_release_name
 from holdfast.runner.cluster import Cluster
@@ -26,7 +26,7 @@ from holdfast.runner.operation import make_switchover_operation
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
 from holdfast.runner.site_switch import find_site_in_charge, find_term_keepers, plan_site_switch
-from holdfast.workflows.clusters import cluster_of
+from holdfast.workflows.clusters import closing_wire, cluster_of
 
 # The bad release can never start, so a longer wait is pointless.
 BAD_RELEASE_TIMEOUT_S = 15.0
@@ -41,12 +41,9 @@ def maintenance_of(file: Path, design: Design) -> Mapping[str, Maintenance]:
     """Return the maintenance actions that this cluster supports during a drill, by name."""
     application = _ApplicationMaintenance(file, design)
     actions: dict[str, Maintenance] = {}
-    if sql_members := tuple(
-        member for member in members_offering(design, "sql") if not is_additional_layer(design, member.component)
-    ):
-        actions[SWITCHOVER] = Maintenance(
-            lambda on_start: _switch_over(_with_start_callback(cluster_of(file, design), on_start), sql_members)
-        )
+    databases = (member.component for member in members_offering(design, "sql"))
+    if database := next((name for name in databases if not is_additional_layer(design, name)), ""):
+        actions[SWITCHOVER] = Maintenance(partial(_switch_over, file, design, database))
     if design.spec.sources:
         actions[RELEASE] = Maintenance(application.release, application.repair)
         actions[BAD_RELEASE] = Maintenance(application.release_broken_version, application.repair)
@@ -102,20 +99,17 @@ class _ApplicationMaintenance:
     async def release(self, on_start: ChangeCallback) -> str:
         """Release the live version plus a marker file: the same application with a new digest."""
         await self._require_applied()
-        await self._apply_design(
-            self._design_with_sources(self._unpack_with_marker), RESTART_TIMEOUT_S, "release", on_start
-        )
+        await self._apply_design(self._design_with_sources(self._unpack_with_marker), "release", on_start)
         return "the same application, released once more"
 
     async def release_broken_version(self, on_start: ChangeCallback) -> str:
         """Release a version that lacks the application. Raises RunError if it passes the health gate nevertheless."""
         await self._require_applied()
         try:
-            await self._apply_design(
-                self._design_with_sources(_write_truncated_build), BAD_RELEASE_TIMEOUT_S, "release", on_start
-            )
+            broken_design = self._design_with_sources(_write_truncated_build)
+            await self._apply_design(broken_design, "release", on_start, BAD_RELEASE_TIMEOUT_S)
         except GateError as error:
-            await self._apply_design(self.design, RESTART_TIMEOUT_S, "rollback")
+            await self._apply_design(self.design, "rollback")
             return f"refused ({str(error).splitlines()[0]}), and the version before came back by itself"
         raise RunError("a version without the application became healthy: its health check proves nothing")
 
@@ -124,19 +118,16 @@ class _ApplicationMaintenance:
         await self._require_applied()
         connect = cluster_of(self.file, self.design).connect
         for host, path in self.unit_files().items():
-            wire = await connect(host)
-            try:
+            async with closing_wire(await connect(host)) as wire:
                 result = await wire.run(("tee", "--append", path), DRIFT_COMMENT)
-            finally:
-                await wire.close()
             if result.exit_code:
                 raise RunError(f"{host}: {path} could not be changed: {result.stderr.strip()}")
-        await self._apply_design(self.design, RESTART_TIMEOUT_S, "apply", on_start)
+        await self._apply_design(self.design, "apply", on_start)
         return f"a changed file on {', '.join(self.unit_files())} was repaired"
 
     async def repair(self) -> None:
         """Apply the original design again and drop the drill's releases. Raises RunError."""
-        await self._apply_design(self.design, RESTART_TIMEOUT_S, "apply")
+        await self._apply_design(self.design, "apply")
         Releases.beside(self.file).prune()
 
     def unit_files(self) -> dict[str, str]:
@@ -151,22 +142,15 @@ class _ApplicationMaintenance:
         }
 
     async def _require_applied(self) -> None:
-        plan = await self._plan(self.design, RESTART_TIMEOUT_S)
-        if not plan.is_empty:
+        if not (await _make_complete_plan(cluster_of(self.file, self.design))).is_empty:
             raise RunError("there are other changes to make first: holdfast apply")
 
-    async def _plan(self, design: Design, gate_timeout_s: float) -> Plan:
-        plan = await cluster_of(self.file, design, gate_timeout_s).plan()
-        if plan.unreachable:
-            raise RunError("; ".join(plan.unreachable.values()))
-        return plan
-
     async def _apply_design(
-        self, design: Design, gate_timeout_s: float, verb: str, on_start: ChangeCallback = lambda: None
+        self, design: Design, verb: str, on_start: ChangeCallback = lambda: None, timeout_s: float = RESTART_TIMEOUT_S
     ) -> None:
-        plan = await self._plan(design, gate_timeout_s)
+        plan = await _make_complete_plan(cluster_of(self.file, design, timeout_s))
         if not plan.is_empty:
-            await _with_start_callback(cluster_of(self.file, design, gate_timeout_s), on_start).apply(plan, verb)
+            await _with_start_callback(cluster_of(self.file, design, timeout_s), on_start).apply(plan, verb)
 
     def _design_with_sources(self, populate: Callable[[str, Path], None]) -> Design:
         """Return the design with each source replaced by the files that ``populate`` writes into a folder."""
@@ -190,6 +174,14 @@ class _ApplicationMaintenance:
         (folder / MARKER_FILE).write_text(GOOD_RELEASE_TEXT)
 
 
+async def _make_complete_plan(cluster: Cluster) -> Plan:
+    """Return a cluster's plan. Raises RunError if a host did not answer."""
+    plan = await cluster.plan()
+    if plan.unreachable:
+        raise RunError("; ".join(plan.unreachable.values()))
+    return plan
+
+
 def _with_start_callback(cluster: Cluster, on_start: ChangeCallback) -> Cluster:
     """Return a copy of the cluster that calls ``on_start`` on every event, to signal that the change has begun."""
 
@@ -200,13 +192,11 @@ def _with_start_callback(cluster: Cluster, on_start: ChangeCallback) -> Cluster:
     return replace(cluster, on_event=tell)
 
 
-async def _switch_over(cluster: Cluster, members: tuple[Member, ...]) -> None:
-    design = cluster.design
+async def _switch_over(file: Path, design: Design, component: str, on_start: ChangeCallback) -> None:
+    cluster = _with_start_callback(cluster_of(file, design), on_start)
     site = find_site_in_charge(await cluster.observe(find_term_keepers(design))) if design.spec.sites else ""
-    site_members = design.at(site).members_of(members[0].component)
-    await cluster.carry_out(
-        make_switchover_operation(design, members[0].component, "", await cluster.observe(site_members))
-    )
+    readings = await cluster.observe(design.at(site).members_of(component))
+    await cluster.carry_out(make_switchover_operation(design, component, "", readings))
 
 
 def _write_truncated_build(_digest: str, folder: Path) -> None:

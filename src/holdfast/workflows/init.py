@@ -50,12 +50,8 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
     if (is_user_file and given_servers) or (file.exists() and not answers):
         raise KnownError(f"{file} already exists and was not changed. Next: holdfast check")
     if not answers:
-        _write_cluster_file(
-            file,
-            first_file(cluster_name(file), given_servers or lab_servers(MIN_SERVERS)),
-            DEFAULT_ANSWERS,
-            given_servers,
-        )
+        text = first_file(cluster_name(file), given_servers or lab_servers(MIN_SERVERS))
+        _write_cluster_file(file, text, DEFAULT_ANSWERS, given_servers)
         return True
     _save_answers(file, answers)
     if is_user_file:

@@ -47,11 +47,9 @@ def find_mails(cluster: Cluster, file: Path, ids: Sequence[str], app: str, held_
 
 def act_on_mails(cluster: Cluster, verb: str, mails: Sequence[HostMail]) -> str:
     """Have the relays show, retry or drop mails, and return their output. Raises RunError."""
-    return (
-        ask_relays(cluster, lambda relays: relays.run_on_mails(verb, mails), {host for host, _ in mails})
-        if mails
-        else ""
-    )
+    if not mails:
+        return ""
+    return ask_relays(cluster, lambda relays: relays.run_on_mails(verb, mails), {host for host, _ in mails})
 
 
 def ask_relays(cluster: Cluster, query: Callable[[Relays], Awaitable[T]], only_hosts: Container[str] = ()) -> T:

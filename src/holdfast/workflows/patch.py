@@ -129,11 +129,8 @@ async def _plan_patches(
             raise RunError(
                 "\n".join([*(f"{host}: {reason}" for host, reason in failures.items()), "nothing was changed"])
             )
-        if unknown_names := [
-            name
-            for name in names
-            if all(name in host_updates.absent_packages for host_updates in updates_by_host.values())
-        ]:
+        absent_by_host = [host_updates.absent_packages for host_updates in updates_by_host.values()]
+        if unknown_names := [name for name in names if all(name in absent for absent in absent_by_host)]:
             raise UsageError(f"no host has a package called {', '.join(unknown_names)}; nothing was changed")
         return patching.plan_patch_steps(
             cluster.design, updates_by_host, await observe(cluster.design, fleet), patch_order

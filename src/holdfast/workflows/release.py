@@ -151,13 +151,12 @@ def _purge_cache(cluster: Cluster, layer: str) -> None:
 async def _describe_migration_stall(cluster: Cluster, layer: str) -> str:
     """Describe how long an application's migration would block all writes; "" if its database blocks none."""
     design = cluster.design
-    for binding in design.contexts[design.members_of(design.member_name_for(layer))[0]].bindings_of(SqlTerms)[:1]:
+    for binding in design.context_of(design.member_name_for(layer)).bindings_of(SqlTerms)[:1]:
         if make_probe := design.components[binding.server.component].diagnostics.migration_stall:
             probe = make_probe(binding.need.account)
             async with cluster.connected() as fleet:
-                return probe.read(
-                    await fleet.wires[binding.host.name].run(probe.argv, timeout_s=probe.timeout_s)
-                ).reason
+                output = await fleet.wires[binding.host.name].run(probe.argv, timeout_s=probe.timeout_s)
+            return probe.read(output).reason
     return ""
 
 

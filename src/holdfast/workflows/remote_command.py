@@ -14,6 +14,7 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.views.terminal import show_plain, strip_control_chars
 from holdfast.wire.base import Wire, WireError, single_chunk
+from holdfast.workflows.clusters import closing_wire
 
 # Arguments: a marker, then the command. Prints the merged stdout and stderr, then the marker with the exit code.
 EXIT_CODE_SCRIPT = 'mark=$1; shift; "$@" 2>&1; printf "\\n%s%s\\n" "$mark" "$?"'
@@ -27,20 +28,16 @@ async def connect_to_application(cluster: Cluster, component: str) -> AsyncItera
     Yields the connection, and a function that wraps an argv so that it runs in the application's environment.
     """
     reasons, wrap_command = [], cluster.design.components[component].releases.command
-    for member in (
-        candidate
-        for candidate in cluster.design.members_of(component)
-        if candidate.host not in cluster.excluded_hosts
-    ):
+    for member in cluster.design.members_of(component):
+        if member.host in cluster.excluded_hosts:
+            continue
         try:
             wire = await cluster.connect(member.host)
         except WireError as error:
             reasons.append(str(error))
             continue
-        try:
+        async with closing_wire(wire):
             yield wire, partial(wrap_command, cluster.design.contexts[member]) if wrap_command else tuple
-        finally:
-            await wire.close()
         return
     raise RunError("\n".join(reasons))
 
@@ -114,13 +111,9 @@ async def _run_on_host(cluster: Cluster, host: str, command: Sequence[str], prin
                 show_plain(f"{host}: {line}")
 
     try:
-        wire = await cluster.connect(host)
-        try:
-            code = await stream_command(wire, command, on_output)
-        finally:
-            await wire.close()
+        async with closing_wire(await cluster.connect(host)) as wire:
+            exit_code = await stream_command(wire, command, on_output)
     except WireError as error:
         return HostResult(host, None, output_lines, str(error))
-    return HostResult(
-        host, code, output_lines, "" if code is not None else f"{host}: the command ended without an exit code"
-    )
+    reason = f"{host}: the command ended without an exit code" if exit_code is None else ""
+    return HostResult(host, exit_code, output_lines, reason)

@@ -27,8 +27,7 @@ from holdfast.runner.operation import (
     refuse_changed_leader,
 )
 from holdfast.runner.restore_releases import KEEP_RELEASE_FLAG, release_steps
-from holdfast.views.changes import step_lines
-from holdfast.views.terminal import say, show
+from holdfast.views.terminal import say
 from holdfast.wire.ssh import format_ssh_command
 from holdfast.workflows.changes import perform, show_and_confirm, show_and_perform
 from holdfast.workflows.clusters import address_of
@@ -74,13 +73,9 @@ def restore_layer(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
 def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
     """Restore all data of a layer, one database or table, or a separate copy."""
     layer, target_spec, keep_release = options.layer, options.target_spec, options.keep_release
-    command_args = (
-        "restore",
-        "--layer",
-        layer,
-        *options.target_args,
-        *((KEEP_RELEASE_FLAG,) if keep_release else ()),
-    )
+    command_args = ["restore", "--layer", layer, *options.target_args]
+    if keep_release:
+        command_args.append(KEEP_RELEASE_FLAG)
     design, engine = cluster.design, _find_recovery_engine(cluster.design, layer)
     if other_layers := [
         other.name for other in design.spec.of_kind("database") if design.member_name_for(other.name) != engine
@@ -116,7 +111,7 @@ def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
         design, engine, shlex.join(command_args), targets, readings, cluster.excluded_hosts, match_steps
     )
     if guarantees := design.components[engine].rules.guarantees:
-        engine_guarantees = guarantees(design.spec, design.contexts[design.members_of(engine)[0]].layer)
+        engine_guarantees = guarantees(design.spec, design.context_of(engine).layer)
         for limit in engine_guarantees.describe_missing(Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK):
             say(limit)
     say(describe_consequence(target, layer))
@@ -178,8 +173,7 @@ def _restore_beside(
         cluster.design, engine, target, datetime.now(UTC), readings, cluster.excluded_hosts
     )
     say(f"the copy is of {describe_recovery_target(target)}")
-    show(step_lines(copy_plan.task))
-    perform(cluster, Operation(command, (copy_plan.task,)), yes)
+    show_and_perform(cluster, Operation(command, (copy_plan.task,)), yes)
     address = address_of(cluster.file, cluster.design.spec, copy_plan.task.member.host)
     say(f"done: the copy is running. Connect to it with\n  {format_ssh_command(address, copy_plan.open_argv)}")
 
@@ -275,19 +269,13 @@ def refuse_irreversible(repositories: list[BackupListing]) -> None:
 
 def describe_consequence(target: RecoveryTarget, layer: str) -> str:
     """Describe the recovery target, and the writes that restoring to it removes."""
-    prefix = (
-        f"continuing the restore begun at {format_local_and_utc(target.restore_started_at)}: "
-        if target.restore_started_at
-        else ""
-    )
-    summary = f"{prefix}{layer} goes back to {describe_recovery_target(target)}"
+    summary = f"{layer} goes back to {describe_recovery_target(target)}"
+    if target.restore_started_at:
+        summary = f"continuing the restore begun at {format_local_and_utc(target.restore_started_at)}: {summary}"
     if target.at is None:
         return summary
-    age = datetime.now(UTC) - target.at
-    return (
-        f"{summary}\n"
-        f"what was written since then ({_format_duration(age.total_seconds())}) will be removed; the backups keep it"
-    )
+    age = _format_duration((datetime.now(UTC) - target.at).total_seconds())
+    return f"{summary}\nwhat was written since then ({age}) will be removed; the backups keep it"
 
 
 def describe_recovery_target(target: RecoveryTarget) -> str:

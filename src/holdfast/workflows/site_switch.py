@@ -35,24 +35,19 @@ def switch_site(cluster: Cluster, new_site: str, other_site_lost: bool, yes: boo
         )
     readings = asyncio.run(cluster.observe(find_term_keepers(design)))
     unreachable_hosts = frozenset(member.host for member, reading in readings.items() if reading.facts == UNREACHABLE)
-    milestones = {
-        f"gave up on {', '.join(sorted(unreachable_hosts))}"
-        if unreachable_hosts
-        else "all hosts answered": time.monotonic()
-    }
+    first_milestone = (
+        f"gave up on {', '.join(sorted(unreachable_hosts))}" if unreachable_hosts else "all hosts answered"
+    )
+    milestones = {first_milestone: time.monotonic()}
     operation = plan_site_switch(
         design, new_site, other_site_lost, readings, lambda name: milestones.setdefault(name, time.monotonic())
     )
     show_and_perform(replace(cluster, excluded_hosts=unreachable_hosts), operation, yes)
-    say(
-        "since the command began: "
-        + "; ".join(f"{at_s - started_s:.1f} s {name}" for name, at_s in milestones.items())
-    )
+    timings = "; ".join(f"{at_s - started_s:.1f} s {name}" for name, at_s in milestones.items())
+    say(f"since the command began: {timings}")
     if build_backup_start_commands(site_design := design.at(new_site)):
-        delayed_hosts = asyncio.run(start_backups(site_design, cluster.connect, unreachable_hosts))
-        say(
-            f"backups on {', '.join(delayed_hosts)} wait for their timers"
-            if delayed_hosts
-            else f"backups have started at {new_site}"
-        )
+        if delayed_hosts := asyncio.run(start_backups(site_design, cluster.connect, unreachable_hosts)):
+            say(f"backups on {', '.join(delayed_hosts)} wait for their timers")
+        else:
+            say(f"backups have started at {new_site}")
         say("the earliest recovery target after the switch is the end of the first backup: see holdfast backup list")

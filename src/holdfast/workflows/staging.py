@@ -37,7 +37,7 @@ from holdfast.views.staging import change_lines
 from holdfast.views.terminal import confirm, on_interrupt, say, show
 from holdfast.wire.base import Wire, single_chunk
 from holdfast.workflows.changes import perform, release_argument, require_all_hosts
-from holdfast.workflows.clusters import authority_file, cluster_of, open_cluster, resolve_application
+from holdfast.workflows.clusters import authority_file, closing_wire, cluster_of, open_cluster, resolve_application
 from holdfast.workflows.release import release_source
 from holdfast.workflows.restore import refuse_target_outside_backups, refuse_unfinished_restore
 
@@ -85,12 +85,8 @@ def promote_staging(file: Path, app: str, paths: Sequence[str], yes: bool, timeo
     has_finish_step = bool(recipe and recipe.finish)
     conflicts = list(promotion.find_conflicts(folder, accepted_changes, private_files(file, spec), has_finish_step))
     if conflicts:
-        remedy = "name the paths that you want, or make a new copy"
-        raise RunError(
-            "\n  ".join(
-                (f"these changes conflict with {source.path}, so nothing was promoted; {remedy}:", *conflicts)
-            )
-        )
+        problem = f"these changes conflict with {source.path}, so nothing was promoted"
+        raise RunError("\n  ".join((f"{problem}; name the paths that you want, or make a new copy:", *conflicts)))
     promotion.require_free_space(folder, accepted_changes)
     if release_of(file, spec, source) != source.digest:
         say(f"{source.path} differs from the live release already: those changes are released, too")
@@ -118,7 +114,7 @@ def remove_staging(file: Path, app: str, yes: bool) -> None:
         asyncio.run(_run_on_all_hosts(cluster, command, tasks.halt_command(layer)))
         # There is no mail relay to ask if the copy's host is gone, or was never set up.
         with suppress(RunError):
-            asyncio.run(_drop_mail(cluster_of(file, make_design(spec)), layer))
+            asyncio.run(_drop_mail(cluster_of(file, make_design(spec)), StagingNames(layer).layer))
         perform(cluster, Operation(command, (plan,)), yes=True)
         asyncio.run(_run_on_all_hosts(cluster, command, tasks.purge_command(layer)))
     say(f"done: {layer.name} has no staging copy")
@@ -152,9 +148,7 @@ def _choose_host_and_dump(cluster: Cluster, layer: Layer) -> tuple[str, tuple[st
     design, old_staging = cluster.design, cluster.design.spec.stagings.get(layer.name)
     readings = asyncio.run(cluster.observe(design.members))
     dump_by_host: dict[str, tuple[str, ...]] = dict.fromkeys(layer.hosts, ())
-    for binding in design.contexts[design.members_of(design.member_name_for(layer.name))[0]].bindings_of(SqlTerms)[
-        :1
-    ]:
+    for binding in design.context_of(design.member_name_for(layer.name)).bindings_of(SqlTerms)[:1]:
         engine, database_layer = binding.server.component, design.contexts[binding.server].layer.name
         # A thorough listing makes the leader archive its newest WAL or binlog first.
         refuse_target_outside_backups(
@@ -162,22 +156,17 @@ def _choose_host_and_dump(cluster: Cluster, layer: Layer) -> tuple[str, tuple[st
         )
         target = asyncio.run(cluster.find_recovery_targets(engine, LATEST, readings))[-1]
         refuse_unfinished_restore(target)
-        dump_by_host = {
-            host: argv
-            for host, argv in build_dump_commands(design, engine, target, binding.need.account).items()
-            if host in dump_by_host
-        }
+        dump_commands = build_dump_commands(design, engine, target, binding.need.account)
+        dump_by_host = {host: argv for host, argv in dump_commands.items() if host in layer.hosts}
         if not dump_by_host:
             raise RunError(f"staging needs a host that has both {layer.name} and {database_layer}, and there is none")
     if old_staging and old_staging.host in layer.hosts and old_staging.host not in dump_by_host:
         raise RunError(
             f"{old_staging.host} has the copy, but no database any more: run holdfast staging remove first"
         )
-    host = (
-        old_staging.host
-        if old_staging and old_staging.host in dump_by_host
-        else pick_least_busy_host(design, dump_by_host, readings)
-    )
+    if old_staging and old_staging.host in dump_by_host:
+        return old_staging.host, dump_by_host[old_staging.host]
+    host = pick_least_busy_host(design, dump_by_host, readings)
     return host, dump_by_host[host]
 
 
@@ -242,11 +231,8 @@ async def _run_tool(wire: Wire, layer: Layer, verb: str, stdin: bytes = b"") -> 
 
 async def fetch_listing(cluster: Cluster, layer: Layer, staging: Staging) -> Listing:
     """Return the copy's files, both at the last promotion and now. Raises RunError if the copy is empty."""
-    wire = await cluster.connect(staging.host)
-    try:
+    async with closing_wire(await cluster.connect(staging.host)) as wire:
         listing = promotion.read_listing(await _run_tool(wire, layer, "list"))
-    finally:
-        await wire.close()
     if not listing.baseline:
         raise RunError(f"the copy is empty: holdfast {format_command(cluster.design.spec, layer, 'create')} fills it")
     return listing
@@ -256,29 +242,22 @@ async def _promote_changes(
     cluster: Cluster, layer: Layer, staging: Staging, changes: Sequence[Change], source: Path
 ) -> None:
     """Fetch all changes, write them into the source directory, and then mark them as promoted on the copy."""
-    wire, changes_to_fetch = await cluster.connect(staging.host), [change for change in changes if change.new_digest]
-    lines = wire.lines(
-        StagingNames(layer).tool_command("send"),
-        single_chunk(json.dumps([change.name for change in changes_to_fetch]).encode()),
-    )
-    try:
+    changes_to_fetch = [change for change in changes if change.new_digest]
+    request = json.dumps([change.name for change in changes_to_fetch]).encode()
+    async with closing_wire(await cluster.connect(staging.host)) as wire:
         with TemporaryDirectory(dir=cluster.vault.path.parent) as folder:
-            async with aclosing(lines):
+            async with aclosing(wire.lines(StagingNames(layer).tool_command("send"), single_chunk(request))) as lines:
                 await promotion.receive(lines, changes_to_fetch, Path(folder))
-            # In a thread, so that the connection stays alive.
+            # The files are written in a thread, so that the event loop keeps the connection alive.
             await asyncio.to_thread(promotion.apply_changes, source, changes, Path(folder))
         await _run_tool(wire, layer, "note", promotion.encode_promoted(changes))
-    finally:
-        await wire.close()
 
 
-async def _drop_mail(cluster: Cluster, layer: Layer) -> None:
+async def _drop_mail(cluster: Cluster, staging_layer: str) -> None:
     async with cluster.reachable() as fleet:
         relays = Relays(relay_hosts(cluster.design), fleet)
-        await relays.run_on_mails(
-            "drop",
-            [queued for queued in await relays.list_queued() if queued[1].application == StagingNames(layer).layer],
-        )
+        mails = [(host, mail) for host, mail in await relays.list_queued() if mail.application == staging_layer]
+        await relays.run_on_mails("drop", mails)
 
 
 async def _run_on_all_hosts(cluster: Cluster, command: str, argv: tuple[str, ...]) -> None:

@@ -9,9 +9,8 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.gate import members_in_roles
 from holdfast.runner.lock import locked
 from holdfast.runner.operation import Operation, make_switchover_operation, switchover_command
-from holdfast.views.changes import step_lines
-from holdfast.views.terminal import say, show
-from holdfast.workflows.changes import perform
+from holdfast.views.terminal import say
+from holdfast.workflows.changes import show_and_perform
 from holdfast.workflows.clusters import site_in_charge
 
 
@@ -26,10 +25,8 @@ def switch_over(cluster: Cluster, layer: str, target_host: str, yes: bool) -> No
         site_prefix = site and f"at {site}, which is in charge, "
         raise RunError(f"{site_prefix}{component} does not run on {target_host}; it runs on {', '.join(hosts)}")
     operation = asyncio.run(plan_switchover(cluster, members, target_host))
-    for step in operation.steps:
-        show(step_lines(step))
     if operation.steps:
-        perform(cluster, operation, yes)
+        show_and_perform(cluster, operation, yes)
     leaders = members_in_roles(asyncio.run(cluster.observe(members)), design.components[component].leading.roles)
     say(f"{', '.join(member.name for member in leaders) or 'nobody'} leads now. Next: holdfast status")
 
