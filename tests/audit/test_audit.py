@@ -211,7 +211,7 @@ def test_changes_since_the_last_audit_are_told() -> None:
     former = json.loads(json.dumps(an_audit(FINDING, other).as_json()))
     now = compare_with_previous(an_audit(replace(FINDING, hosts=("a", "c"))), former)
     assert (now.new, now.gone) == ((replace(FINDING, hosts=("c",)),), (other,))
-    silent = compare_with_previous(an_audit(unknown=(IncompleteCheck(SERVERS, "off", ("a",)),)), former)
+    silent = compare_with_previous(replace(an_audit(), unknown=(IncompleteCheck(SERVERS, "off", ("a",)),)), former)
     assert silent.gone == (replace(other, hosts=("b",)),), "of a server that is silent nobody can say that"
     assert compare_with_previous(an_audit(FINDING), {}).former == ""
 
@@ -229,7 +229,8 @@ def test_an_answer_that_is_none_is_refused() -> None:
 
 def test_words_of_a_server_stay_words() -> None:
     evil = "<script>alert(1)</script> | [x](javascript:1) ![i](http://x/) \x1b[31m"
-    audit = an_audit(replace(FINDING, message=evil, evidence=evil), unknown=(IncompleteCheck("x", evil, ("a",)),))
+    audit = an_audit(replace(FINDING, message=evil, evidence=evil))
+    audit = replace(audit, unknown=(IncompleteCheck("x", evil, ("a",)),))
     for made in (audit_page(audit), markdown_to_html([audit_markdown(audit)])):
         assert "<script" not in made
         assert "<a " not in made

@@ -3,20 +3,18 @@
 import json
 import re
 from dataclasses import replace
-from functools import cache
 from io import StringIO
 from types import MappingProxyType
-from typing import Any
 from xml.etree import ElementTree
 
 import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
-from pydantic import TypeAdapter
 from rich.console import Console, RenderableType
 
 from holdfast.drills.record import CheckResult, DrillRecord, Proof, Verdict
 from holdfast.drills.record_json import as_json
+from holdfast.host import records
 from holdfast.views.report.html import render_html
 from holdfast.views.report.junit import render_junit
 from holdfast.views.report.markdown import render_markdown
@@ -55,17 +53,12 @@ def every_form(whole: Proof) -> dict[str, str]:
 DRILLS = st.builds(DrillRecord, phases_s=st.dictionaries(st.text(), st.floats(), max_size=2))
 
 
-@cache
-def reader(kind: type[Any]) -> TypeAdapter[Any]:
-    return TypeAdapter(kind)
-
-
 @settings(max_examples=tries(40))
 @given(DRILLS)
 @pytest.mark.slow
 def test_json_holds_all_of_a_drill(drill: DrillRecord) -> None:
     assume("nan" not in repr(drill))  # which is not equal to itself
-    assert reader(DrillRecord).validate_json(json.dumps(as_json(drill)), strict=True) == drill
+    assert records.parse(DrillRecord, json.dumps(as_json(drill))) == drill
 
 
 def test_any_mapping_is_written() -> None:
@@ -77,7 +70,7 @@ def test_any_mapping_is_written() -> None:
 def test_json_holds_all_of_a_proof(name: str) -> None:
     data = as_json(PROOFS[name])
     assert next(iter(data.items())) == ("schema_version", 1)
-    assert reader(Proof).validate_json(json.dumps(data), strict=True) == PROOFS[name]
+    assert records.parse(Proof, json.dumps(data)) == PROOFS[name]
 
 
 # What is said

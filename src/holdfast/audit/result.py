@@ -1,9 +1,10 @@
 """The result of an audit, and its differences from the previous audit. Pure."""
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from typing import Any
 
+from holdfast.host import records
 from holdfast.model.finding import Finding, Severity, merge_hosts
 
 SCHEMA_VERSION = 1
@@ -13,7 +14,7 @@ SERVERS = "servers"
 
 @dataclass(frozen=True, slots=True)
 class IncompleteCheck:
-    """A check that could not be completed. ``why`` is the reason. If ``hosts`` is empty, all servers are affected."""
+    """A check that could not be completed, and the reason. If ``hosts`` is empty, all servers are affected."""
 
     check: str
     why: str
@@ -22,7 +23,7 @@ class IncompleteCheck:
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """One check of an audit. ``looked_at`` describes what the check examined."""
+    """One check of an audit. ``scope`` describes what the check examined."""
 
     name: str
     looked_at: str
@@ -30,7 +31,7 @@ class Check:
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """A way to log in to ``hosts`` as ``user``. ``by`` describes the accepted key, or is "a password"."""
+    """A way to log in to ``hosts`` as ``user``. ``method`` describes the key, or is "a password"."""
 
     user: str
     by: str
@@ -39,13 +40,13 @@ class Login:
 
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """A complete audit. The names of the fields are also the keys of the stored JSON.
+    """A complete audit.
 
-    - ``holdfast``, ``digest``: the version of Holdfast, and the digest of the design.
-    - ``at``: the time of the audit, in ISO 8601.
-    - ``unknown``: the checks that could not be completed.
-    - ``former``: the time of the previous audit, or "" if there was none.
-    - ``new``, ``gone``: the findings that have appeared, and those that have disappeared, since the previous audit.
+    - ``digest``: the digest of the design.
+    - ``audited_at``: the time of the audit, in ISO 8601.
+    - ``previous_audit_at``: the time of the previous audit, or "" if there was none.
+    - ``new_findings``, ``resolved_findings``: the findings that have appeared or disappeared since the previous
+      audit.
     """
 
     cluster: str
@@ -62,10 +63,9 @@ class Audit:
 
     def as_json(self) -> dict[str, Any]:
         """Return the audit as plain data."""
-        data = asdict(self)
-        for name in ("findings", "new", "gone"):
-            data[name] = [_finding_json(finding) for finding in getattr(self, name)]
-        return {"schema_version": SCHEMA_VERSION} | data
+        finding_lists = {"findings": self.findings, "new": self.new, "gone": self.gone}
+        findings = {key: [_finding_json(finding) for finding in entries] for key, entries in finding_lists.items()}
+        return {"schema_version": SCHEMA_VERSION, **records.dump(self), **findings}
 
 
 def make_finding(
@@ -114,8 +114,9 @@ def compare_with_previous(audit: Audit, previous: Mapping[str, Any]) -> Audit:
     def is_new(finding: Finding, host: str) -> bool:
         return (finding.check, finding.subject, host) not in previous_keys
 
-    new, gone = _select_hosts(audit.findings, is_new), _select_hosts(previous_findings, is_resolved)
-    return replace(audit, former=previous["at"], new=new, gone=gone)
+    new_findings = _select_hosts(audit.findings, is_new)
+    resolved_findings = _select_hosts(previous_findings, is_resolved)
+    return replace(audit, former=previous["at"], new=new_findings, gone=resolved_findings)
 
 
 def _finding_keys(findings: Iterable[Finding]) -> Iterable[tuple[str, str, str]]:

@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, fields, is_dataclass, replace
 from enum import Enum
-from functools import cached_property
+from functools import cache, cached_property
 from hashlib import sha256
 from types import MappingProxyType
 from typing import Any, TypeVar
@@ -38,6 +38,7 @@ from holdfast.model.parts import (
 )
 from holdfast.model.rotation import new_value_name, old_value_name
 from holdfast.model.spec import Problem, Spec
+from holdfast.model.stored_keys import find_stored_key
 from holdfast.model.terms import Terms
 
 T = TypeVar("T")
@@ -47,8 +48,8 @@ T = TypeVar("T")
 class Design:
     """The members, bindings, flows, start order and parts of a cluster. It contacts no server and holds no secret.
 
-    - ``components``: the component for each name of members. Members are named after their component, or after
-      their layer if that has a custom name.
+    - ``components``: maps the name in `Member.component` to the component. That name is the component's own, or the
+      layer's if the user gave the layer a custom name.
     - ``stages``: those names in groups, in the order in which the groups start.
     - ``registry``: all available components, whether they are used or not.
     """
@@ -90,7 +91,7 @@ class Design:
         }
 
     def at(self, site: str) -> "Design":
-        """Return the part of the design that runs at one site. For the site "", return the whole design."""
+        """Return the part of the design that runs at one site, or the whole design if ``site`` is empty."""
         if not site:
             return self
         contexts = {member: context for member, context in self.contexts.items() if context.host.site == site}
@@ -129,14 +130,20 @@ class Design:
         return self.contexts[self.members_of(component)[0]]
 
     def member_name_for(self, layer: str) -> str:
-        """Return the name of the members that serve a layer, or the first layer of a kind; "" if there is none."""
+        """Return the name that the members of a layer have in `Member.component`; "" if there is no such layer.
+
+        ``layer`` may also be a kind, which stands for the first layer of that kind.
+        """
         match = self.spec.layers.get(layer) or next(iter(self.spec.of_kind(layer)), None)
         return bind.member_name_of(match) if match else ""
 
     def hook_results_by_host(
         self, get_hook: Callable[[Component], Callable[[Context], T | None] | None]
     ) -> dict[str, T]:
-        """Call an optional hook of each member's component, and return those results that are not None, by host."""
+        """Call a hook for each member, and return the results that are not None, keyed by host.
+
+        ``get_hook`` returns the hook of a component, or None if the component does not have it.
+        """
         hooks = ((context, get_hook(self.components[member.component])) for member, context in self.contexts.items())
         results = {context.host.name: hook(context) for context, hook in hooks if hook}
         return {host: result for host, result in results.items() if result is not None}
@@ -178,6 +185,12 @@ class Design:
 _JSON_SCALARS = {str, int, float, bool, type(None)}
 
 
+@cache
+def _json_keys(record_class: Any) -> dict[str, str]:
+    """Return the JSON key of each field of a dataclass, by the field's name."""
+    return {field.name: find_stored_key(record_class, field.name) for field in fields(record_class)}
+
+
 def to_json_data(value: Any) -> Any:
     """Convert a value to JSON data. A dataclass gets its ``JSON_KIND``, or else its class name, under ``kind``."""
     if type(value) in _JSON_SCALARS:
@@ -186,7 +199,7 @@ def to_json_data(value: Any) -> Any:
     if isinstance(value, Enum):
         return value.name.lower()
     if is_dataclass(value) and not isinstance(value, type):
-        data = {field.name: to_json_data(getattr(value, field.name)) for field in fields(value)}
+        data = {key: to_json_data(getattr(value, name)) for name, key in _json_keys(type(value)).items()}
         return {"kind": getattr(value, "JSON_KIND", type(value).__name__.lower())} | data
     if isinstance(value, Mapping):
         return {str(key): to_json_data(item) for key, item in sorted(value.items())}
@@ -195,9 +208,9 @@ def to_json_data(value: Any) -> Any:
 
 def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -> Design:
     """Design a cluster. Raises BindError if needs and offers do not match, ValueError for a broken component."""
-    available = registry() if components is None else components
-    sites = [(site_spec, bind.place_components(site_spec, available)) for site_spec in spec.by_site]
-    instances = bind.merge_instances(placed for _, placed in sites)
+    all_components = registry() if components is None else components
+    sites = [(site_spec, bind.place_components(site_spec, all_components)) for site_spec in spec.by_site]
+    instances = bind.merge_instances(site_instances for _, site_instances in sites)
     declarations = dict(sorted(item for site in sites for item in bind.declare_members(*site).items()))
     site_by_host = {host.name: site for site in sites for host in site[0].hosts}
     bindings = bind.bind_needs(spec, instances, declarations)
@@ -210,8 +223,8 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
             spec=site_spec,
             host=spec.host(member.host),
             member=member,
-            layer=placed[member.component].layer,
-            peers=tuple(map(spec.host, placed[member.component].hosts)),
+            layer=site_instances[member.component].layer,
+            peers=tuple(map(spec.host, site_instances[member.component].hosts)),
             bindings=tuple(by_client.get(member, ())),
             accounts=tuple(sorted(set(accounts.get(member, ())))),
             flows=tuple(flow for flow in flows if flow.target == member.host),
@@ -219,7 +232,7 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
             identities=bind.host_identities(declarations, member.host),
         )
         for member in declarations
-        for site_spec, placed in (site_by_host[member.host],)
+        for site_spec, site_instances in (site_by_host[member.host],)
     }
     stages = bind.start_stages(instances, bindings)
     parts = _build_parts(instances, contexts, stages)
@@ -234,7 +247,7 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
         stages=stages,
         contexts=MappingProxyType(contexts),
         parts=MappingProxyType(parts),
-        registry=available,
+        registry=all_components,
     )
 
 
@@ -273,34 +286,36 @@ def _make_neighbour(engine: Component, context: Context, parts: tuple[Part, ...]
 
 
 def _refuse_unknown_values(parts: Mapping[Member, tuple[Part, ...]]) -> None:
-    declared = {"pki/ca.crt", PICTURE, RUNBOOK, OWN_NAMES, LAB_KEY, GENERATION}
+    declared_values = {"pki/ca.crt", PICTURE, RUNBOOK, OWN_NAMES, LAB_KEY, GENERATION}
     for part in (part for member_parts in parts.values() for part in member_parts):
         if isinstance(part, Secret):
-            declared |= {part.name, old_value_name(part.name), new_value_name(part.name)}
+            declared_values |= {part.name, old_value_name(part.name), new_value_name(part.name)}
         elif isinstance(part, KeyPair):
-            declared.add(part.name)
+            declared_values.add(part.name)
         elif isinstance(part, Certificate):
-            declared |= {f"{part.name}.crt", f"{part.name}.key", f"{part.authority}.crt"}
+            declared_values |= {f"{part.name}.crt", f"{part.name}.key", f"{part.authority}.crt"}
     for member, member_parts in parts.items():
         for part in member_parts:
-            if isinstance(part, File) and (missing := values_in(part.content) - declared):
+            if isinstance(part, File) and (missing := values_in(part.content) - declared_values):
                 raise ValueError(f"{part.path} of {member.name} refers to undeclared values: {sorted(missing)}")
 
 
 def find_engine_problems(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Problem, ...]:
-    """Return the faults that the engines' own rules find in a spec."""
-    available = registry() if components is None else components
-    placed = (
-        (site, instance) for site in spec.by_site for instance in bind.place_components(site, available).values()
+    """Return the errors that the engines' own rules find in a spec."""
+    all_components = registry() if components is None else components
+    return tuple(
+        problem
+        for site in spec.by_site
+        for instance in bind.place_components(site, all_components).values()
+        for problem in instance.component.rules.check(site, instance.layer)
     )
-    return tuple(fault for site, instance in placed for fault in instance.component.rules.check(site, instance.layer))
 
 
 def weaknesses(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Finding, ...]:
     """Return the general and engine-specific weaknesses of a valid spec. Engines check only the first site."""
-    available = registry() if components is None else components
-    general, spec = general_weaknesses(spec, available), spec.by_site[0]
-    instances = bind.place_components(spec, available)
+    all_components = registry() if components is None else components
+    general, spec = general_weaknesses(spec, all_components), spec.by_site[0]
+    instances = bind.place_components(spec, all_components)
     engine_findings = (
         finding
         for instance in instances.values()

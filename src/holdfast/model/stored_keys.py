@@ -10,7 +10,7 @@ _KEYS_BY_CLASS: dict[type, Mapping[str, str]] = {}
 def stored_keys(**keys_by_field: str) -> Callable[[type[T]], type[T]]:
     """Return a class decorator that declares the JSON key of each named field.
 
-    Only `host/records.py` uses these keys; `dataclasses.asdict` does not.
+    Only `host/records.py` and `to_json_data` use these keys; `dataclasses.asdict` does not.
     """
 
     def register(record_class: type[T]) -> type[T]:
