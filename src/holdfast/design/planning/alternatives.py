@@ -39,8 +39,8 @@ from holdfast.model.storage import repositories
 FAILURES_PER_YEAR = 1.08
 # Monthly updates interrupt a cluster for a switchover (docs/measured.md), and a single server for a reboot.
 UPDATES_PER_YEAR, SWITCHOVER_S, REBOOT_S = 12, 0.7, 3 * MINUTE_S
-# Once a year the site loses power or network, for slightly less time than an SLA of 99.95 % allows. The time is
-# shorter at a hyperscaler, which promises 99.99 % for servers in several zones.
+# Assume that the data centre loses power or network once a year, for slightly less time than an SLA of 99.95 %
+# allows. The time is shorter at a hyperscaler, which promises 99.99 % for servers in several zones.
 SITE_DOWNTIME_S = dict.fromkeys(Hosting, 4 * HOUR_S) | {Hosting.HYPERSCALER: 45 * MINUTE_S}
 # Time for a person to see the alert, decide, switch over, and redirect visitors.
 MANUAL_RESPONSE_S = {
@@ -56,7 +56,7 @@ HOSTER_S, MANAGED_S, DNS_S = 2 * HOUR_S, 2 * MINUTE_S, 3 * MINUTE_S
 REBUILD_S, RESTORE_GB_S = 2 * HOUR_S, 40.0
 # The limits of shared hosting for one site, and the largest disk of a VPS.
 SHARED_PROCESSORS, SHARED_GB, VPS_GB = 2, 50, 600
-# Application servers are kept this small so that a failure removes little capacity.
+# Application servers get at most this many processors, so that the failure of one removes little capacity.
 APP_PROCESSORS = 16
 DNS_FAILOVER = "DNS failover"
 
@@ -64,8 +64,8 @@ DNS_FAILOVER = "DNS failover"
 def sketch_design(answers: Answers, servers: Servers) -> Design:
     """Return a design that behaves like the planned one in failures, but has only one application of each kind."""
     single_apps = tuple(replace(app, count=1) for app in answers.apps)
-    reduced = replace(answers, apps=single_apps, logs_s=DAY_S, page_ms=0, data_gb=0, data_growth_gb=0)
-    return _design_from_text(first_file("plan", servers, reduced))
+    reduced_answers = replace(answers, apps=single_apps, logs_s=DAY_S, page_ms=0, data_gb=0, data_growth_gb=0)
+    return _design_from_text(first_file("plan", servers, reduced_answers))
 
 
 @lru_cache(maxsize=16)
@@ -92,6 +92,7 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
     costs = _monthly_costs(answers, prices, sizes, sum(len(site.hosts) > 1 for site in (main_site, *standby_sites)))
     updates_s = UPDATES_PER_YEAR * (SWITCHOVER_S if has_failover else REBOOT_S)
     downtime_s = FAILURES_PER_YEAR * (DAY_S if isinf(outage_s) else outage_s) + updates_s + site_downtime_s
+    # The monthly work: a base, plus an hour for failover and for every two servers or three applications.
     labour_hours = (
         2
         + has_failover
@@ -125,7 +126,7 @@ def _cluster_resilience(answers: Answers, design: Design) -> tuple[bool, float, 
 
 
 def _single_server_resilience(answers: Answers, has_standby: bool) -> tuple[bool, float, Loss | None]:
-    """Return the values of `_cluster_resilience` for a single server."""
+    """Return that a single server has no failover, and the outage and data loss that its failure causes."""
     if has_standby:
         return False, MANUAL_RESPONSE_S[answers.staff], Loss.SECONDS
     return False, rebuild_s(answers), None if answers.second_place is SecondPlace.NONE else Loss.HOUR
@@ -161,11 +162,11 @@ def _host_duties(spec: Spec) -> list[Duties]:
 def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternative]:
     """Yield the hosted alternatives that do not use Holdfast, if a server class is large enough for them."""
     load, has_database = estimate_load(answers), bool(answers.databases)
-    rented = replace(answers, existing=0, hosting=Hosting.RENTED)
+    rented_answers = replace(answers, existing=0, hosting=Hosting.RENTED)
     if answers.fits_web_host and (
         sizes := size_servers(answers, prices, [frozenset({"app", "files", "database"})], 0)
     ):
-        name, costs = "managed hosting", _monthly_costs(rented, prices, sizes, 0, prices.managed)
+        name, costs = "managed hosting", _monthly_costs(rented_answers, prices, sizes, 0, prices.managed)
         is_small = processors_needed(answers, load) < SHARED_PROCESSORS and load.data_gb + load.uploads_gb < SHARED_GB
         if is_small and answers.business in (Business.SITE, Business.ASSOCIATION, Business.OTHER):
             name, costs = "shared hosting", (("web space", ceil(prices.shared * answers.app_count)),)
@@ -177,9 +178,15 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
     if has_database:
         hosts += [frozenset({"database", "backup"})] * 2
     if sizes := size_servers(answers, prices, hosts, 1):
-        cloud = replace(rented, hosting=answers.hosting) if answers.hosting is Hosting.HYPERSCALER else rented
-        name, costs = "managed cloud hosting", _monthly_costs(cloud, prices, sizes, 1, prices.managed)
-        downtime_s = FAILURES_PER_YEAR * MANAGED_S + UPDATES_PER_YEAR * MINUTE_S + SITE_DOWNTIME_S[cloud.hosting]
+        cloud_answers = (
+            replace(rented_answers, hosting=answers.hosting)
+            if answers.hosting is Hosting.HYPERSCALER
+            else rented_answers
+        )
+        name, costs = "managed cloud hosting", _monthly_costs(cloud_answers, prices, sizes, 1, prices.managed)
+        downtime_s = (
+            FAILURES_PER_YEAR * MANAGED_S + UPDATES_PER_YEAR * MINUTE_S + SITE_DOWNTIME_S[cloud_answers.hosting]
+        )
         hours = 3 + answers.app_count // 2
         alternative = Alternative(name, sizes, costs, MANAGED_S, downtime_s, Loss.NEVER, hours)
         yield replace(alternative, missed_goals=tuple(_unmet_goals(alternative, answers, prices)))
@@ -204,21 +211,22 @@ def _monthly_costs(
     ``entry_count`` is the number of sites that need a floating address or a load balancer. ``managed_factor``
     multiplies the prices of servers and disks that a provider manages.
     """
-    hosting, self_hosted = answers.hosting, answers.hosting is Hosting.OWN
+    hosting, is_self_hosted = answers.hosting, answers.hosting is Hosting.OWN
     provider_factor = {Hosting.HYPERSCALER: prices.hyperscaler, Hosting.DIGITALOCEAN: prices.digitalocean}.get(
         hosting, 1
     )
     all_servers = [size for size in sizes for _ in range(size.count)]
     existing_size, load = answers.existing_size, estimate_load(answers)
-    reused, to_buy = all_servers[: answers.existing], all_servers[answers.existing :]
-    to_buy += [size for size in reused if existing_size and not existing_size.can_run(size.need)]
-    needing_disks = to_buy + [
-        size
-        for size in reused
-        if existing_size and existing_size.can_run(size.need) and size.need.disk_gb > existing_size.disk_gb
-    ]
+    reused_servers, new_servers = all_servers[: answers.existing], all_servers[answers.existing :]
+    servers_needing_disks = list(new_servers)
+    for size in reused_servers:
+        if existing_size and not existing_size.can_run(size.need):
+            new_servers.append(size)
+            servers_needing_disks.append(size)
+        elif existing_size and size.need.disk_gb > existing_size.disk_gb:
+            servers_needing_disks.append(size)
     dedicated_price = prices.dedicated if hosting is Hosting.VPS else 0
-    rents = (max(size.server.price, dedicated_price if size.need.disk_gb > VPS_GB else 0) for size in to_buy)
+    rents = (max(size.server.price, dedicated_price if size.need.disk_gb > VPS_GB else 0) for size in new_servers)
     if hosting.provider:
         entry = "floating address"
     else:
@@ -226,9 +234,11 @@ def _monthly_costs(
     off_site_gb = backups_gb(load, bool(answers.databases)) + load.bucket_gb
     per_gb = {Hosting.OWN: prices.own_disk_gb, Hosting.VPS: prices.local_disk_gb}.get(hosting, prices.disk_gb)
     items = {
-        "servers": managed_factor * sum(rents) * (prices.own if self_hosted else 1),
-        "disks": managed_factor * sum(size.need.disk_gb for size in needing_disks) * per_gb,
-        entry: 0 if self_hosted else entry_count * (prices.floating_address if hosting.provider else prices.balancer),
+        "servers": managed_factor * sum(rents) * (prices.own if is_self_hosted else 1),
+        "disks": managed_factor * sum(size.need.disk_gb for size in servers_needing_disks) * per_gb,
+        entry: 0
+        if is_self_hosted
+        else entry_count * (prices.floating_address if hosting.provider else prices.balancer),
         "object storage": load.bucket_gb * prices.bucket_gb,
         "off-site backups": 0 if answers.second_place is SecondPlace.NONE else off_site_gb * prices.storage_gb,
     }
@@ -237,23 +247,15 @@ def _monthly_costs(
 
 def _unmet_goals(alternative: Alternative, answers: Answers, prices: Prices) -> Iterator[tuple[str, str]]:
     if alternative.outage_s > answers.outage_s:
-        duration = (
-            "until it is back"
-            if isinf(alternative.outage_s)
-            else f"for up to {format_rough_duration(alternative.outage_s)}"
-        )
-        limit = (
-            f"{'your' if 'outage' in answers.texts else 'the assumed'} "
-            f"limit is {format_rough_duration(answers.outage_s)}"
-        )
+        duration = "until it is back"
+        if not isinf(alternative.outage_s):
+            duration = f"for up to {format_rough_duration(alternative.outage_s)}"
+        limit_name = "your limit" if "outage" in answers.texts else "the assumed limit"
+        limit = f"{limit_name} is {format_rough_duration(answers.outage_s)}"
         yield "outage", f"a dead server interrupts the service {duration}, and {limit}"
     if alternative.downtime_s > answers.downtime_s:
-        limit = format_rough_duration(answers.downtime_s)
-        yield (
-            "downtime",
-            f"it would be down for about {format_rough_duration(alternative.downtime_s)} a year, "
-            f"and your limit is {limit}",
-        )
+        downtime, limit = format_rough_duration(alternative.downtime_s), format_rough_duration(answers.downtime_s)
+        yield "downtime", f"it would be down for about {downtime} a year, and your limit is {limit}"
     if answers.has_data and (
         not alternative.data_loss or list(Loss).index(alternative.data_loss) < list(Loss).index(answers.loss)
     ):

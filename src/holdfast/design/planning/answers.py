@@ -128,7 +128,8 @@ class App:
 class Answers:
     """All parsed answers. Each field is named after the key of its question in `QUESTIONS`, followed by its unit.
 
-    - ``rush``: the peak, if the user gave it as an amount of traffic rather than as a multiple.
+    - ``trust``: "yes" if the owners of all applications accept that they share a database server.
+    - ``peak_traffic``: the peak, if the user gave it as an amount of traffic rather than as a multiple.
     - ``peak``: the traffic on the busiest day, as a multiple of today's usual traffic.
     - ``growth``: the traffic a year from now, as a multiple of today's.
     - ``horizon_s``: how long the disks must last.
@@ -138,7 +139,7 @@ class Answers:
     - ``servers``: the number of servers that the user wants; 0 for as many as needed.
     - ``existing``: the number of servers that the user already has. ``existing_size`` is their hardware, if known.
     - ``texts``: the text that the user gave, by question key. The answers to all other questions are assumed.
-    - ``unused``: the parts of answers that do not affect the plan, as (key, text).
+    - ``unused_parts``: the parts of answers that do not affect the plan, as (key, text).
     """
 
     business: Business
@@ -146,7 +147,7 @@ class Answers:
     trust: str
     extras: tuple[Extra, ...]
     traffic: Traffic
-    rush: Traffic | None
+    peak_traffic: Traffic | None
     peak: float
     growth: float
     horizon_s: float

@@ -1,4 +1,4 @@
-"""Answers that are picked from a menu, by number or by a name that the menu shows. There are no hidden synonyms."""
+"""Parse answers that are picked from a menu, either by their number or by a name that the menu shows."""
 
 import re
 from collections.abc import Mapping
@@ -11,12 +11,17 @@ from holdfast.model.fields import FieldError, quote_input
 # Maps each choice to its description. The user selects a choice by its `str`, or by one of the examples that follow
 # a colon in its description.
 Menu = Mapping[Any, str]
-# Choice → the broader choices that it overrides, so that "part-time admin" is not ambiguous.
-_NARROWS: dict[str, tuple[str, ...]] = dict.fromkeys(("part-time", "on call"), ("developer", "administrator"))
-_NARROWS |= {"site": ("records",), "old PHP": ("PHP",), "container": ("Python", "Node.js", "Rails", "Java", "binary")}
-_NARROWS |= dict.fromkeys(("Hetzner", "DigitalOcean", "hyperscaler"), ("rented",))
-_NARROWS |= {"VPS": ("rented", "Hetzner"), "standby": ("backups",)}
-_NARROWS |= {"WooCommerce": ("WordPress",), "PHP shop": ("PHP",), "shop": ("site",), "association": ("site",)}
+# Maps a choice to the broader choices that it overrides, so that "part-time admin" is not ambiguous.
+_OVERRIDES: dict[str, tuple[str, ...]] = dict.fromkeys(("part-time", "on call"), ("developer", "administrator"))
+_OVERRIDES |= {
+    "site": ("records",),
+    "old PHP": ("PHP",),
+    "container": ("Python", "Node.js", "Rails", "Java", "binary"),
+}
+_OVERRIDES |= dict.fromkeys(("Hetzner", "DigitalOcean", "hyperscaler"), ("rented",))
+_OVERRIDES |= {"VPS": ("rented", "Hetzner"), "standby": ("backups",)}
+_OVERRIDES |= {"WooCommerce": ("WordPress",), "PHP shop": ("PHP",), "shop": ("site",), "association": ("site",)}
+# Words that carry no meaning beside the name of a choice.
 _FILLER = r"(\b(an?|our|my|the|with|on|at|in|it|and|we('d|'ll)?|they|them|are|(web ?)?sites?|apps?|servers?)\b|\W)*"
 
 
@@ -70,18 +75,20 @@ def parse_pick(text: str, menu: Menu, fallback: Choice | None = None) -> Pick:
         phrase, quantity = count_match[2], int(count_match[1])
     phrase = {str(number): str(choice).lower() for number, choice in enumerate(menu, start=1)}.get(phrase, phrase)
     names, rest = find_choices(phrase, menu)
-    chosen = [
-        choice for choice in names if not any(str(choice) in _NARROWS.get(str(candidate), ()) for candidate in names)
+    choices = [
+        choice
+        for choice in names
+        if not any(str(choice) in _OVERRIDES.get(str(candidate), ()) for candidate in names)
     ]
-    if len(chosen) == 1 and not re.search(NEGATION, rest):
-        name, broader_names = names[chosen[0]], [names[choice] for choice in names if choice not in chosen]
+    if len(choices) == 1 and not re.search(NEGATION, rest):
+        name, broader_names = names[choices[0]], [names[choice] for choice in names if choice not in choices]
         rest = " ".join(broader_names if re.fullmatch(_FILLER, rest) else [*broader_names, rest])
         is_version = re.fullmatch("[0-9.]+", rest)
-        return Pick(chosen[0], name, quantity, f"{name} {rest}" if is_version else rest)
+        return Pick(choices[0], name, quantity, f"{name} {rest}" if is_version else rest)
     if fallback and not names and re.search("[a-z]", phrase):
         return Pick(fallback, "", 1, text)
     hint = "\n  ".join(("give a number or a name, and put any remark in brackets:", *format_menu(menu)))
-    fault = f"names several choices ({', '.join(map(str, chosen))})" if chosen[1:] else "is not one of the choices"
+    fault = f"names several choices ({', '.join(map(str, choices))})" if choices[1:] else "is not one of the choices"
     raise FieldError(f"{quote_input(text)} {fault}", hint)
 
 

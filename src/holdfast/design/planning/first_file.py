@@ -52,20 +52,17 @@ class Servers:
     def network(self) -> IPv4Network:
         """The network of the main site. By default it is the first host's /24.
 
-        A larger private network is chosen if that is needed to contain all hosts: clouds give each zone a subnet.
+        If the hosts do not fit into that, the smallest private network that contains them all is chosen, because
+        clouds give each zone its own subnet.
         """
         if self.subnet:
             return IPv4Network(self.subnet)
         addresses = [IPv4Address(address) for address in self.hosts.values()]
-        usual, *wider = (IPv4Network((addresses[0], bits), strict=False) for bits in (24, 16, 12, 8))
-        return next(
-            (
-                candidate
-                for candidate in (usual, *wider)
-                if candidate.is_private and all(address in candidate for address in addresses)
-            ),
-            usual,
-        )
+        candidates = [IPv4Network((addresses[0], bits), strict=False) for bits in (24, 16, 12, 8)]
+        for network in candidates:
+            if network.is_private and all(address in network for address in addresses):
+                return network
+        return candidates[0]
 
     @property
     def in_lab(self) -> bool:
@@ -104,12 +101,14 @@ def app_folders(answers: Answers) -> dict[str, App]:
     """Return the applications, keyed by folder name."""
     apps = [app for app in answers.apps for _ in range(app.count)]
     names = [slugify(app.name.split()[-1] if app.software.has_fixed_needs else app.name) for app in apps]
-    numbered = (
+    numbered_names = (
         f"{name}-{names[: index + 1].count(name)}" if names.count(name) > 1 else name
         for index, name in enumerate(names)
     )
     first_sample = apps[0].software.sample
-    return dict(zip(numbered if len(apps) > 1 else [_FOLDERS.get(first_sample, first_sample)], apps, strict=True))
+    return dict(
+        zip(numbered_names if len(apps) > 1 else [_FOLDERS.get(first_sample, first_sample)], apps, strict=True)
+    )
 
 
 def first_file(name: str, servers: Servers, answers: Answers = DEFAULT_ANSWERS, sizes: Sequence[Size] = ()) -> str:
@@ -150,8 +149,8 @@ def _resolve_layer_clashes(text: str) -> str:
     except SpecError as error:
         keys = {text.splitlines()[problem.line - 1] for problem in error.problems if "the same" in problem.message}
         if key := max((line for line in keys if line.endswith(":")), default=""):
-            renamed = f"{key[:-1]}b:\n    # The b avoids a clash of port numbers."
-            return _resolve_layer_clashes(text.replace(f"\n{key}\n", f"\n{renamed}\n"))
+            renamed_key = f"{key[:-1]}b:\n    # The b avoids a clash of port numbers."
+            return _resolve_layer_clashes(text.replace(f"\n{key}\n", f"\n{renamed_key}\n"))
     return text
 
 

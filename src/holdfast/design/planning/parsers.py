@@ -80,10 +80,12 @@ class Hardware:
 
 
 MAX_SERVERS = 30
-# The largest peak that may be given without a unit. A larger number is more likely a count of orders than a multiple.
+# The largest peak that may be given as a bare number, which means a multiple of the usual traffic. A larger number is
+# more likely to be a count of orders.
 MAX_BARE_PEAK = 50
 _PERIOD = r"^(in )?an?\b|(/ ?|\ban? )(hour|day|week|month|year)|\b(per|each|every|(dai|week|month|year|annual)ly)\b"
 _COMPARISON = r"\b(as|than|like|same|more|less|fewer|faster|slower|twice|half|minus|down|drop|declin|shrink)"
+# Words beside a quantity that could change its meaning.
 _MEANINGFUL = rf"\b[0-9]|[%$€£]|^and a\b|{_PERIOD}|{_COMPARISON}(e?s?|p?ing)\b|{units.NEGATION}"
 _PEOPLE = "(?:unique |active )?(?:visitors?|users|customers|employees|readers|people|members|staff|"
 _PEOPLE += "students|pupils|players|patients)"

@@ -75,8 +75,8 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
         raise SpecError(syntax_errors or [LocatedError(file, 1, 1, "this file contains no prices", "remove it")])
     known_keys = frozenset((*Prices.model_fields, *ServerClass.model_fields))
     defaults = {} if text == PRICES else read_prices().model_dump(include=_OPTIONAL)
-    prices, faults = validate(Prices, defaults | yamltext.to_plain_data(root), (), lambda _: known_keys, {})
-    errors = [*locate_problems(text, file, faults)]
+    prices, field_errors = validate(Prices, defaults | yamltext.to_plain_data(root), (), lambda _: known_keys, {})
+    errors = [*locate_problems(text, file, field_errors)]
     for line_number, line in enumerate(text.splitlines(), start=1):
         # To YAML, 1.200 is 1.2; to many people it is 1200.
         if price := re.search(r"(?<= )[1-9][0-9]{0,2}\.[0-9]{3}\b", line.partition("#")[0]):

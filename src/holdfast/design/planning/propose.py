@@ -98,6 +98,7 @@ def _choose_servers(answers: Answers, prices: Prices) -> Servers:
     def rank(candidate: tuple[Servers, Alternative]) -> tuple[float, ...]:
         servers, alternative = candidate
         missed_goals, is_single = dict(alternative.missed_goals).keys(), len(servers.hosts) == 1
+        # A single server ranks lower if it misses a goal, or if the user already has enough servers for a cluster.
         is_unwise_single = is_single and bool(missed_goals - {"budget"} or answers.existing >= MIN_SERVERS)
         price_over_budget = alternative.monthly_price if "budget" in missed_goals else 0
         return (
@@ -108,23 +109,23 @@ def _choose_servers(answers: Answers, prices: Prices) -> Servers:
             alternative.monthly_with_wages(prices),
         )
 
-    eligible = (
+    eligible_candidates = (
         candidate for candidate in _candidates(answers, prices) if answers.servers in (0, len(candidate[0].hosts))
     )
-    best = min(eligible, key=rank, default=None)
+    best = min(eligible_candidates, key=rank, default=None)
     return best[0] if best else lab_servers(answers.servers or MIN_SERVERS)
 
 
 def _evaluate_design(answers: Answers, prices: Prices, design: Design) -> Proposal:
-    chosen = cluster_alternative(answers, prices, design)
+    planned_cluster = cluster_alternative(answers, prices, design)
     clusters = (alternative for _, alternative in _candidates(answers, prices))
     by_name = {
         alternative.name: alternative
-        for alternative in (*hosted_alternatives(answers, prices), *clusters, chosen)
+        for alternative in (*hosted_alternatives(answers, prices), *clusters, planned_cluster)
         if alternative
     }
     alternatives = tuple(sorted(by_name.values(), key=lambda alternative: alternative.monthly_price))
-    proposal = Proposal(answers, prices, estimate_load(answers), chosen, alternatives)
+    proposal = Proposal(answers, prices, estimate_load(answers), planned_cluster, alternatives)
     return replace(proposal, refusals=tuple(verdict.missed_goals(proposal)))
 
 
@@ -148,6 +149,8 @@ def _plan_with_remedies(plan: Planner, answers: Answers) -> Proposal:
     ]
     if proposal.cluster and key in ("", "budget"):
         max_price = MAX_SAVING_RATIO * proposal.cluster.monthly_price
+        # A remedy that merely saves money must save a lot. One that resolves the refusal of the budget always counts,
+        # unless it needs another change and a higher budget as well.
         budget_fixes = [
             remedy for remedy in remedies if key and (remedy.change in changes or key not in remedy.change.answers)
         ]

@@ -1,4 +1,4 @@
-"""Convert typed or stored answers to `Answers` and back, recording which are unused or assumed."""
+"""Convert the text of answers to `Answers` and back, and record which answers were assumed or not used."""
 
 import json
 import re
@@ -103,9 +103,11 @@ def _parse_menu_answer(key: str, normalized: str) -> tuple[Any, list[str]]:
     selections = (
         parse_picks(normalized, menu, other) if key in MULTIPLE_CHOICE_KEYS else [parse_pick(normalized, menu, other)]
     )
-    countable = key in ("software", "staff")
+    is_countable = key in ("software", "staff")
     leftovers = [
-        selection.rest if countable or selection.quantity == 1 else f"{selection.quantity} {selection.rest}".strip()
+        selection.rest
+        if is_countable or selection.quantity == 1
+        else f"{selection.quantity} {selection.rest}".strip()
         for selection in selections
     ]
     leftovers += [selection.name for selection in selections if selection.choice is Extra.OTHER]
@@ -119,7 +121,7 @@ def _implied_extras(normalized: str) -> list[Extra]:
 def interpret_answers(texts: Mapping[str, str]) -> Answers:
     """Interpret validated answers, assuming defaults for missing ones. Raises FieldError if they conflict."""
     texts = {key: texts[key] for key in QUESTIONS if texts.get(key)}
-    values: dict[str, Any] = {"rush": None, "existing_size": extract_hardware(texts.get("existing", ""))[0]}
+    values: dict[str, Any] = {"peak_traffic": None, "existing_size": extract_hardware(texts.get("existing", ""))[0]}
     unused: list[tuple[str, str]] = []
     for key, question in QUESTIONS.items():
         text = texts.get(key, question.default)
@@ -133,23 +135,23 @@ def interpret_answers(texts: Mapping[str, str]) -> Answers:
             busiest, usual = (
                 busy_requests_per_s(traffic, values["business"]) for traffic in (value, values["traffic"])
             )
-            values["rush"], value = value, max(1.0, busiest / usual)
+            values["peak_traffic"], value = value, max(1.0, busiest / usual)
         values[key + question.unit] = value
         unused += [(key, leftover) for leftover in leftovers if leftover.strip()]
     apps = tuple(_build_apps(values.pop("software"), values.pop("database")))
-    implied = [
+    implied_extras = [
         extra for key in ("software", "database") for extra in _implied_extras(normalize_answer(texts.get(key, "")))
     ]
-    values["extras"] = tuple(dict.fromkeys([selection.choice for selection in values["extras"]] + implied))
+    values["extras"] = tuple(dict.fromkeys([selection.choice for selection in values["extras"]] + implied_extras))
     return _reconcile(Answers(**values, apps=apps, texts=texts, unused=tuple(unused)))
 
 
 def _reconcile(answers: Answers) -> Answers:
     """Mark as unused the answers that other answers make pointless or impossible."""
     apps, texts, unused = answers.apps, answers.texts, list(answers.unused)
-    if answers.rush and answers.peak == 1:
-        unused.append(("peak", f"{answers.rush}, which is no more than the usual traffic"))
-        answers = replace(answers, rush=None)
+    if answers.peak_traffic and answers.peak == 1:
+        unused.append(("peak", f"{answers.peak_traffic}, which is no more than the usual traffic"))
+        answers = replace(answers, peak_traffic=None)
     if Extra.QUEUE in answers.extras and all(app.software.has_fixed_needs for app in apps):
         unused.append(("extras", "queue, which these applications do not need"))
     only_containers = all(app.software is software.CONTAINER for app in apps)
@@ -176,46 +178,51 @@ def _build_apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> It
         database_pick.choice
         for _, database_pick in sorted(zip(positions, database_picks, strict=True), key=lambda pair: pair[0])
     ]
-    configurable = [app_pick.name for app_pick in app_picks if not app_pick.choice.has_fixed_needs]
+    configurable_apps = [app_pick.name for app_pick in app_picks if not app_pick.choice.has_fixed_needs]
     for app_pick in app_picks:
         if (
             app_pick.choice.has_fixed_needs
-            and len(databases) > len(configurable)
+            and len(databases) > len(configurable_apps)
             and app_pick.choice.database in databases
         ):
             databases.remove(app_pick.choice.database)
-    if databases and not configurable:
+    if databases and not configurable_apps:
         raise FieldError(f"{app_picks[0].name} is planned with the database {app_picks[0].choice.database} only")
-    if len(set(databases)) > 1 and len(databases) != len(configurable):
+    if len(set(databases)) > 1 and len(databases) != len(configurable_apps):
         raise FieldError(
-            "each application has one database", f"name one for all, or one each for {', '.join(configurable)}"
+            "each application has one database", f"name one for all, or one each for {', '.join(configurable_apps)}"
         )
     database_cycle = cycle(databases)
     for kind, name, count, _ in app_picks:
         yield App(name, count, kind, kind.database if kind.has_fixed_needs else next(database_cycle, kind.database))
 
 
-def _derive_default(key: str, earlier: Mapping[str, Any]) -> Any:
-    """Derive a default from earlier answers. At constant traffic, data is assumed to grow by 25 % a year."""
+def _derive_default(key: str, earlier_values: Mapping[str, Any]) -> Any:
+    """Derive the default of a question from the answers before it.
+
+    At constant traffic, data is assumed to grow by 25 % a year.
+    """
     match key:
         case "peak":
-            return 1.5 if earlier["business"] in (Business.SERVICE, Business.RECORDS) else 3.0
+            return 1.5 if earlier_values["business"] in (Business.SERVICE, Business.RECORDS) else 3.0
         case "data_growth" | "uploads_growth":
-            return earlier[key.replace("growth", "gb")] * earlier["growth"] / 4
+            return earlier_values[key.replace("growth", "gb")] * earlier_values["growth"] / 4
         case "horizon":
-            return YEAR_S * (3 if earlier["hosting"] is Hosting.OWN else 1)
+            return YEAR_S * (3 if earlier_values["hosting"] is Hosting.OWN else 1)
         case "uploads":
-            return 5.0 if any(app_pick.choice.database.engine for app_pick in earlier["software"]) else 0.0
+            return 5.0 if any(app_pick.choice.database.engine for app_pick in earlier_values["software"]) else 0.0
         case "storage":
-            only_containers = all(app_pick.choice is software.CONTAINER for app_pick in earlier["software"])
+            only_containers = all(app_pick.choice is software.CONTAINER for app_pick in earlier_values["software"])
             return Storage.BUCKET if only_containers else Storage.FOLDERS
         case "outage":
-            return DAY_S if earlier["servers"] == 1 else 5 * MINUTE_S
+            return DAY_S if earlier_values["servers"] == 1 else 5 * MINUTE_S
         case "loss":
-            return Loss.HOUR if earlier["outage_s"] > 4 * HOUR_S or earlier["servers"] == 1 else Loss.NONE
+            return (
+                Loss.HOUR if earlier_values["outage_s"] > 4 * HOUR_S or earlier_values["servers"] == 1 else Loss.NONE
+            )
         case "page_ms":
             # It is unknown how the traffic is split between the applications, so the slowest gets the most weight.
-            times_ms = [app_pick.choice.page_ms for app_pick in earlier["software"]]
+            times_ms = [app_pick.choice.page_ms for app_pick in earlier_values["software"]]
             return round(mean((max(times_ms), mean(times_ms))))
     return []
 
@@ -248,15 +255,18 @@ def format_answer(answers: Answers, key: str) -> str:
     value = getattr(answers, key + question.unit)
     yearly = " a year" if key.endswith("_growth") or key == "downtime" else ""
     if question.unit == "_gb":
-        averaged = bool(yearly and value) and answers.horizon_s != YEAR_S
-        return f"{round(value, 2 if value >= 1 else 6):.12g} GB{yearly}" + (" on average" if averaged else "")
+        is_average = bool(yearly and value) and answers.horizon_s != YEAR_S
+        return f"{round(value, 2 if value >= 1 else 6):.12g} GB{yearly}" + (" on average" if is_average else "")
     if question.unit == "_s":
         if isinf(value):
             return question.default
         return format_months(value) if key == "horizon" else format_rough_duration(value) + yearly
     if key == "growth":
         return f"{round((value - 1) * 100, 1):g} % a year" if value <= 2 else f"{value:.3g} times as much in a year"
-    formats = {"peak": str(answers.rush or "{:g} times") if answers.peak > 1 else "the same", "page_ms": "{:g} ms"}
+    formats = {
+        "peak": str(answers.peak_traffic or "{:g} times") if answers.peak > 1 else "the same",
+        "page_ms": "{:g} ms",
+    }
     formats |= {"budget": "{} a month", "existing": f"{{}} with {size}" if (size := answers.existing_size) else "{}"}
     return formats.get(key, "{}").format(value) if value else question.default
 
@@ -308,10 +318,10 @@ def format_answers_file(answers: Answers) -> str:
         "# Your answers to `holdfast init`. Change them and run it again. `holdfast show design` reads them, too."
     ]
     for key, question in QUESTIONS.items():
-        offered = ", ".join(map(str, question.menu)) or question.examples or "any text"
-        lines += ["", *(f"# {line}" for line in wrap(f"{question.text} ({offered})", 114))]
+        possible_answers = ", ".join(map(str, question.menu)) or question.examples or "any text"
+        lines += ["", *(f"# {line}" for line in wrap(f"{question.text} ({possible_answers})", 114))]
         text = answers.texts.get(key, "")
         needs_quotes = not re.fullmatch(r"(?i)(?!true|false|null)\w[^:#]*", text)
-        written = json.dumps(text, ensure_ascii=False) if needs_quotes else text
-        lines.append(f"{key}: {written if text else f' # assumed: {format_answer(answers, key)}'}")
+        yaml_text = json.dumps(text, ensure_ascii=False) if needs_quotes else text
+        lines.append(f"{key}: {yaml_text if text else f' # assumed: {format_answer(answers, key)}'}")
     return "\n".join((*lines, ""))

@@ -12,8 +12,8 @@ from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, YEAR_S, form
 # The kinds of layers that use the resources of one server.
 Duties = frozenset[str]
 
-# Most visitors of a shop only browse, so an order takes many visits. In a rush, and in other kinds of business,
-# people come in order to buy, and the smaller number applies.
+# Most visitors of a shop only browse, so an order takes many visits. The smaller number applies in a rush and in
+# other kinds of business, where most people come in order to buy.
 VISITS_PER_ORDER, MIN_VISITS_PER_ORDER = 30, 5
 REQUESTS_PER_VISIT = {Business.SHOP: 8, Business.SITE: 4, Business.ASSOCIATION: 5, Business.WHOLESALE: 20}
 REQUESTS_PER_VISIT |= {Business.SERVICE: 40, Business.RECORDS: 60, Business.OTHER: 20}
@@ -36,16 +36,17 @@ MIN_DISK_GB, MAX_DISK_GB = 40, 30_000
 # The share of the data that should be cached in memory, and the largest useful cache.
 HOT_DATA_SHARE, MAX_HOT_GB = 0.1, 48
 # Disk space as a multiple of the data's size. A database also needs room for its log and for rebuilding indexes.
-# The other two factors are for two weeks of compressed backups.
+# DATABASE_BACKUPS and UPLOAD_BACKUPS are for two weeks of compressed backups.
 DATABASE_DISK_FACTOR, DATABASE_BACKUPS, UPLOAD_BACKUPS = 1.5, 1.5, 1.2
+# The log lines of one request, the lines that an idle cluster logs in a day, and the size of a stored line.
 LINES_PER_REQUEST, QUIET_LINES_PER_DAY, LINE_GB = 3, 600_000, 50e-9
 
 
 def estimate_load(answers: Answers) -> Load:
     """Return the load to plan for."""
-    traffic, usual = answers.rush or answers.traffic, answers.traffic
+    traffic, usual = answers.peak_traffic or answers.traffic, answers.traffic
     growth, years = answers.growth ** (answers.traffic_horizon_s / YEAR_S), answers.horizon_s / YEAR_S
-    future_factors = [] if answers.rush else [(answers.peak, "on the busiest day")]
+    future_factors = [] if answers.peak_traffic else [(answers.peak, "on the busiest day")]
     future_factors.append((growth, f"in {format_months(answers.traffic_horizon_s)}"))
     steps = (
         (f"× {round(factor, 2):g}", meaning)
@@ -58,7 +59,7 @@ def estimate_load(answers: Answers) -> Load:
     uploads_gb = answers.uploads_gb + years * answers.uploads_growth_gb
     return Load(
         usual_per_s * answers.peak * growth,
-        ((str(traffic), "at the peak" if answers.rush else "usually"), *per_second, *steps),
+        ((str(traffic), "at the peak" if answers.peak_traffic else "usually"), *per_second, *steps),
         answers.data_gb + years * answers.data_growth_gb,
         uploads_gb * answers.uploads_share_on_disk,
         uploads_gb if answers.storage is Storage.BUCKET else 0,
@@ -75,8 +76,8 @@ def _factors(traffic: Traffic, business: Business) -> Iterator[tuple[float, str]
     if traffic.unit is TrafficUnit.ONLINE:
         yield 0.1, "requests a second from each"
     if traffic.unit is TrafficUnit.ORDERS:
-        browsing = business in (Business.SHOP, Business.SITE) and traffic.period_s > HOUR_S
-        yield VISITS_PER_ORDER if browsing else MIN_VISITS_PER_ORDER, "visits per order"
+        are_most_browsing = business in (Business.SHOP, Business.SITE) and traffic.period_s > HOUR_S
+        yield VISITS_PER_ORDER if are_most_browsing else MIN_VISITS_PER_ORDER, "visits per order"
     if traffic.unit in (TrafficUnit.ORDERS, TrafficUnit.VISITS):
         yield REQUESTS_PER_VISIT[business], "requests per visit"
     if traffic.period_s >= DAY_S:
@@ -87,13 +88,8 @@ def _factors(traffic: Traffic, business: Business) -> Iterator[tuple[float, str]
 
 def processors_needed(answers: Answers, load: Load) -> float:
     """Return how many processors the applications, their workers and their databases need together."""
-    return (
-        load.planned_per_s
-        * answers.page_ms
-        / 1000
-        / MAX_CPU_LOAD
-        * (JOBS_FACTOR if Extra.QUEUE in answers.extras else 1)
-    )
+    busy_processors = load.planned_per_s * answers.page_ms / 1000
+    return busy_processors / MAX_CPU_LOAD * (JOBS_FACTOR if Extra.QUEUE in answers.extras else 1)
 
 
 def connections_needed(answers: Answers) -> int:
@@ -148,12 +144,8 @@ def size_servers(answers: Answers, prices: Prices, hosts: Sequence[Duties], host
             return ()
         server = min(adequate_servers, key=lambda candidate: candidate.price)
         need, existing_size = Hardware(ceil(min_cpus), ceil(sum(memory.values())), disk_gb), answers.existing_size
-        if (
-            existing_size
-            and existing_size.can_run(need)
-            and answers.existing >= len(hosts)
-            and answers.second_place != SecondPlace.STANDBY
-        ):
+        has_enough_servers = answers.existing >= len(hosts) and answers.second_place != SecondPlace.STANDBY
+        if existing_size and existing_size.can_run(need) and has_enough_servers:
             server = server.model_copy(
                 update={"processors": int(existing_size.processors), "memory_gb": int(existing_size.memory_gb)}
             )

@@ -69,8 +69,8 @@ def parse_number(text: str, is_count: bool = False) -> float:
     if re.fullmatch(r"[1-9][0-9]{0,2}[.,][0-9]{3}", digits) and not (is_count and multiplier == 1):
         decimal = float(digits.replace(",", "."))
         raise FieldError(f"{digits} can be read in two ways", f"write {decimal * 1000:.0f} or {round(decimal, 2):g}")
-    if grouped := re.fullmatch(r"([1-9][0-9]{0,2}([.,_' ])[0-9]{3}(?:\2[0-9]{3})*)((?!\2)[.,][0-9]+)?", digits):
-        digits = grouped[1].replace(grouped[2], "") + (grouped[3] or "")
+    if grouped_match := re.fullmatch(r"([1-9][0-9]{0,2}([.,_' ])[0-9]{3}(?:\2[0-9]{3})*)((?!\2)[.,][0-9]+)?", digits):
+        digits = grouped_match[1].replace(grouped_match[2], "") + (grouped_match[3] or "")
     if not re.fullmatch(r"[0-9]+([.,][0-9]+)?(e[0-9])?", digits):
         raise unclear_error(text)
     return float(digits.replace(",", ".")) * multiplier
@@ -100,8 +100,8 @@ def parse_size_gb(text: str) -> float:
     match = re.fullmatch(rf"({_DIGITS}) ?([kmgtp])(i?b|[a-z]{{3}}bytes?|igs?|(?<=[gt]))", text)
     if not match:
         raise unclear_error(text)
-    binary = 1.024 ** (list(_SIZES_GB).index(match[2]) + 1) if match[3] == "ib" else 1.0
-    return parse_number(match[1]) * _SIZES_GB[match[2]] * binary
+    binary_factor = 1.024 ** (list(_SIZES_GB).index(match[2]) + 1) if match[3] == "ib" else 1.0
+    return parse_number(match[1]) * _SIZES_GB[match[2]] * binary_factor
 
 
 def split_period(text: str) -> tuple[str, float]:

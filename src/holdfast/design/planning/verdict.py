@@ -13,11 +13,15 @@ from holdfast.design.planning.size import MAX_DISK_GB, processors_needed
 from holdfast.design.planning.units import HOUR_S, MINUTE_S, MONTH_S, format_estimate
 from holdfast.model.spec import Spec
 
-# A cluster keeps five copies of its uploads, counting backups. On cloud volumes that is expensive: from LARGE_DATA_GB
-# on, object storage is much cheaper, and from DEDICATED_GB on, dedicated servers are.
+# A cluster keeps five copies of its uploads, counting backups, which is expensive on cloud volumes. Above
+# LARGE_DATA_GB, object storage is much cheaper. Above DEDICATED_GB, dedicated servers are much cheaper too.
 LARGE_DATA_GB, DEDICATED_GB = 100, 500
 LARGE_LOGS_GB = 30
-MAX_APPS, AGENCY_HOURS, RARE_PEAK = 60, 5, 10
+MAX_APPS = 60
+# The hours a month for which an agency would bill.
+AGENCY_HOURS = 5
+# A peak of at least this multiple of the usual traffic is too rare to buy servers for.
+RARE_PEAK = 10
 _DOWNTIME = "That counts one outage of the whole site a year. Holdfast never switches sites without a person."
 _SINGLE_SERVER = Change(
     "do without failover (a dead server then costs hours, and the latest changes)", {"servers": "1"}
@@ -67,29 +71,32 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
 
 
 def _unsupported_software(answers: Answers) -> Iterator[Refusal]:
-    supported = [app for app in answers.apps if not app.software.unsupported_reason]
+    supported_apps = [app for app in answers.apps if not app.software.unsupported_reason]
     unsupported_names = ", ".join(app.name for app in answers.apps if app.software.unsupported_reason)
     reduced_answers = {
-        "software": f"{', '.join(map(str, supported))} (only if this runs elsewhere: {unsupported_names})"
+        "software": f"{', '.join(map(str, supported_apps))} (only if this runs elsewhere: {unsupported_names})"
     }
     if "database" in answers.texts:
-        reduced_answers["database"] = ", ".join(str(app.database) for app in supported)
+        reduced_answers["database"] = ", ".join(str(app.database) for app in supported_apps)
     for kind in dict.fromkeys(app.software for app in answers.apps if app.software.unsupported_reason):
         reason = kind.unsupported_reason.format(
             " and ".join(app.name for app in answers.apps if app.software is kind)
         )
         yield Refusal(
-            "software", reason, kind.advice, (Change("plan for the rest only", reduced_answers),) if supported else ()
+            "software",
+            reason,
+            kind.advice,
+            (Change("plan for the rest only", reduced_answers),) if supported_apps else (),
         )
     if answers.app_count > MAX_APPS:
         reason = f"it plans at most {MAX_APPS} applications for one cluster"
         yield Refusal("software", reason, "Divide them into groups, and plan each group in a folder of its own.")
-    for database in dict.fromkeys(app.database for app in supported if app.database.alternative_protection):
+    for database in dict.fromkeys(app.database for app in supported_apps if app.database.alternative_protection):
         options = {software.DEFAULT_DATABASE: f"migrate from {database} to {software.DEFAULT_DATABASE} first"}
         if database is not software.SQLITE:
             options[software.EXTERNAL] = f"keep {database} outside the cluster"
         names_template = ", ".join(
-            "{0}" if app.database.alternative_protection else str(app.database) for app in supported
+            "{0}" if app.database.alternative_protection else str(app.database) for app in supported_apps
         )
         changes = [
             Change(action, {"database": f"{names_template.format(replacement)} (only if you {action})"})
@@ -132,13 +139,12 @@ def missed_goals(proposal: Proposal) -> Iterator[Refusal]:
             yield Refusal(key, f"with a {cluster.name}, {reason}", _DOWNTIME if key == "downtime" else "", changes)
         return
     load, max_cpus = proposal.load, max(server.processors for server in proposal.prices.servers)
+    needed_cpus = max(1, processors_needed(proposal.answers, load))
     yield Refusal(
         "traffic",
-        f"a server would need more than the price table offers ({max_cpus} processors, "
-        f"{MAX_DISK_GB:,} GB of disk). "
-        f"{format_estimate(load.planned_per_s)} requests a second take "
-        f"{format_estimate(max(1, processors_needed(proposal.answers, load)))} "
-        f"processors. Data and uploads reach {format_estimate(load.data_gb + load.uploads_gb)} GB",
+        f"a server would need more than the price table offers ({max_cpus} processors, {MAX_DISK_GB:,} GB of disk). "
+        f"{format_estimate(load.planned_per_s)} requests a second take {format_estimate(needed_cpus)} processors. "
+        f"Data and uploads reach {format_estimate(load.data_gb + load.uploads_gb)} GB",
         "Check the factors of the load first. If they hold, you need a specialist to design for this scale.",
         (_ANY_SERVER_COUNT, *savings(proposal), _NO_STANDBY),
     )
@@ -184,14 +190,15 @@ def savings(proposal: Proposal) -> Iterator[Change]:
     for count in horizons_months:
         if count * MONTH_S < answers.horizon_s:
             yield Change(f"buy for the next {count} months only, then plan again", {"horizon": f"{count}months"})
-    if answers.peak >= RARE_PEAK and answers.rush and answers.rush.period_s <= HOUR_S and is_shop:
+    if answers.peak >= RARE_PEAK and answers.peak_traffic and answers.peak_traffic.period_s <= HOUR_S and is_shop:
         description = "put a waiting room in front that admits a quarter of the rush at a time"
-        admitted = replace(answers.rush, count=ceil(answers.rush.count / 4))
+        admitted_traffic = replace(answers.peak_traffic, count=ceil(answers.peak_traffic.count / 4))
         yield Change(
-            description, {"peak": f"{admitted} (only if a waiting room holds back the rest of {answers.rush})"}
+            description,
+            {"peak": f"{admitted_traffic} (only if a waiting room holds back the rest of {answers.peak_traffic})"},
         )
-    cacheable = all(app.name in software.CACHEABLE or app.software.sample == "static" for app in answers.apps)
-    if cacheable and answers.business is Business.SITE and "page_ms" not in answers.texts:
+    is_cacheable = all(app.name in software.CACHEABLE or app.software.sample == "static" for app in answers.apps)
+    if is_cacheable and answers.business is Business.SITE and "page_ms" not in answers.texts:
         description = "have a CDN serve four pages in five"
         yield Change(description, {"page_ms": f"{answers.page_ms / 4:.1f} (only if you {description})"})
     if proposal.load.uploads_gb > LARGE_DATA_GB:
