@@ -52,7 +52,8 @@ def _served_layers(spec: Spec, component: Component) -> tuple[Layer, ...]:
         return spec.of_kind(component.beside_kind)
     if component.kind and spec.of_kind(component.kind):
         return tuple(layer for layer in spec.of_kind(component.kind) if layer.engine == component.name)
-    # Skip validation: required options have no value in a layer that the user did not write.
+    # The cluster file has no layer for this component, so one is made up. It is not validated, because its required
+    # options have no value.
     return (Layer(component.name, component.kind, component.name, (), component.options.model_construct()),)
 
 
@@ -68,13 +69,13 @@ def member_name_of(layer: Layer) -> str:
 
 
 def host_identities(declarations: Declarations, host: str) -> tuple[str, ...]:
-    """Return the purposes for which the members of a host need an identity, sorted."""
-    declared = (declaration.identities for member, declaration in declarations.items() if member.host == host)
-    return tuple(sorted({purpose for purposes in declared for purpose in purposes}))
+    """Return the purposes, sorted, for which the members of a host need a TLS client certificate (an identity)."""
+    identity_lists = (declaration.identities for member, declaration in declarations.items() if member.host == host)
+    return tuple(sorted({purpose for purposes in identity_lists for purpose in purposes}))
 
 
 def declare_members(spec: Spec, instances: Instances) -> Declarations:
-    """Return what every member offers and needs, sorted."""
+    """Return the offers and needs of every member, sorted by member."""
     return {
         Member(name, host): instance.component.declare(spec, instance.layer, spec.host(host))
         for name, instance in instances.items()

@@ -44,7 +44,10 @@ class Status:
     behind_s: Mapping[str, float] = field(default_factory=dict)
 
     def is_good_enough_after(self, waited_s: float) -> bool:
-        """Return whether a caller may stop waiting. It waits only `NON_VITAL_WAIT_S` for non-vital members."""
+        """Return whether a caller that has waited ``waited_s`` for a healthy cluster may stop waiting.
+
+        After `NON_VITAL_WAIT_S`, it is enough that the members on which customers depend are healthy.
+        """
         return self.health == HEALTHY or (self.serving and waited_s > NON_VITAL_WAIT_S)
 
     def as_json(self) -> dict[str, Any]:
@@ -88,8 +91,10 @@ def derive_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
             {member: all_readings[member] for member in design.members_of(name)}
         )
     )
-    vital = {member: reading for member, reading in all_readings.items() if design.components[member.component].vital}
-    health = UNSAFE if violations else _derive_health(design, vital)
+    vital_readings = {
+        member: reading for member, reading in all_readings.items() if design.components[member.component].vital
+    }
+    health = UNSAFE if violations else _derive_health(design, vital_readings)
     all_ok = all(
         reading.state is State.OK and DATA_AT_RISK_CODES.isdisjoint(reading.warnings)
         for reading in all_readings.values()
@@ -126,8 +131,10 @@ def _derive_two_site_status(design: Design, readings: Mapping[Member, Reading]) 
     )
     double_writes = (f"both sites write to {layer}" for layer in sorted(active_writes & standby_writes))
     violations = (*active.violations, *standby.violations, *double_writes)
-    ready = standby.health == HEALTHY and not any(reading.facts.get(NOT_READY_FACT) for reading in readings.values())
-    health = DEGRADED if active.health == HEALTHY and not ready else active.health
+    is_standby_ready = standby.health == HEALTHY and not any(
+        reading.facts.get(NOT_READY_FACT) for reading in readings.values()
+    )
+    health = DEGRADED if active.health == HEALTHY and not is_standby_ready else active.health
     facts = (fact for _, reading in standby.members for fact in reading.facts.items())
     return replace(
         active,
@@ -147,8 +154,8 @@ def replacement_obstacles(design: Design, host: str, readings: Mapping[Member, R
     """Return why an empty machine cannot replace a host now: one sentence for each engine that objects."""
     reasons, design = [], design.at(design.spec.host(host).site)
     for member in design.members_on(host):
-        others = {peer: readings[peer] for peer in design.members_of(member.component) if peer != member}
-        if reason := design.components[member.component].leading.irreplaceable_reason(others):
+        peer_readings = {peer: readings[peer] for peer in design.members_of(member.component) if peer != member}
+        if reason := design.components[member.component].leading.irreplaceable_reason(peer_readings):
             reasons.append(f"{member.name}: {reason}")
     return tuple(reasons)
 

@@ -14,8 +14,8 @@ from holdfast.model.spec import Durability
 Addresses = Mapping[str, str]
 
 
-def cross_field_faults(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
-    """Yield a fault for each inconsistency between a document's fields. ``data`` is the document as written."""
+def find_cross_field_errors(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
+    """Yield an error for each inconsistency between a document's fields. ``data`` is the document as written."""
     for key in ("hosts", "layers"):
         if data.get(key) == {}:
             yield FieldError((key,), f"{key} is empty", f"a cluster needs at least one {key[:-1]}")
@@ -27,11 +27,12 @@ def cross_field_faults(document: Document, data: Mapping[str, Any]) -> Iterator[
         message = f"duplicate address {address}: host {owner} already has it"
         hint = "give it another address inside the tunnel" if document.wireguard else "each host needs its own"
         yield from (FieldError(("hosts", name, "address"), message, hint) for name in others)
-    # A host that names a site may be in another network; the real fault then is the missing `sites` key.
+    # If a host names a site although the key `sites` is missing, that is reported elsewhere. Such a host may well be
+    # in another network, so the addresses are not checked.
     if not document.sites and not any(
         isinstance(entry, HostEntry) and entry.site for entry in document.hosts.values()
     ):
-        yield from address_faults(network, document.network is not None, addresses)
+        yield from find_address_errors(network, document.network is not None, addresses)
     if document.mail and bool(document.mail.user) != bool(document.mail.password):
         yield FieldError(("mail",), "mail: a user needs a password, and a password a user", "give both or none")
     if document.promises.rpo == 0 and document.promises.durability is Durability.PERFORMANCE:
@@ -40,7 +41,7 @@ def cross_field_faults(document: Document, data: Mapping[str, Any]) -> Iterator[
 
 
 def addresses_of(document: Document) -> Addresses:
-    """Return the address of each host, in whichever form it is written."""
+    """Return the address of each host, whether its entry is a bare address or a mapping."""
     addresses = {
         name: entry.address if isinstance(entry, HostEntry) else entry for name, entry in document.hosts.items()
     }
@@ -61,8 +62,8 @@ def network_of(explicit_network: IPv4Network | None, addresses: Addresses) -> IP
     return subnet_counts.most_common(1)[0][0] if subnet_counts else IPv4Network("192.0.2.0/24")
 
 
-def address_faults(network: IPv4Network, is_explicit: bool, addresses: Addresses) -> Iterator[FieldError]:
-    """Yield a fault for each address that is not a usable host address in the network."""
+def find_address_errors(network: IPv4Network, is_explicit: bool, addresses: Addresses) -> Iterator[FieldError]:
+    """Yield an error for each address that is not a usable host address in the network."""
     for name, text in sorted(addresses.items()):
         address, path, subject = IPv4Address(text), ("hosts", name, "address"), f"address {text} of host {name}"
         if address not in network:
@@ -84,8 +85,8 @@ def _network_hint(is_explicit: bool, addresses: Addresses) -> str:
     return f"by default it is the /24 of the hosts; write network: {IPv4Network((int(low), 32 - bits), strict=False)}"
 
 
-def unknown_hosts(layer: str, hosts: tuple[str, ...], known_hosts: frozenset[str]) -> Iterator[FieldError]:
-    """Yield a fault for each host of a layer that is not defined in the document, or is listed twice."""
+def find_unknown_hosts(layer: str, hosts: tuple[str, ...], known_hosts: frozenset[str]) -> Iterator[FieldError]:
+    """Yield an error for each host of a layer that is not defined in the document, or is listed twice."""
     for index, name in enumerate(hosts):
         path = ("layers", layer, "hosts", index)
         if name not in known_hosts:

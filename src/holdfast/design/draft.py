@@ -1,4 +1,4 @@
-"""Interpret as much of a document as possible, valid or not, so that all its faults are reported at once."""
+"""Interpret as much of a document as possible, valid or not, so that all its errors are reported at once."""
 
 import math
 import re
@@ -9,16 +9,16 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
 from holdfast.design.cache_per_app import split_caches
-from holdfast.design.cross_field_rules import addresses_of, cross_field_faults, network_of, unknown_hosts
+from holdfast.design.cross_field_rules import addresses_of, find_cross_field_errors, find_unknown_hosts, network_of
 from holdfast.design.document import Document, HostEntry, LayerEntry, PromisesEntry, SshEntry
 from holdfast.design.errors import closest_match, did_you_mean
 from holdfast.design.field_validation import validate
 from holdfast.design.schema import engines_by_kind, keys_at, schema
-from holdfast.design.sites import site_compatibility_faults, site_faults, site_number_of, with_sites
+from holdfast.design.sites import find_site_conflicts, find_site_errors, site_number_of, with_sites
 from holdfast.design.tunnel import (
-    tunnel_faults,
-    unencrypted_traffic_faults,
-    vip_in_tunnel_faults,
+    find_tunnel_errors,
+    find_unencrypted_traffic,
+    find_vip_in_tunnel,
     with_tunnel_addresses,
 )
 from holdfast.design.validation_messages import FieldError, KeysAtPath, drop_consequences
@@ -33,13 +33,13 @@ _PLACEHOLDERS: Mapping[str, Any] = {"name": "unnamed", "hosts": {}, "layers": {}
 
 @dataclass(frozen=True, slots=True)
 class Draft:
-    """A possibly incomplete spec, the faults found so far, and the names of the layers that could not be parsed.
+    """A possibly incomplete spec, the errors found so far, and the names of the layers that could not be parsed.
 
-    A host with a faulty entry gets an unused placeholder address in the spec.
+    A host with an invalid entry gets an unused placeholder address in the spec.
     """
 
     spec: Spec
-    faults: tuple[FieldError, ...]
+    errors: tuple[FieldError, ...]
     unparsed_layers: frozenset[str]
 
 
@@ -71,26 +71,29 @@ class Catalog:
 def make_draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> Draft:
     """Return the draft of a document, given as plain data."""
     catalog = _make_catalog(components)
-    document, field_faults = validate(Document, data, (), catalog.known_keys, _PLACEHOLDERS)
+    document, field_errors = validate(Document, data, (), catalog.known_keys, _PLACEHOLDERS)
     assert document is not None, "with the placeholders, any data gives a document"
     document = with_tunnel_addresses(document)
     host_names, raw_layers = frozenset(_get_mapping(data, "hosts")), _get_mapping(data, "layers")
-    parsed = {
+    parsed_layers = {
         name: _parse_layer(name, raw_layers[name], document.layers.get(name), host_names, catalog)
         for name in sorted(raw_layers)
     }
-    layers = {name: layer for name, (layer, _) in parsed.items() if layer}
-    layer_faults = (fault for _, faults in parsed.values() for fault in faults)
-    spec, site_errors = _make_spec(document, host_names, layers), tuple(site_faults(document))
+    layers = {name: layer for name, (layer, _) in parsed_layers.items() if layer}
+    layer_errors = (error for _, errors in parsed_layers.values() for error in errors)
+    spec, site_errors = _make_spec(document, host_names, layers), tuple(find_site_errors(document))
     if document.sites and not site_errors:
         spec = with_sites(spec, document)
-        site_errors = tuple(site_compatibility_faults(spec, document, components))
+        site_errors = tuple(find_site_conflicts(spec, document, components))
     # Hosts with public addresses also fail the rule of a common network. Report only the cause: the missing tunnel.
-    cross_faults = tuple(unencrypted_traffic_faults(document)) or (*site_errors, *cross_field_faults(document, data))
-    all_faults = drop_consequences(
-        (*field_faults, *layer_faults, *tunnel_faults(document, data), *vip_in_tunnel_faults(spec), *cross_faults)
+    cross_errors = tuple(find_unencrypted_traffic(document)) or (
+        *site_errors,
+        *find_cross_field_errors(document, data),
     )
-    return Draft(spec, all_faults, frozenset(raw_layers) - frozenset(layers))
+    all_errors = drop_consequences(
+        (*field_errors, *layer_errors, *find_tunnel_errors(document, data), *find_vip_in_tunnel(spec), *cross_errors)
+    )
+    return Draft(spec, all_errors, frozenset(raw_layers) - frozenset(layers))
 
 
 def _get_mapping(data: Mapping[str, Any], key: str) -> Mapping[str, Any]:
@@ -101,61 +104,67 @@ def _get_mapping(data: Mapping[str, Any], key: str) -> Mapping[str, Any]:
 def _make_catalog(components: Mapping[str, Component]) -> Catalog:
     @cache
     def cached_schema() -> Mapping[str, Any]:
-        # Built at the first fault, because a valid file needs no schema.
+        # The schema is built only when the first error needs it, because building it takes time.
         return schema(components)
 
     return Catalog(components, engines_by_kind(components), lambda path: keys_at(cached_schema(), path))
 
 
 def _parse_layer(
-    name: str, raw: Any, entry: LayerEntry | None, host_names: frozenset[str], catalog: Catalog
+    name: str, raw_layer: Any, entry: LayerEntry | None, host_names: frozenset[str], catalog: Catalog
 ) -> tuple[Layer | None, list[FieldError]]:
-    raw_kind = raw.get("kind") if isinstance(raw, dict) else None
+    raw_kind = raw_layer.get("kind") if isinstance(raw_layer, dict) else None
     explicit_kind = entry.kind if entry else raw_kind
     if raw_kind is not None and not isinstance(explicit_kind, str):
         # Field validation has already reported a kind that is not a string.
         return None, []
     kind = explicit_kind or name
-    if kind_faults := list(_check_kind(name, kind, bool(explicit_kind), catalog)):
-        return None, kind_faults
-    if not isinstance(raw, dict):
+    if kind_errors := list(_check_kind(name, kind, bool(explicit_kind), catalog)):
+        return None, kind_errors
+    if not isinstance(raw_layer, dict):
         return None, []
-    # If the file has no hosts at all, the fault is not the layer's.
-    host_faults = list(unknown_hosts(name, entry.hosts, host_names)) if entry and host_names else []
-    explicit_engine = entry.engine if entry else raw.get("engine")
+    # A file without any hosts has its own error, so the layer's hosts are not reported as unknown.
+    host_errors = list(find_unknown_hosts(name, entry.hosts, host_names)) if entry and host_names else []
+    explicit_engine = entry.engine if entry else raw_layer.get("engine")
     engine = catalog.engines[kind][0] if explicit_engine is None else explicit_engine
     if engine not in catalog.engines[kind]:
-        return None, [*host_faults, *_check_unknown_engine(name, kind, engine, catalog)]
-    raw_options = {key: value for key, value in raw.items() if key not in LayerEntry.model_fields}
+        return None, [*host_errors, *_check_unknown_engine(name, kind, engine, catalog)]
+    raw_options = {key: value for key, value in raw_layer.items() if key not in LayerEntry.model_fields}
     component = catalog.components[engine]
-    options, faults = validate(
+    options, errors = validate(
         component.options, raw_options, ("layers", name), catalog.known_keys_for_layer(name, component), {}
     )
-    faults = [_hint_other_engine(fault, component, catalog) for fault in faults]
+    errors = [_hint_other_engine(error, component, catalog) for error in errors]
     if entry is None or options is None or not host_names.issuperset(entry.hosts):
-        return None, [*host_faults, *faults]
+        return None, [*host_errors, *errors]
     hosts = tuple(sorted(set(entry.hosts) or host_names))
-    return Layer(name, kind, engine, hosts, options), [*host_faults, *faults]
+    return Layer(name, kind, engine, hosts, options), [*host_errors, *errors]
 
 
 def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> Iterator[FieldError]:
-    """Yield the faults in a layer's name and kind. The names of kinds and engines are reserved."""
+    """Yield the errors in a layer's name and kind. The names of kinds and engines are reserved."""
     kinds = catalog.engines
     # Components that run beside applications do not reserve their names, because "staging" is a common name for an
     # application. `find_obstacle` detects a real clash with a staging copy.
-    reserved = [component.name for component in catalog.components.values() if component.beside_kind != "app"]
+    reserved_names = [component.name for component in catalog.components.values() if component.beside_kind != "app"]
     engine = catalog.find_engine(kind)
-    choice = f"engine: {engine.name}" if engine and not engine.default else ""
+    engine_option = f"engine: {engine.name}" if engine and not engine.default else ""
     if kind not in kinds and is_explicit:
-        hint = f"write kind: {engine.kind}{choice and f', {choice}'}" if engine else did_you_mean(kind, kinds)
+        hint = (
+            f"write kind: {engine.kind}{engine_option and f', {engine_option}'}"
+            if engine
+            else did_you_mean(kind, kinds)
+        )
         yield FieldError(("layers", name, "kind"), f"unknown kind {quote_input(kind)} of layer {name}", hint)
-    elif is_explicit and name != kind and (name in kinds or name in reserved):
+    elif is_explicit and name != kind and (name in kinds or name in reserved_names):
         message = f"a layer of kind {kind} cannot be called {name}"
         yield FieldError(("layers", name), message, "choose another name", on_key=True)
     elif kind not in kinds:
         if engine and name in (engine.name, *engine.aliases):
-            hint = f"{engine.name} serves layer {engine.kind}: write {engine.kind}" + (choice and f": {{{choice}}}")
-        elif name in reserved:
+            hint = f"{engine.name} serves layer {engine.kind}: write {engine.kind}" + (
+                engine_option and f": {{{engine_option}}}"
+            )
+        elif name in reserved_names:
             hint = "choose another name"
         elif closest_match(name, kinds):
             hint = did_you_mean(name, kinds)
@@ -177,26 +186,28 @@ def _check_unknown_engine(layer: str, kind: str, engine: object, catalog: Catalo
     yield FieldError(("layers", layer, "engine"), f"unknown engine {quote_input(engine)} of layer {layer}", hint)
 
 
-def _hint_other_engine(fault: FieldError, engine: Component, catalog: Catalog) -> FieldError:
-    """Return a fault with a better hint, if its unknown key is an option of another engine of the same kind."""
-    if not fault.on_key or len(fault.path) != 3:
-        return fault
+def _hint_other_engine(error: FieldError, engine: Component, catalog: Catalog) -> FieldError:
+    """Return an error with a better hint, if its unknown key is an option of another engine of the same kind."""
+    if not error.on_key or len(error.path) != 3:
+        return error
     for other in catalog.engines[engine.kind]:
-        if fault.path[2] in catalog.components[other].options.model_fields:
-            return replace(fault, hint=f"it is only for engine {other}, and this layer has {engine.name}: remove it")
-    return fault
+        if error.path[2] in catalog.components[other].options.model_fields:
+            return replace(error, hint=f"it is only for engine {other}, and this layer has {engine.name}: remove it")
+    return error
 
 
 def _make_spec(document: Document, host_names: frozenset[str], layers: Mapping[str, Layer]) -> Spec:
     addresses = addresses_of(document)
     network = network_of(document.network, addresses)
-    spare = _unused_addresses(
+    spare_addresses = _unused_addresses(
         network, {*addresses.values(), *(getattr(layer.options, "vip", None) for layer in layers.values())}
     )
     return Spec(
         name=document.name,
         network=network,
-        hosts=tuple(_make_host(name, addresses.get(name) or next(spare), document) for name in sorted(host_names)),
+        hosts=tuple(
+            _make_host(name, addresses.get(name) or next(spare_addresses), document) for name in sorted(host_names)
+        ),
         layers=split_caches(layers),
         promises=_make_promises(document.promises),
         ssh=_make_ssh(document.ssh),
@@ -212,10 +223,10 @@ def _make_spec(document: Document, host_names: frozenset[str], layers: Mapping[s
     )
 
 
-def _unused_addresses(network: IPv4Network, taken: set[str | None]) -> Iterator[str]:
+def _unused_addresses(network: IPv4Network, used_addresses: set[str | None]) -> Iterator[str]:
     last = int(network.broadcast_address)
     for number in range(last - 1, int(network.network_address), -1):
-        if str(IPv4Address(number)) not in taken:
+        if str(IPv4Address(number)) not in used_addresses:
             yield str(IPv4Address(number))
     while True:
         yield str(network.network_address)

@@ -27,9 +27,9 @@ def egress_rules(
     host_declarations = {member: declaration for member, declaration in declarations.items() if member.host == host}
     host_bindings = [binding for binding in bindings if binding.client.host == host]
     allowed_by_user = {
-        untrusted.user.name: _allowed_ports(member, untrusted, host_declarations[member], host_bindings)
+        untrusted_user.user.name: _allowed_ports(member, untrusted_user, host_declarations[member], host_bindings)
         for member in host_declarations
-        for untrusted in host_declarations[member].untrusted_users
+        for untrusted_user in host_declarations[member].untrusted_users
     }
     return EgressRules(
         tuple(allowed_by_user[name] for name in sorted(allowed_by_user)),
@@ -40,19 +40,21 @@ def egress_rules(
 
 
 def _allowed_ports(
-    member: Member, untrusted: UntrustedUser, declaration: Declaration, bindings: Sequence[Binding[Terms]]
+    member: Member, untrusted_user: UntrustedUser, declaration: Declaration, bindings: Sequence[Binding[Terms]]
 ) -> AllowedPorts:
-    used = [
-        binding for binding in bindings if binding.client == member and binding.offer.kind in untrusted.allowed_kinds
+    used_bindings = [
+        binding
+        for binding in bindings
+        if binding.client == member and binding.offer.kind in untrusted_user.allowed_kinds
     ]
     endpoints = {
         (LOCAL if binding.need.scope == "here" else binding.host.address, port)
-        for binding in used
+        for binding in used_bindings
         for port in binding.offer.ports
     }
     return AllowedPorts(
-        untrusted,
-        tuple(sorted(declaration.listening_ports)) if untrusted.allowed_kinds else (),
+        untrusted_user,
+        tuple(sorted(declaration.listening_ports)) if untrusted_user.allowed_kinds else (),
         tuple(sorted(endpoints)),
     )
 

@@ -1,4 +1,4 @@
-"""Errors in a cluster file, with their positions: one line for each fault."""
+"""Errors in a cluster file, with their positions: one line for each error."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ from holdfast.model.stored_keys import stored_keys
 @stored_keys(message="text")
 @dataclass(frozen=True, slots=True)
 class LocatedError:
-    """A fault with its position in a file; ``line`` and ``column`` count from 1."""
+    """An error with its position in a file; ``line`` and ``column`` count from 1."""
 
     file: str
     line: int
@@ -26,7 +26,7 @@ class LocatedError:
 
 
 class SpecError(KnownError):
-    """A cluster file that cannot be used; ``problems`` are all its faults, from top to bottom."""
+    """A cluster file that cannot be used; ``problems`` are all its errors, from top to bottom."""
 
     def __init__(self, problems: Iterable[LocatedError]) -> None:
         self.problems = tuple(
@@ -35,7 +35,7 @@ class SpecError(KnownError):
         super().__init__("\n".join(map(str, self.problems)))
 
     def faults(self) -> list[dict[str, Any]]:
-        """Return every fault of the file with its position, as JSON data."""
+        """Return every error of the file with its position, as JSON data."""
         return [records.dump(problem) for problem in self.problems]
 
 

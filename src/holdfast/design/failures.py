@@ -45,7 +45,7 @@ class Cost:
 
     @property
     def impact_durations_s(self) -> Mapping[Impact, float]:
-        """The seconds of each impact on visitors, worst first.
+        """How many seconds each impact on visitors lasts, with the worst impact first.
 
         An impact is omitted if a worse one lasts at least as long.
         """
@@ -127,7 +127,7 @@ def failure_findings(design: Design) -> Iterator[Finding]:
         (max(outages, key=lambda outage: outage.impact), name) for name, outages in lasting_outages.items()
     )
     for outage, names in failures_by_worst_outage.items():
-        # Folders that are not shared may be intentional, and otherwise cause a warning of their own.
+        # The user may have chosen not to share the uploads. If that is a mistake, another finding reports it.
         severity = Severity.LOW if outage.impact is Impact.UPLOADS else Severity.MEDIUM
         message = (
             f"single point of failure: while {'one of them' if names[1:] else 'it'} is down, {outage.description}"
@@ -156,11 +156,10 @@ def _required_kinds(design: Design, component: str) -> frozenset[str]:
 
 def find_smallest_remedy(spec: Spec, components: Mapping[str, Component] | None = None) -> str:
     """Return the smallest change that lets the cluster recover from losing any host or zone; "" for none."""
-    # With two sites, the first must survive alone: the other one takes over only on command.
-    first = spec.by_site[0]
-    spec = replace(
-        first, hosts=tuple(replace(host, site="") for host in first.hosts), sites=(), site=None, other_site=None
-    )
+    # With two sites, the first site must survive a failure by itself, because the other takes over only on command.
+    main_site = spec.by_site[0]
+    hosts = tuple(replace(host, site="") for host in main_site.hosts)
+    spec = replace(main_site, hosts=hosts, sites=(), site=None, other_site=None)
     if not _has_lasting_outage(make_design(spec, components)):
         return ""
     for change, candidate in _candidate_changes(spec):

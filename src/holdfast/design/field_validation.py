@@ -1,4 +1,4 @@
-"""Validate each field against its model, with readable faults. Rules between fields are in `cross_field_rules`."""
+"""Validate each field against its model, with readable errors. Rules between fields are in `cross_field_rules`."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -14,7 +14,7 @@ from holdfast.design.yamltext import Path, WrittenFloat, WrittenInt
 Model = TypeVar("Model", bound=BaseModel)
 
 # Validation is repeated after each correction of the data. One round converts numbers to text, the next removes a
-# faulty value, the next a section that required this value, and so on upwards.
+# invalid value, the next a section that required this value, and so on upwards.
 _MAX_ROUNDS = 8
 
 
@@ -25,30 +25,30 @@ def validate(
     known_keys: KeysAtPath,
     placeholders: Mapping[str, Any],
 ) -> tuple[Model | None, list[FieldError]]:
-    """Validate data against a model; return the model, built without any faulty parts, and the faults.
+    """Validate data against a model; return the model, built without any invalid parts, and the errors.
 
-    ``path_prefix`` is the data's path in the document. ``placeholders`` has values for faulty required keys.
+    ``path_prefix`` is the data's path in the document. ``placeholders`` has values for invalid required keys.
     The model is None if too little valid data is left.
     """
-    remaining = deepcopy(dict(data))
+    remaining_data = deepcopy(dict(data))
     field_errors: list[FieldError] = []
     for _ in range(_MAX_ROUNDS):
         try:
             # In JSON mode, pydantic is strict about types but accepts lists for tuples and strings for enums.
-            return model.model_validate_json(json.dumps(remaining), strict=True), field_errors
+            return model.model_validate_json(json.dumps(remaining_data), strict=True), field_errors
         except ValidationError as error:
             errors = error.errors(include_url=False)
-        if _convert_numbers_to_text(remaining, errors):
+        if _convert_numbers_to_text(remaining_data, errors):
             continue
-        field_errors = field_errors or translate_errors(errors, remaining, path_prefix, known_keys)
-        if not _remove_faulty(remaining, errors, placeholders):
+        field_errors = field_errors or translate_errors(errors, remaining_data, path_prefix, known_keys)
+        if not _remove_invalid_parts(remaining_data, errors, placeholders):
             break
     return None, field_errors
 
 
 def _convert_numbers_to_text(data: dict[str, Any], errors: Iterable[Any]) -> bool:
     """Where a string is expected, replace a number with its text as written. Return whether any was replaced."""
-    converted = False
+    has_converted = False
     for path in [existing_path(data, error["loc"]) for error in errors if error["type"] == "string_type"]:
         *parents, last = path or ("",)
         container: Any = data
@@ -56,27 +56,27 @@ def _convert_numbers_to_text(data: dict[str, Any], errors: Iterable[Any]) -> boo
             container = container[step]
         if path and isinstance(container[last], WrittenInt | WrittenFloat):
             container[last] = container[last].written
-            converted = True
-    return converted
+            has_converted = True
+    return has_converted
 
 
-def _remove_faulty(data: dict[str, Any], errors: Iterable[Any], placeholders: Mapping[str, Any]) -> bool:
-    """Remove the faulty parts of the data. Return False if the data is faulty as a whole."""
+def _remove_invalid_parts(data: dict[str, Any], errors: Iterable[Any], placeholders: Mapping[str, Any]) -> bool:
+    """Remove the invalid parts of the data. Return False if the data is invalid as a whole."""
     paths = [(existing_path(data, error["loc"]) or error["loc"][:1]) for error in errors]
-    # Record the keys before any removal: a section may be faulty both as a whole and in one of its keys.
-    present = {*data, *placeholders}
-    # A list is removed as a whole, however many of its items are faulty.
+    # Record the keys before any removal: a section may be invalid both as a whole and in one of its keys.
+    present_keys = {*data, *placeholders}
+    # A list is removed as a whole, however many of its items are invalid.
     for keys in dict.fromkeys(tuple(map(str, takewhile(lambda step: isinstance(step, str), path))) for path in paths):
-        if not keys or keys[0] not in present:
+        if not keys or keys[0] not in present_keys:
             return False
         _remove_key(data, keys, placeholders)
     return True
 
 
 def _remove_key(data: dict[str, Any], keys: tuple[str, ...], placeholders: Mapping[str, Any]) -> None:
-    inner = data
+    section = data
     for key in keys[:-1]:
-        inner = inner.get(key, {})
-    inner.pop(keys[-1], None)
+        section = section.get(key, {})
+    section.pop(keys[-1], None)
     if len(keys) == 1 and keys[0] in placeholders:
         data[keys[0]] = deepcopy(placeholders[keys[0]])

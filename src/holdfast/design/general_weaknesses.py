@@ -13,7 +13,7 @@ from holdfast.model.ssh_keys import NEW_KEY_REMEDY, find_key_weakness
 
 # The time from the switch command until the other site accepts writes; see docs/measured.md.
 SWITCH_S = 10.0
-# A layer that claims more memory than this is probably a mistake, because few servers have that much.
+# A layer that asks for more memory than this probably has a wrong unit, because few servers have that much.
 _LARGE_GB = 256
 _LOCALHOST = re.compile(r"localhost|127\.[\d.]+")
 # Each entry has a pattern for package names, the harm that those packages do, and the remedy.

@@ -16,7 +16,8 @@ from holdfast.model.mailing import mail_mode_of
 from holdfast.model.spec import Layer, Spec
 
 HEADING = "# Written by holdfast lab copy. The next copy overwrites it.\n"
-# Keys that a lab does not need: it has its own login, its computer's clock and a private network, and sends no mail.
+# A lab needs none of these keys: it has its own SSH key and a private network, uses the clock of the computer that
+# runs it, and sends no mail.
 _NOT_IN_LAB = ("ssh", "time_servers", "wireguard", "mail")
 # These keys of a host refer to the real server.
 _HOST_KEYS_NOT_IN_LAB = ("public", "ssh", "host_key")
@@ -72,7 +73,7 @@ def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
 
 
 def _map_addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:
-    """Map old addresses to new ones. Each keeps its host bits, so adding a host does not move the others."""
+    """Map a site's addresses into ``network``. Each address keeps its host bits, so a new host changes no other."""
     for real_network in (spec.network, *(site.network for site in spec.sites)):
         if network.overlaps(real_network):
             raise UsageError(f"a lab in {network} would hide the servers in {real_network}: choose another --network")
@@ -86,7 +87,7 @@ def _map_addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:
 
 
 def _layer_paths(spec: Spec, layer: Layer) -> Iterator[tuple[str, str]]:
-    """Yield key and path of everything that a layer reads from beside the cluster file."""
+    """Yield the option's name and the path for each file or folder that a layer reads from this computer."""
     if layer.name in spec.sources:
         yield "source", spec.sources[layer.name].path
     for option, path in registry()[layer.engine].rules.files(layer).items():

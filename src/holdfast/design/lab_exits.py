@@ -1,8 +1,8 @@
 """Find the options in a cluster file that would connect a lab to services outside it.
 
-Services are found by type, so a new engine or storage is covered without being listed here. Every option of the type
-`Server` counts as a service, and so does every user file that contains a URL. Only the edge needs rules of its own,
-because it uses servers that no option names, such as Let's Encrypt.
+Every option of the type `Server` counts as such a service, and so does every file that an option names and that
+contains a URL. A new engine or storage is therefore covered without being listed here. Only the edge needs rules of
+its own, because it uses servers that no option names, such as Let's Encrypt.
 """
 
 import re
@@ -72,7 +72,8 @@ def _edge_exits(spec: Spec) -> Iterator[str]:
 def _stays_in_lab(spec: Spec, announce: Announce) -> bool:
     if not announce.command:
         return _is_in_lab(spec, announce.dns or _host_of(announce.endpoint or ""))
-    # A shell command cannot be analysed. If it gets a key, which may be real, it must at least name a lab address.
+    # A shell command cannot be analysed. It is accepted if it has no HTTPS URL. If it is given an API key, which may
+    # be a real one, it must also name an address in the lab.
     text = " ".join(filter(None, (announce.command, announce.is_here, announce.dry_run)))
     return "https://" not in text and (
         not announce.key or any(_is_in_lab(spec, address) for address in _ADDRESS.findall(text))

@@ -14,7 +14,7 @@ from holdfast.model.spec import Layer, Problem, Spec
 
 
 def layer_conflicts(spec: Spec, components: Mapping[str, Component]) -> Iterator[Problem]:
-    """Yield a fault for each duplicate layer, each needed service that no layer offers, and each port clash."""
+    """Yield an error for each duplicate layer, each needed service that no layer offers, and each port clash."""
     yield from _duplicate_layers(spec, components)
     instances = bind.place_components(spec, components)
     declarations = bind.declare_members(spec, instances)
@@ -46,14 +46,19 @@ def _duplicate_layers(spec: Spec, components: Mapping[str, Component]) -> Iterat
 def _missing_services(
     spec: Spec, instances: Instances, declarations: Declarations, components: Mapping[str, Component]
 ) -> Iterator[Problem]:
-    offered = {offer.kind for declaration in declarations.values() for offer in declaration.offers}
-    reported: set[tuple[str, str]] = set()
+    offered_kinds = {offer.kind for declaration in declarations.values() for offer in declaration.offers}
+    reported_keys: set[tuple[str, str]] = set()
     for member, declaration in declarations.items():
         layer = instances[member.component].layer.name
         for need in declaration.needs:
-            if need.optional or need.kind in offered or layer not in spec.layers or (layer, need.kind) in reported:
+            if (
+                need.optional
+                or need.kind in offered_kinds
+                or layer not in spec.layers
+                or (layer, need.kind) in reported_keys
+            ):
                 continue
-            reported.add((layer, need.kind))
+            reported_keys.add((layer, need.kind))
             kinds = sorted(_providing_kinds(spec, need.kind, components))
             hint = f"add {' or '.join(kinds)} under layers" if kinds else f"nothing here offers {need.kind}"
             yield Problem(("layers", layer), f"layer {layer} needs layer {' or '.join(kinds) or need.kind}", hint)
@@ -76,17 +81,19 @@ def _providing_kinds(spec: Spec, service: str, components: Mapping[str, Componen
 
 
 def _port_conflicts(spec: Spec, instances: Instances, declarations: Declarations) -> Iterator[Problem]:
-    """Yield a fault for each configurable port that another member on the same host also listens on."""
+    """Yield an error for each configurable port that another member on the same host also listens on."""
     owners: dict[tuple[str, int], Member] = {}
-    reported: set[Path] = set()
+    reported_keys: set[Path] = set()
     for member, declaration in declarations.items():
         for port in sorted(declaration.listening_ports):
             other = owners.setdefault((member.host, port), member)
-            for path, taken_by in _conflicting_options(spec, instances, port, member, other):
-                if path not in reported:
-                    reported.add(path)
+            for path, port_owner in _conflicting_options(spec, instances, port, member, other):
+                if path not in reported_keys:
+                    reported_keys.add(path)
                     yield Problem(
-                        path, f"port {port} is taken by {taken_by.name}", f"set {describe_path(path)} to another one"
+                        path,
+                        f"port {port} is taken by {port_owner.name}",
+                        f"set {describe_path(path)} to another one",
                     )
 
 

@@ -15,18 +15,19 @@ Locations = Mapping[str, tuple[str, ...]]
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The hosts of a cluster, and what runs on them. The field names are the keys of ``layout.json``.
+    """The hosts of a cluster, and what runs on them. This is the content of ``layout.json``.
 
     - ``layers`` and ``members``: the hosts of each layer, and of each component.
     - ``copies``: for each replicated component, the hosts that have a copy of its data.
-    - ``archives``: for each component with a `History`, the hosts and off-site storages that hold it.
-    - ``unsettled``: members that an unfinished apply was adding or removing. Nothing may rely on them.
+    - ``archives``: for each component with a `History`, the hosts and off-site storages that hold that history.
+    - ``unsettled_members``: members that an unfinished apply was adding or removing. Nothing may rely on them.
     - ``transfers``: transfers whose target has its first copy and may be in use, but has not caught up.
-    - ``standby``: the name of the second site, from the moment that its addition begins. ``archives`` and
+    - ``standby_site``: the name of the second site, from the moment that its addition begins. ``archives`` and
       ``site_number`` then belong to the first site, ``standby_archives`` and ``standby_number`` to the second.
     - ``removed_site``: a removed site, until an apply has turned the remaining one into an ordinary cluster.
-    - ``outdated``: hosts that were left out of a change of hosts, and of every apply since.
-    - ``last_folder``: the highest site number that a standby or survivor has ever used for an off-site folder.
+    - ``outdated_hosts``: hosts that were left out of a change of hosts, and of every apply since.
+    - ``highest_folder_number``: the highest site number that a standby or survivor has ever used for its off-site
+      backups.
     - ``survivor``: the only host that is left, while its members are being detached from the others.
     """
 
@@ -53,7 +54,7 @@ class Layout:
         return {host.site for host in self.hosts} - {""}
 
     def at(self, site: str) -> "Layout":
-        """Return one site as a cluster of its own. For the site "", return the whole layout."""
+        """Return the layout of one site as a cluster of its own, or the whole layout if ``site`` is empty."""
         if not site:
             return self
         other_hosts, is_standby = {host.name for host in self.hosts if host.site != site}, site == self.standby
@@ -89,10 +90,10 @@ class Layout:
         """Return the members that the other layout lacks, and those that lose their copy of the data in it."""
         return frozenset(
             Member(component, host)
-            for placed, other_placed in ((self.members, other.members), (self.copies, other.copies))
-            for component, hosts in placed.items()
+            for locations, other_locations in ((self.members, other.members), (self.copies, other.copies))
+            for component, hosts in locations.items()
             for host in hosts
-            if host not in other_placed.get(component, ())
+            if host not in other_locations.get(component, ())
         )
 
 

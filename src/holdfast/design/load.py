@@ -40,7 +40,7 @@ CLUSTER_FILE = "cluster.yaml"
 MAX_FILE_BYTES = 1024 * 1024
 MAX_SOURCE_FILES = 200_000
 MAX_SOURCE_BYTES = 4 * 1024**3
-# Files of development tools; linting an application must not change its release digest.
+# Development tools create these. They are ignored, so that running a linter does not change a release's digest.
 IGNORED_NAMES = frozenset(
     {"__pycache__", ".git", ".venv", ".holdfast", "node_modules"}
     | {".mypy_cache", ".ruff_cache", ".pytest_cache", ".hypothesis"}
@@ -52,7 +52,7 @@ FileIds = frozenset[tuple[int, int]]
 TRIED_KEY = "tried"
 
 _DIGEST = re.compile(r"[0-9a-f]{64}(\+[0-9a-f]{64})?")
-# A placeholder digest: which files belong to a release is only known once the whole cluster file is parsed.
+# This digest is used during parsing, because the files that belong to a release are known only afterwards.
 _PLACEHOLDER_DIGEST = "0" * 64
 _URL_MARKER = "://"
 # Backup copies that editors and people leave beside a file: x~, #x#, .x.swp, x.bak, x.2.
@@ -60,7 +60,7 @@ _BACKUP_COPY_PATTERN = r"[.#]?{}([~#].*|\.(bak|backup|old|orig|save|sw.|tmp|\d+)
 
 
 def load(path: Path, components: Components = None) -> Spec:
-    """Return the spec of a cluster file and the digests of its sources. Raises SpecError with every fault."""
+    """Return the spec of a cluster file and the digests of its sources. Raises SpecError with every error."""
     text = cluster_text(path)
     spec = parse(text, str(path), _make_release_reader(path), components)
     sources = MappingProxyType(dict(_resolve_releases(path, text, spec, components)))
@@ -73,13 +73,13 @@ def load(path: Path, components: Components = None) -> Spec:
 def recipe_of(file: Path, spec: Spec, source: Source, components: Components = None) -> Recipe | None:
     """Return the recipe for building a release from a source directory's current contents. Raises SourceError."""
     layer, root = spec.layers[source.name], file.resolve().parent / source.path
-    available = registry() if components is None else components
+    all_components = registry() if components is None else components
 
     def read(name: str) -> str:
         return read_small_text(root / name) if (root / name).is_file() else ""
 
     try:
-        return available[layer.engine].releases.recipe(layer, read)
+        return all_components[layer.engine].releases.recipe(layer, read)
     except ValueError as error:
         raise SourceError(f"cannot be installed: {error}") from None
 
@@ -98,7 +98,7 @@ def weaknesses(path: Path, spec: Spec, components: Components = None) -> tuple[F
 
 
 def explain(path: Path, components: Components = None) -> tuple[Setting, ...]:
-    """Return every setting of a cluster file, defaults included. Raises SpecError with every fault."""
+    """Return every setting of a cluster file, defaults included. Raises SpecError with every error."""
     text = cluster_text(path)
     spec = parse(text, str(path), _make_release_reader(path), components)
     return tuple(list_settings(spec, explicit_key_paths(text)))

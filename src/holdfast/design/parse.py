@@ -1,4 +1,4 @@
-"""Parse the text of a cluster file into a Spec, reporting all faults at once, each with its position."""
+"""Parse the text of a cluster file into a Spec, reporting all errors at once, each with its position."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from dataclasses import replace
@@ -24,9 +24,9 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
     """Return the Spec that ``text`` describes; ``file`` is the file name shown in error messages.
 
     ``read_source`` returns the digest of a layer's source directory, or raises SourceError.
-    Raises SpecError with every fault in the text.
+    Raises SpecError with every error in the text.
     """
-    available = registry() if components is None else components
+    all_components = registry() if components is None else components
     root, syntax_errors = yamltext.read(text, file)
     if root is None or not isinstance(root.value, dict):
         raise SpecError(syntax_errors or [_not_a_mapping_error(root, text, file)])
@@ -37,33 +37,36 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
     if not any(closest_match(key, ("name", "hosts", "layers")) for key in data):
         hint = "it needs name, hosts and layers at the top"
         raise SpecError([LocatedError(file, 1, 1, "this is not a cluster file", hint)])
-    spec_draft = make_draft(data, available)
-    sources, source_faults = _read_sources(spec_draft.spec, available, data, read_source)
-    sites = spec_draft.spec.by_site
-    placement_faults = dict.fromkeys(
-        fault for site_spec in sites for fault in _placement_faults(replace(spec_draft, spec=site_spec), available)
+    draft = make_draft(data, all_components)
+    sources, source_errors = _read_sources(draft.spec, all_components, data, read_source)
+    sites = draft.spec.by_site
+    placement_errors = dict.fromkeys(
+        error
+        for site_spec in sites
+        for error in _find_placement_errors(replace(draft, spec=site_spec), all_components)
     )
-    # Engines see a site's option, such as its vip, as an option of their layer, and would report its fault again.
-    reported = {fault.message for fault in spec_draft.faults}
-    faults = [
-        *spec_draft.faults,
-        *(fault for fault in placement_faults if fault.message not in reported),
-        *source_faults,
+    # An engine sees a site's option, such as its vip, as an option of its own layer. It would therefore repeat an
+    # error that the draft already has.
+    reported_messages = {error.message for error in draft.errors}
+    errors = [
+        *draft.errors,
+        *(error for error in placement_errors if error.message not in reported_messages),
+        *source_errors,
     ]
     # Check conflicts only in a valid file: otherwise an unparsable layer would be reported as missing.
-    faults = faults or list(
-        dict.fromkeys(fault for site_spec in sites for fault in layer_conflicts(site_spec, available))
+    errors = errors or list(
+        dict.fromkeys(error for site_spec in sites for error in layer_conflicts(site_spec, all_components))
     )
-    if faults:
-        raise SpecError(_locate_faults(root, file, faults))
-    return replace(spec_draft.spec, sources=MappingProxyType(sources))
+    if errors:
+        raise SpecError(_locate_errors(root, file, errors))
+    return replace(draft.spec, sources=MappingProxyType(sources))
 
 
 def locate_problems(text: str, file: str, problems: Iterable[Problem]) -> Iterator[LocatedError]:
     """Yield the problems with their line and column in ``text``, which must be well-formed YAML."""
     root, _ = yamltext.read(text, file)
     assert root is not None
-    return _locate_faults(root, file, problems)
+    return _locate_errors(root, file, problems)
 
 
 def explicit_key_paths(text: str) -> frozenset[Path]:
@@ -81,61 +84,63 @@ def _not_a_mapping_error(root: Node | None, text: str, file: str) -> LocatedErro
     return root.at.to_error(file, f"the file must be a mapping of keys, not {kind}", hint)
 
 
-def _locate_faults(root: Node, file: str, faults: Iterable[Problem]) -> Iterator[LocatedError]:
-    for fault in faults:
-        yield yamltext.locate(root, fault.path, fault.on_key).to_error(file, fault.message, fault.hint)
+def _locate_errors(root: Node, file: str, errors: Iterable[Problem]) -> Iterator[LocatedError]:
+    for error in errors:
+        yield yamltext.locate(root, error.path, error.on_key).to_error(file, error.message, error.hint)
 
 
-def _placement_faults(spec_draft: Draft, components: Mapping[str, Component]) -> Iterator[Problem]:
-    """Yield the faults that appear once the components of one site are placed on hosts."""
+def _find_placement_errors(draft: Draft, components: Mapping[str, Component]) -> Iterator[Problem]:
+    """Yield the errors that appear once the components of one site are placed on hosts."""
     instances = [
         instance
-        for instance in bind.place_components(spec_draft.spec, components).values()
-        if _can_be_checked(instance, spec_draft)
+        for instance in bind.place_components(draft.spec, components).values()
+        if _can_be_checked(instance, draft)
     ]
-    yield from _engine_faults(spec_draft, instances)
-    yield from _idle_host_faults(spec_draft, instances)
+    yield from _find_engine_errors(draft, instances)
+    yield from _find_idle_hosts(draft, instances)
 
 
-def _can_be_checked(instance: Instance, spec_draft: Draft) -> bool:
+def _can_be_checked(instance: Instance, draft: Draft) -> bool:
     """Return whether to run an engine's own checks; they are skipped if a layer they examine is unparsable."""
-    if instance.layer.name in spec_draft.spec.layers:
+    if instance.layer.name in draft.spec.layers:
         return True
-    return not spec_draft.unparsed_layers or (not instance.component.kind and bool(spec_draft.spec.layers))
+    return not draft.unparsed_layers or (not instance.component.kind and bool(draft.spec.layers))
 
 
-def _engine_faults(spec_draft: Draft, instances: Iterable[Instance]) -> Iterator[Problem]:
-    # Engines check the layer with its invalid values dropped. Suppress the problems that merely result from that.
-    faulty_paths = {fault.path[:2] for fault in spec_draft.faults}
-    damaged_paths = {fault.path[:2] for fault in spec_draft.faults if not fault.on_key}
+def _find_engine_errors(draft: Draft, instances: Iterable[Instance]) -> Iterator[Problem]:
+    # An engine sees its layer without the invalid values. Errors that merely result from their absence are dropped.
+    paths_with_errors = {error.path[:2] for error in draft.errors}
+    paths_with_invalid_values = {error.path[:2] for error in draft.errors if not error.on_key}
     for instance in instances:
         for problem in instance.component.rules.check(
-            _without_damaged_layers(spec_draft.spec, damaged_paths, instance.layer), instance.layer
+            _without_invalid_peers(draft.spec, paths_with_invalid_values, instance.layer), instance.layer
         ):
-            is_consequence = problem.path in faulty_paths or (
-                len(problem.path) == 3 and problem.path[:2] in damaged_paths
+            is_consequence = problem.path in paths_with_errors or (
+                len(problem.path) == 3 and problem.path[:2] in paths_with_invalid_values
             )
             if not is_consequence:
                 yield problem
 
 
-def _without_damaged_layers(spec: Spec, damaged_paths: Set[Path], layer: Layer) -> Spec:
+def _without_invalid_peers(spec: Spec, paths_with_invalid_values: Set[Path], layer: Layer) -> Spec:
     """Return the spec without those other layers of the same kind from which an invalid value was dropped.
 
-    They now have a default in its place, which could cause a false conflict with ``layer``.
+    Those layers have a default in place of that value, which could cause a false conflict with ``layer``.
     """
-    excluded = {other.name for other in spec.of_kind(layer.kind) if ("layers", other.name) in damaged_paths}
-    excluded.discard(layer.name)
-    return replace(spec, layers={name: other for name, other in spec.layers.items() if name not in excluded})
+    excluded_layers = {
+        other.name for other in spec.of_kind(layer.kind) if ("layers", other.name) in paths_with_invalid_values
+    }
+    excluded_layers.discard(layer.name)
+    return replace(spec, layers={name: other for name, other in spec.layers.items() if name not in excluded_layers})
 
 
-def _idle_host_faults(spec_draft: Draft, instances: Iterable[Instance]) -> Iterator[Problem]:
-    if spec_draft.unparsed_layers or not spec_draft.spec.layers:
+def _find_idle_hosts(draft: Draft, instances: Iterable[Instance]) -> Iterator[Problem]:
+    if draft.unparsed_layers or not draft.spec.layers:
         return
-    used = {name for layer in spec_draft.spec.layers.values() for name in layer.hosts}
-    used |= {name for instance in instances if not instance.component.system for name in instance.hosts}
-    for host in spec_draft.spec.hosts:
-        if host.name not in used:
+    used_hosts = {name for layer in draft.spec.layers.values() for name in layer.hosts}
+    used_hosts |= {name for instance in instances if not instance.component.system for name in instance.hosts}
+    for host in draft.spec.hosts:
+        if host.name not in used_hosts:
             message = f"host {host.name} is in no layer: nothing would run on it"
             yield Problem(("hosts", host.name), message, "add it to a layer, or remove it", on_key=True)
 
@@ -144,7 +149,7 @@ def _read_sources(
     spec: Spec, components: Mapping[str, Component], data: Mapping[str, Any], read_source: ReadSource
 ) -> tuple[dict[str, Source], list[Problem]]:
     sources: dict[str, Source] = {}
-    faults: list[Problem] = []
+    errors: list[Problem] = []
     for name, layer in spec.layers.items():
         if path := components[layer.engine].releases.source(layer):
             try:
@@ -152,8 +157,8 @@ def _read_sources(
             except SourceError as error:
                 option_path = _find_option_path(data, name, path)
                 message = f"{describe_path(option_path)}: {quote_input(path)} {error.message}"
-                faults.append(Problem(option_path, message, error.hint))
-    return sources, faults
+                errors.append(Problem(option_path, message, error.hint))
+    return sources, errors
 
 
 def _find_option_path(data: Mapping[str, Any], layer: str, value: str) -> Path:

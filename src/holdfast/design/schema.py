@@ -16,11 +16,11 @@ def schema(components: Mapping[str, Component] | None = None) -> dict[str, Any]:
     """Return the JSON Schema (draft 2020-12): every layer with the options of its engines."""
     root: dict[str, Any] = Document.model_json_schema()
     definitions = root["$defs"]
-    common = definitions.pop("LayerEntry")
-    available = registry() if components is None else components
+    layer_entry = definitions.pop("LayerEntry")
+    all_components = registry() if components is None else components
     variants_by_kind = {
-        kind: [_engine_schema(available[name], name == names[0], common, definitions) for name in names]
-        for kind, names in engines_by_kind(available).items()
+        kind: [_engine_schema(all_components[name], name == names[0], layer_entry, definitions) for name in names]
+        for kind, names in engines_by_kind(all_components).items()
     }
     layers = {
         kind: {"anyOf": variants} if variants[1:] else variants[0] for kind, variants in variants_by_kind.items()
@@ -40,8 +40,10 @@ def schema(components: Mapping[str, Component] | None = None) -> dict[str, Any]:
 def engines_by_kind(components: Mapping[str, Component]) -> dict[str, tuple[str, ...]]:
     """Return the engines of every kind of layer; the first is the default."""
     kinds = sorted({component.kind for component in components.values() if component.kind})
-    ordered = sorted(components.values(), key=lambda component: (not component.default, component.name))
-    return {kind: tuple(component.name for component in ordered if component.kind == kind) for kind in kinds}
+    ordered_components = sorted(components.values(), key=lambda component: (not component.default, component.name))
+    return {
+        kind: tuple(component.name for component in ordered_components if component.kind == kind) for kind in kinds
+    }
 
 
 def keys_at(root: Mapping[str, Any], path: Path) -> frozenset[str]:
@@ -58,20 +60,20 @@ def _require_kind(branch: dict[str, Any]) -> dict[str, Any]:
 
 
 def _engine_schema(
-    component: Component, is_default: bool, common: dict[str, Any], definitions: dict[str, Any]
+    component: Component, is_default: bool, layer_entry: dict[str, Any], definitions: dict[str, Any]
 ) -> dict[str, Any]:
     options = component.options.model_json_schema(ref_template=f"#/$defs/{component.name}.{{model}}")
     for name, body in options.pop("$defs", {}).items():
         definitions[f"{component.name}.{name}"] = body
     if component.options is Options:
         options["description"] = f"{component.name} has no options."
-    descriptions = {key: common["properties"][key]["description"] for key in ("kind", "engine")}
+    descriptions = {key: layer_entry["properties"][key]["description"] for key in ("kind", "engine")}
     kind = {"const": component.kind, "description": descriptions["kind"], "default": component.kind}
     engine = {"const": component.name, "description": descriptions["engine"]} | (
         {"default": component.name} if is_default else {}
     )
     option_properties = options.get("properties", {})
-    properties = {"kind": kind, "engine": engine, "hosts": common["properties"]["hosts"], **option_properties}
+    properties = {"kind": kind, "engine": engine, "hosts": layer_entry["properties"]["hosts"], **option_properties}
     required = [*options.get("required", []), *([] if is_default else ["engine"])]
     return options | {"properties": properties, "required": required, "additionalProperties": False}
 

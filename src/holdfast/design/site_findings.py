@@ -77,6 +77,6 @@ def _site_loss_findings(spec: Spec, first: str, second: str) -> Iterator[Finding
 def format_cross_site_ports(design: Design) -> str:
     """Return the ports used between the two sites, as a comma-separated list."""
     sites = {host.name: host.site for host in design.spec.hosts}
-    crossing = (flow for flow in design.flows if flow.source and sites[flow.source] != sites[flow.target])
-    ports = {(flow.port, flow.protocol) for flow in crossing if flow.outside or not design.spec.wireguard}
+    cross_site_flows = (flow for flow in design.flows if flow.source and sites[flow.source] != sites[flow.target])
+    ports = {(flow.port, flow.protocol) for flow in cross_site_flows if flow.outside or not design.spec.wireguard}
     return ", ".join(f"{port}/{protocol}" for port, protocol in sorted(ports))

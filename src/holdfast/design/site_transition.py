@@ -41,24 +41,27 @@ def site_obstacles(current: Layout, target: Design, excluded_hosts: frozenset[st
             )
 
 
-def reused_number_obstacles(former: Layout, target: Design, layout_file: str) -> Iterator[str]:
+def reused_number_obstacles(old_layout: Layout, target: Design, layout_file: str) -> Iterator[str]:
     """Yield a message for each site of a rebuilt cluster that would reuse the off-site folder of a removed site.
 
-    ``former`` is the layout before all servers were lost, and ``layout_file`` the file that it was read from.
+    ``old_layout`` is the layout before all servers were lost, and ``layout_file`` the file that it was read from.
     """
     spec = target.spec
-    removed = set(range(1, former.last_folder + 1)) - {former.site_number, former.standby_number}
+    numbers_in_use = {old_layout.site_number, old_layout.standby_number}
+    removed_numbers = set(range(1, old_layout.last_folder + 1)) - numbers_in_use
     if not offsite_folder_of(spec):
         return
-    if spec.site_number in removed:
+    if spec.site_number in removed_numbers:
         yield (
             f"site number {spec.site_number} was removed, so its backups are outdated. Write `site_number: "
-            f"{former.site_number}` at the top of the file. To start from those backups anyway, delete {layout_file}"
+            f"{old_layout.site_number}` at the top of the file. "
+            f"To start from those backups anyway, delete {layout_file}"
         )
-    if spec.sites and spec.standby_number in removed:
+    if spec.sites and spec.standby_number in removed_numbers:
         yield (
             f"a removed site had number {spec.standby_number}: the standby would write to its off-site backups. "
-            f"Write `standby_number: {former.standby_number or former.last_folder + 1}` at the top of the file"
+            f"Write `standby_number: {old_layout.standby_number or old_layout.last_folder + 1}` "
+            "at the top of the file"
         )
 
 
@@ -69,17 +72,17 @@ def _keep_number_message(site: Layout, key: str = "site_number") -> str:
     )
 
 
-def _renaming_obstacles(current: Layout, desired: Layout) -> Iterator[str]:
-    if (current.sites, current.standby) != (desired.sites, desired.standby):
+def _renaming_obstacles(current: Layout, target_layout: Layout) -> Iterator[str]:
+    if (current.sites, current.standby) != (target_layout.sites, target_layout.standby):
         yield (
             f"the sites are {' and '.join(sorted(current.sites))}, and {current.standby} keeps `standby: true` "
             "whichever is in charge. To replace a site, remove it with one apply and add the new one with the next"
         )
         return
-    if (standby := current.at(current.standby)).site_number != desired.standby_number:
+    if (standby := current.at(current.standby)).site_number != target_layout.standby_number:
         yield _keep_number_message(standby, "standby_number")
     sites = {host.name: host.site for host in current.hosts}
-    for host in desired.hosts:
+    for host in target_layout.hosts:
         if sites.get(host.name, host.site) != host.site:
             yield f"{host.name} has the data of {sites[host.name]}. Remove it, then add an empty host to {host.site}"
 
@@ -94,27 +97,28 @@ def _removal_obstacles(current: Layout, target: Design, excluded_hosts: frozense
     if len(remaining) != 1 or current.removed_site in remaining:
         yield "a file without sites must have the hosts of the site in charge, and none of the other one"
         return
-    remaining_layout, desired = current.at(*remaining), layout_of(target)
+    remaining_layout, target_layout = current.at(*remaining), layout_of(target)
     # If the loss of a site has interrupted a change of hosts, that change can only finish together with the removal
     # of the site. Only then may a removal also move members.
     may_move_members = current.unsettled or current.transfers or current.removed_site
-    if remaining_layout.site_number != desired.site_number:
+    if remaining_layout.site_number != target_layout.site_number:
         yield _keep_number_message(remaining_layout)
-    elif not may_move_members or desired.layers.keys() - remaining_layout.layers.keys():
-        yield from _other_change_obstacles(remaining_layout, desired)
-    for host in sorted(excluded_hosts & desired.host_names):
+    elif not may_move_members or target_layout.layers.keys() - remaining_layout.layers.keys():
+        yield from _other_change_obstacles(remaining_layout, target_layout)
+    for host in sorted(excluded_hosts & target_layout.host_names):
         yield f"{host} is left out, and would keep waiting for the other site. Bring it back, or remove it first"
 
 
-def _other_change_obstacles(remaining_layout: Layout, desired: Layout) -> Iterator[str]:
-    if remaining_layout.layers.keys() != desired.layers.keys() or not has_same_placement(
-        replace(remaining_layout, archives={}), desired
+def _other_change_obstacles(remaining_layout: Layout, target_layout: Layout) -> Iterator[str]:
+    if remaining_layout.layers.keys() != target_layout.layers.keys() or not has_same_placement(
+        replace(remaining_layout, archives={}), target_layout
     ):
         yield "removing a site needs its own apply: change other hosts and layers separately"
         return
     for component, locations in remaining_layout.archives.items():
-        if dropped := ", ".join(sorted(set(locations).difference(desired.archives.get(component, ())))):
-            yield f"{component} has its history on {dropped}, but would move elsewhere. List that place in its layer"
+        if dropped := sorted(set(locations).difference(target_layout.archives.get(component, ()))):
+            names = ", ".join(dropped)
+            yield f"{component} has its history on {names}, but would move elsewhere. List that place in its layer"
 
 
 def remaining_site_layout(removal: Phase) -> Layout:

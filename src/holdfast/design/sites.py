@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from holdfast.design.cross_field_rules import address_faults, addresses_of, network_of
+from holdfast.design.cross_field_rules import addresses_of, find_address_errors, network_of
 from holdfast.design.document import Document, HostEntry
 from holdfast.design.errors import did_you_mean
 from holdfast.design.validation_messages import FieldError
@@ -24,8 +24,8 @@ def site_number_of(document: Document, standby: bool) -> int:
     return (document.standby_number or document.site_number + 1) if standby else document.site_number
 
 
-def site_faults(document: Document) -> Iterator[FieldError]:
-    """Yield the faults that prevent dividing a document's hosts into its sites."""
+def find_site_errors(document: Document) -> Iterator[FieldError]:
+    """Yield the errors that prevent dividing a document's hosts into its sites."""
     if document.sites and sorted(site.standby for site in document.sites.values()) != [False, True]:
         hint = "write sites: {north: {}, south: {standby: true}}"
         yield FieldError(("sites",), "there must be two sites, and one of them is the standby", hint, on_key=True)
@@ -44,7 +44,7 @@ def site_faults(document: Document) -> Iterator[FieldError]:
 
 
 def with_sites(spec: Spec, document: Document) -> Spec:
-    """Return the spec extended with the document's sites. The document must have no `site_faults`."""
+    """Return the spec extended with the document's sites. `find_site_errors` must have found nothing."""
     hosts = tuple(replace(host, site=site_of(document, host.name)) for host in spec.hosts)
     sites = []
     for name, entry in sorted(document.sites.items(), key=lambda item: item[1].standby):
@@ -67,14 +67,12 @@ def _extend_to_both_sites(layer: Layer, hosts: tuple[Host, ...]) -> Layer:
     )
 
 
-def site_compatibility_faults(
-    spec: Spec, document: Document, components: Mapping[str, Component]
-) -> Iterator[FieldError]:
-    """Yield faults for addresses outside their site's network, and for layers that cannot run at two sites."""
+def find_site_conflicts(spec: Spec, document: Document, components: Mapping[str, Component]) -> Iterator[FieldError]:
+    """Yield errors for addresses outside their site's network, and for layers that cannot run at two sites."""
     for site in spec.sites:
         hosts = (host for host in spec.at(site.name).hosts if host.name in addresses_of(document))
-        for fault in address_faults(site.network, True, {host.name: host.address for host in hosts}):
-            yield replace(fault, hint=f"check its site, or set sites.{site.name}.network")
+        for error in find_address_errors(site.network, True, {host.name: host.address for host in hosts}):
+            yield replace(error, hint=f"check its site, or set sites.{site.name}.network")
         if document.sites[site.name].vip and (vip_problem := find_vip_error(spec.at(site.name))):
             yield FieldError(("sites", site.name, "vip"), *vip_problem)
     first, second = spec.sites

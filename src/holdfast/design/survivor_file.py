@@ -21,8 +21,8 @@ def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number:
     document = yaml.load(text)
     for name in set(document["hosts"]) - {survivor}:
         del document["hosts"][name]
-    # Write the network out. Its default depends on the hosts and the site number, which change here, and the tunnel
-    # addresses are derived from it.
+    # State the network explicitly, because the tunnel addresses are derived from it. Its default depends on the hosts
+    # and the site number, and both change here.
     document["network"] = str(spec.network)
     if offsite_folder_of(spec):
         document["site_number"] = next_site_number

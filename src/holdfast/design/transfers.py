@@ -1,4 +1,4 @@
-"""Plan the transfers of history: from which host each new host of backups, logs or metrics is seeded. Pure."""
+"""Plan from which host each new host of backups, logs or metrics gets their history. Pure."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -22,13 +22,13 @@ def plan_transfers(
         for transfer in current.transfers
         if transfer.component in desired.archives and transfer.target not in leaving_early
     ]
-    available = {host.name for host in current.hosts} - leaving_early
+    available_hosts = {host.name for host in current.hosts} - leaving_early
     for component, locations in current.archives.items():
         new_hosts = history_hosts(desired, component)
-        seeded = {new_names.get(name, name) for name in locations} | _targets(current.transfers, component)
+        seeded_hosts = {new_names.get(name, name) for name in locations} | _targets(current.transfers, component)
         # Prefer departing hosts as sources: each may hold data that the others have missed.
-        sources = sorted((name for name in locations if name in available), key=new_hosts.__contains__)
-        targets = (host for host in new_hosts if host not in seeded)
+        sources = sorted((name for name in locations if name in available_hosts), key=new_hosts.__contains__)
+        targets = (host for host in new_hosts if host not in seeded_hosts)
         transfers += [Transfer(component, source, target) for source, target in zip(cycle(sources), targets)]
     return tuple(transfers)
 
@@ -41,19 +41,16 @@ def history_hosts(layout: Layout, component: str) -> tuple[str, ...]:
 def final_hosts(target: Design) -> Iterator[tuple[str, tuple[str, ...]]]:
     """Yield each layer that has a history, with the hosts that store it in ``target``.
 
-    Intermediate designs must name these hosts explicitly. They have extra hosts, so a layer could choose other ones.
+    Intermediate designs must name these hosts explicitly. Such a design has more hosts than ``target``, so a layer
+    that chooses its own hosts could otherwise choose different ones.
     """
     desired = layout_of(target)
     sites = [desired.at(site) for site in sorted(desired.sites)] or [desired]
     for component in target.components:
         if any(history_hosts(site, component) for site in sites):
             layer = layer_of(target, component)
-            yield (
-                layer,
-                tuple(
-                    host for site in sites for host in history_hosts(site, component) or site.layers.get(layer, ())
-                ),
-            )
+            hosts = (host for site in sites for host in history_hosts(site, component) or site.layers.get(layer, ()))
+            yield layer, tuple(hosts)
 
 
 def layer_of(design: Design, component: str) -> str:

@@ -4,7 +4,8 @@ The cluster first grows to all old and new members, and then shrinks by a minori
 wait leave before it grows: those of a dead host, and those whose name or address a new member needs. Backups, logs
 and metrics (the `History`) are copied in the first phase, while their old hosts still exist.
 
-Two sites take these steps together, but each has its own majorities, copies and archives: see `phases_by_site`.
+With two sites, both take these steps together, but each site has its own majorities, copies and archives: see
+`phases_by_site`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -41,7 +42,7 @@ class Phase:
     transfers: tuple[Transfer, ...] = ()
 
     def at(self, site: str) -> "Phase":
-        """Return the part of this phase that concerns one site. For the site "", return the whole phase."""
+        """Return the part of this phase that concerns one site, or the whole phase if ``site`` is empty."""
         before, after = self.before.at(site), self.after.at(site)
         leaving, joining = self.leaving.intersection(before.members), self.joining.intersection(after.members)
         released = tuple(host for host in self.released if host.site == site)
@@ -50,29 +51,29 @@ class Phase:
 
     def staying_members(self, component: str) -> tuple[Member, ...]:
         """Return the members of a component that have all of its data throughout this phase."""
-        settled = (Member(component, host) for host in self.start.settled_copies(component))
-        return tuple(member for member in settled if member not in self.leaving)
+        settled_members = (Member(component, host) for host in self.start.settled_copies(component))
+        return tuple(member for member in settled_members if member not in self.leaving)
 
     def successors(self, target: Design) -> dict[str, tuple[str, ...]]:
-        """Return, for each regrouped component, the hosts that may become its leader during this phase.
+        """Return, for each of the `regrouped_components`, the hosts that may become its leader during this phase.
 
         Only members that have all the data qualify. Those that are also in ``target`` come first.
         """
         candidates = {}
         for name in self.regrouped_components:
             final_leaders = {member.host for member in target.members_of(name) if target.declarations[member].offers}
-            # A member that offers nothing only votes.
-            eligible = (
+            # A member that offers no service is an arbitrator: it votes, but cannot lead.
+            eligible_hosts = (
                 member.host for member in self.staying_members(name) if self.after.declarations[member].offers
             )
-            candidates[name] = tuple(sorted(eligible, key=final_leaders.__contains__, reverse=True))
+            candidates[name] = tuple(sorted(eligible_hosts, key=final_leaders.__contains__, reverse=True))
         return candidates
 
     @property
     def regrouped_components(self) -> tuple[str, ...]:
         """The replicated components that gain or lose a member in this phase."""
-        moved = {member.component for member in self.leaving | self.joining}
-        return tuple(sorted(moved & self.start.copies.keys()))
+        moved_components = {member.component for member in self.leaving | self.joining}
+        return tuple(sorted(moved_components & self.start.copies.keys()))
 
 
 def plan_phases(current: Layout, target: Design, excluded_hosts: frozenset[str]) -> tuple[Phase, ...]:
@@ -95,21 +96,27 @@ def plan_phases(current: Layout, target: Design, excluded_hosts: frozenset[str])
     )
     layers = _layers(target)
     desired = {name: layer.hosts for name, layer in layers.items()}
-    old_hosts, retained = _former_hosts(current, target, leaving_early)
-    existing = {host.name: host for host in current.hosts}
-    declared = {host.name: host for host in target.spec.hosts}
+    old_hosts, retained_hosts = _former_hosts(current, target, leaving_early)
+    current_hosts = {host.name: host for host in current.hosts}
+    target_hosts = {host.name: host for host in target.spec.hosts}
     # The file's options may name any of its hosts, so every intermediate design includes them all.
-    before = _intermediate_design(target, (declared | existing).values(), desired | old_hosts)
-    hosts = {name: tuple(sorted({*desired[name], *retained.get(name, ())})) for name in desired}
+    before = _intermediate_design(target, (target_hosts | current_hosts).values(), desired | old_hosts)
+    hosts = {name: tuple(sorted({*desired[name], *retained_hosts.get(name, ())})) for name in desired}
     if hosts == desired | old_hosts and not leaving_early and not current.unsettled and not transfers:
-        hosts = _shrink(hosts, desired, existing | declared)
+        hosts = _shrink(hosts, desired, current_hosts | target_hosts)
     phases = []
     while hosts != desired or transfers:
-        used = {name: existing[name] for layer_hosts in hosts.values() for name in layer_hosts if name in existing}
-        used |= {name: host for name, host in existing.items() if transfers and name not in leaving_early}
-        after = _intermediate_design(target, (used | declared).values(), hosts | dict(final_hosts(target)))
+        used_hosts = {
+            name: current_hosts[name]
+            for layer_hosts in hosts.values()
+            for name in layer_hosts
+            if name in current_hosts
+        }
+        used_hosts |= {name: host for name, host in current_hosts.items() if transfers and name not in leaving_early}
+        after = _intermediate_design(target, (used_hosts | target_hosts).values(), hosts | dict(final_hosts(target)))
         phases.append(_with_transfers(_make_phase(current, before, after), transfers))
-        current, before, hosts, transfers = layout_of(after), after, _shrink(hosts, desired, existing | declared), ()
+        current, before = layout_of(after), after
+        hosts, transfers = _shrink(hosts, desired, current_hosts | target_hosts), ()
     return (*phases, _make_phase(current, before, target))
 
 
@@ -136,7 +143,7 @@ def _host_identities(hosts: Iterable[Host]) -> set[tuple[str, str]]:
 
 
 def displaced_hosts(current: Layout, target: Design) -> dict[Host, Host]:
-    """Return old host → new host for the hosts that change either their name or their address."""
+    """Map each host that changes either its name or its address to the host that it becomes."""
     return {
         old: new
         for old in current.hosts
@@ -169,10 +176,10 @@ def _former_hosts(
     current: Layout, target: Design, leaving_early: set[str]
 ) -> tuple[dict[str, tuple[str, ...]], Locations]:
     """Return each layer's current hosts, and the subset that it keeps while the cluster grows."""
-    old_hosts, retained = {}, {}
+    old_hosts, retained_hosts = {}, {}
     # Keep only hosts with a settled member. A layer may also name a host on which its engine has no member, and that
     # must not hold back a host that is already leaving.
-    settled = {
+    settled_hosts = {
         host
         for name, hosts in current.members.items()
         for host in hosts
@@ -182,12 +189,12 @@ def _former_hosts(
         component = member_name_of(layer)
         if hosts := current.copies.get(component) or current.layers.get(name):
             old_hosts[name] = hosts
-            retained[name] = tuple(
+            retained_hosts[name] = tuple(
                 host
                 for host in hosts
-                if host in settled - leaving_early and Member(component, host) not in current.unsettled
+                if host in settled_hosts - leaving_early and Member(component, host) not in current.unsettled
             )
-    return old_hosts, retained
+    return old_hosts, retained_hosts
 
 
 def _shrink(hosts: Locations, desired: Locations, hosts_by_name: Mapping[str, Host]) -> dict[str, tuple[str, ...]]:
@@ -195,18 +202,18 @@ def _shrink(hosts: Locations, desired: Locations, hosts_by_name: Mapping[str, Ho
 
     A stopped member counts for the quorum until it is expelled, so stopping a majority would stop the group.
     """
-    shrunk = {}
+    shrunk_layers = {}
     for name, layer_hosts in hosts.items():
         remaining = set(layer_hosts)
         for group in group_by_key((hosts_by_name[host].site, host) for host in layer_hosts).values():
             surplus = [host for host in group if host not in desired[name]]
             remaining -= set(surplus[: (len(group) - 1) // 2] if len(group) > MIN_QUORUM_GROUP else surplus)
-        shrunk[name] = desired[name] if remaining <= set(desired[name]) else tuple(sorted(remaining))
-    return shrunk
+        shrunk_layers[name] = desired[name] if remaining <= set(desired[name]) else tuple(sorted(remaining))
+    return shrunk_layers
 
 
-def _intermediate_design(target: Design, hosts: Iterable[Host], placed: Locations) -> Design:
-    layers = {name: replace(layer, hosts=placed[name]) for name, layer in _layers(target).items()}
+def _intermediate_design(target: Design, hosts: Iterable[Host], hosts_by_layer: Locations) -> Design:
+    layers = {name: replace(layer, hosts=hosts_by_layer[name]) for name, layer in _layers(target).items()}
     spec = replace(target.spec, hosts=tuple(sorted(hosts, key=lambda host: host.name)), layers=layers)
     return make_design(spec, target.registry)
 
@@ -215,10 +222,12 @@ def _make_phase(start: Layout, before: Design, after: Design) -> Phase:
     end = layout_of(after)
     released = tuple(host for host in start.hosts if (host.name, host.address) not in _host_identities(end.hosts))
     # The members of a host that changes its address both leave and join, under the same name.
-    departing = {member for host in released for member in before.members_on(host.name)}
-    returning = {member for host in released for member in after.members_on(host.name)}
-    leaving = (start.members_missing_from(end) | departing).intersection(before.members)
-    joining = end.members_missing_from(start) | returning | (start.unsettled - leaving).intersection(after.members)
+    departing_members = {member for host in released for member in before.members_on(host.name)}
+    returning_members = {member for host in released for member in after.members_on(host.name)}
+    leaving = (start.members_missing_from(end) | departing_members).intersection(before.members)
+    joining = (
+        end.members_missing_from(start) | returning_members | (start.unsettled - leaving).intersection(after.members)
+    )
     return Phase(start, before, after, leaving, released, joining)
 
 
@@ -226,10 +235,10 @@ def _with_transfers(phase: Phase, transfers: tuple[Transfer, ...]) -> Phase:
     """Keep the old members of layers whose history moves; they are removed once the new ones have caught up."""
     layers = {layer_of(phase.after, transfer.component) for transfer in transfers}
     released_names = {host.name for host in phase.released}
-    retained = {member for member in phase.leaving if phase.before.contexts[member].layer.name in layers}
+    retained_members = {member for member in phase.leaving if phase.before.contexts[member].layer.name in layers}
     return replace(
         phase,
-        leaving=phase.leaving - {member for member in retained if member.host not in released_names},
+        leaving=phase.leaving - {member for member in retained_members if member.host not in released_names},
         transfers=transfers,
     )
 
@@ -248,11 +257,11 @@ def transition_obstacles(phases: tuple[Phase, ...], excluded_hosts: frozenset[st
 
 
 def _simultaneous_absence_obstacles(displaced: Mapping[Host, Host], dead_names: set[str]) -> Iterator[str]:
-    absent = dead_names | {host.name for host in displaced}
-    if displaced and len(absent) > 1:
+    absent_hosts = dead_names | {host.name for host in displaced}
+    if displaced and len(absent_hosts) > 1:
         yield (
-            f"{_join_names(absent)} would be out of the cluster at once: a host leaves before it joins with another "
-            "name or address. Remove dead hosts first, then change one host with each apply"
+            f"{_join_names(absent_hosts)} would be out of the cluster at once: a host leaves before it joins "
+            "with another name or address. Remove dead hosts first, then change one host with each apply"
         )
 
 
@@ -294,20 +303,21 @@ def _last_archive_obstacles(phases: tuple[Phase, ...], dead_names: set[str]) -> 
                 "It is copied only between hosts, from one that keeps its name and address. "
                 "List an old location with the new ones, and drop it when they have enough history"
             )
-        elif seeded := transfer_targets - dead_names:
+        elif seeded_hosts := transfer_targets - dead_names:
             yield (
-                f"the last copy of the history of layer {layer_of(target, component)} is on {_join_names(seeded)}, "
-                "where an earlier apply was moving it. Finish that move first, then make this change"
+                f"the last copy of the history of layer {layer_of(target, component)} is on "
+                f"{_join_names(seeded_hosts)}, where an earlier apply was moving it. "
+                "Finish that move first, then make this change"
             )
 
 
-def _left_out_obstacles(phases: tuple[Phase, ...], absent: frozenset[str]) -> Iterator[str]:
+def _left_out_obstacles(phases: tuple[Phase, ...], absent_hosts: frozenset[str]) -> Iterator[str]:
     for phase in phases:
         voters = (member for component in phase.regrouped_components for member in phase.after.members_of(component))
-        needed = {member.host for member in (*voters, *phase.leaving, *phase.joining)}
+        needed_hosts = {member.host for member in (*voters, *phase.leaving, *phase.joining)}
         for transfer in phase.transfers:
-            needed |= {transfer.source, transfer.target}
-        for host in sorted(absent & needed):
+            needed_hosts |= {transfer.source, transfer.target}
+        for host in sorted(absent_hosts & needed_hosts):
             yield f"{host} is left out, but this change needs it. Bring it back, or remove it from the file too"
 
 
@@ -321,29 +331,29 @@ def describe_transition(phases: tuple[Phase, ...], excluded_hosts: frozenset[str
 
 
 def _describe_departures(phase: Phase, excluded_hosts: frozenset[str]) -> Iterator[str]:
-    engines, changed = phase.before.components, displaced_hosts(phase.start, phase.after)
+    engines, replacements = phase.before.components, displaced_hosts(phase.start, phase.after)
     for host, members in _group_by_host(phase.before, phase.leaving).items():
         names = _join_names(member.component for member in members)
         if host in excluded_hosts:
             yield f"{host} is dead and leaves {names}. Never start it again in this network"
             continue
-        leads = any(engines[member.component].leading.roles for member in members)
+        may_lead = any(engines[member.component].leading.roles for member in members)
         data_folders = _join_names(
             folder for member in members for folder in _retained_data_folders(phase.before, member)
         )
-        switchover_text = ", after a switchover of whatever it leads" if leads else ""
+        switchover_text = ", after a switchover of whatever it leads" if may_lead else ""
         data_text = f". Its data stays in {data_folders}" if data_folders else ""
         yield f"{host} leaves {names}{switchover_text}{data_text}"
     for old in phase.released:
-        if new := changed.get(old):
+        if new := replacements.get(old):
             yield f"{old.name} ({old.address}) becomes {new.name} ({new.address}); until then, one host is missing"
         elif old.name not in excluded_hosts:
             yield f"{old.name} ({old.address}) is cleared of Holdfast's services, files and keys"
 
 
 def _retained_data_folders(design: Design, member: Member) -> set[str]:
-    deleted = design.components[member.component].membership.disposable_folders(design.contexts[member])
-    return set(data_folders_of(design, member)).difference(deleted)
+    disposable_folders = design.components[member.component].membership.disposable_folders(design.contexts[member])
+    return set(data_folders_of(design, member)).difference(disposable_folders)
 
 
 def _describe_arrivals(phase: Phase) -> Iterator[str]:
@@ -372,8 +382,8 @@ def _describe_arrivals(phase: Phase) -> Iterator[str]:
 
 
 def _group_by_host(design: Design, members: Iterable[Member]) -> dict[str, list[Member]]:
-    visible = (member for member in members if not design.components[member.component].system)
-    return group_by_key((member.host, member) for member in sorted(visible, key=lambda member: member.host))
+    visible_members = (member for member in members if not design.components[member.component].system)
+    return group_by_key((member.host, member) for member in sorted(visible_members, key=lambda member: member.host))
 
 
 def _join_names(names: Iterable[str]) -> str:

@@ -58,19 +58,19 @@ def _site_network(document: Document, host: str) -> IPv4Network:
     name = site_of(document, host)
     site = document.sites.get(name)
     standby = bool(site and site.standby)
-    configured = None if standby else document.network
+    configured_network = None if standby else document.network
     # Site 1 gets 10.213.0.0/16. The network is large, so that two host names rarely hash to the same address.
-    default = IPv4Network(f"10.{212 + site_number_of(document, standby)}.0.0/16")
+    default_network = IPv4Network(f"10.{212 + site_number_of(document, standby)}.0.0/16")
     addresses = {
         host_name: address
         for host_name, address in addresses_of(document).items()
         if site_of(document, host_name) == name
     }
-    return (site and site.network) or configured or network_of(default, addresses)
+    return (site and site.network) or configured_network or network_of(default_network, addresses)
 
 
-def tunnel_faults(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
-    """Yield faults for missing or invalid host addresses.
+def find_tunnel_errors(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
+    """Yield errors for missing or invalid host addresses.
 
     ``document`` is the result of `with_tunnel_addresses`; ``data`` is the raw input.
     """
@@ -95,8 +95,8 @@ def tunnel_faults(document: Document, data: Mapping[str, Any]) -> Iterator[Field
         )
 
 
-def vip_in_tunnel_faults(spec: Spec) -> Iterator[FieldError]:
-    """Yield a fault for a floating address inside the tunnel."""
+def find_vip_in_tunnel(spec: Spec) -> Iterator[FieldError]:
+    """Yield an error for a floating address inside the tunnel."""
     if not spec.wireguard:
         return
     for site in spec.by_site:
@@ -109,8 +109,8 @@ def vip_in_tunnel_faults(spec: Spec) -> Iterator[FieldError]:
             )
 
 
-def unencrypted_traffic_faults(document: Document) -> Iterator[FieldError]:
-    """Yield a fault if hosts would communicate across the internet without WireGuard."""
+def find_unencrypted_traffic(document: Document) -> Iterator[FieldError]:
+    """Yield an error if hosts would communicate across the internet without WireGuard."""
     public = sorted(name for name, address in addresses_of(document).items() if is_public(address))
     if not document.wireguard and (len(public) > 1 or (public and document.sites)):
         yield FieldError(

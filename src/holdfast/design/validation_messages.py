@@ -98,8 +98,8 @@ def drop_consequences(errors: Iterable[FieldError]) -> tuple[FieldError, ...]:
         is_misspelt = any(
             path[:-1] == error.path and closest_match(str(path[-1]), {error.missing_key}) for path in bad_keys
         )
-        # Both of these indicate wrong indentation: a missing key that appears elsewhere, and an unknown key beside an
-        # empty section.
+        # The next two cases indicate wrong indentation: a missing key that appears elsewhere, and an unknown key
+        # beside an empty section.
         is_misplaced = any(path[-1] == error.missing_key for path in bad_keys)
         is_beside_empty = error.path in bad_keys and error.path[:-1] in empty_parents
         return is_below_bad_key or is_beside_empty or bool(error.missing_key and (is_misspelt or is_misplaced))
@@ -165,7 +165,7 @@ def _bad_key_error(path: Path, error: Any) -> FieldError:
 
 def _value_errors(errors_by_path: Mapping[Path, list[Any]]) -> list[FieldError]:
     parents = {path[:length] for path in errors_by_path for length in range(len(path))}
-    # For a fault inside a value, the library also rejects the whole value. Keep only the more specific inner error.
+    # For an error inside a value, the library also rejects the whole value. Keep only the more specific inner error.
     return [_value_error(path, errors) for path, errors in errors_by_path.items() if path not in parents]
 
 

@@ -115,10 +115,10 @@ class Node:
 class _FatalSyntaxError(Exception):
     """A syntax error after which parsing cannot continue."""
 
-    def __init__(self, at: Mark, message: str, hint: str = "", misread: bool = False) -> None:
+    def __init__(self, at: Mark, message: str, hint: str = "", follows_misread_line: bool = False) -> None:
         self.at, self.message, self.hint = at, message, hint
         # Whether the parser probably misinterpreted an earlier line.
-        self.misread = misread
+        self.follows_misread_line = follows_misread_line
         super().__init__(message)
 
 
@@ -134,7 +134,7 @@ def read(text: str, file: str) -> tuple[Node | None, tuple[LocatedError, ...]]:
             return None, tab_errors
         at, message, hint = _find_root_cause(text, error) or (error.at, error.message, error.hint)
         return None, (at.to_error(file, message, hint),)
-    return root, tuple(at.to_error(file, message, hint) for at, message, hint in builder.faults)
+    return root, tuple(at.to_error(file, message, hint) for at, message, hint in builder.errors)
 
 
 def to_plain_data(node: Node) -> Any:
@@ -223,7 +223,7 @@ def _find_root_cause(text: str, error: _FatalSyntaxError) -> tuple[Mark, str, st
         if match := _KEY_WITHOUT_SPACE.match(lines[number - 1]):
             return (Mark(number, match.end()), *_NO_SPACE)
     previous_line = lines[content_lines[-1] - 1] if content_lines else ""
-    if error.misread and previous_line and not _ENTRY.search(previous_line):
+    if error.follows_misread_line and previous_line and not _ENTRY.search(previous_line):
         mark = Mark(content_lines[-1], len(previous_line) - len(previous_line.lstrip()) + 1)
         return mark, "this line is not 'key: value'", "put a colon and a space after each key"
     return None
@@ -284,7 +284,7 @@ class _Builder:
     """Builds nodes from the parser's events, limiting depth and size so that no input can exhaust the machine."""
 
     def __init__(self, text: str) -> None:
-        self.faults: list[tuple[Mark, str, str]] = []
+        self.errors: list[tuple[Mark, str, str]] = []
         self._events = _parse_events(text)
         self._anchors: dict[str, Node] = {}
         self._nodes = 0
@@ -315,7 +315,7 @@ class _Builder:
 
     def _build_value(self, event: Any, at: Mark, depth: int) -> Node:
         if event.tag:
-            self.faults.append((at, f"the YAML tag {quote_input(str(event.tag))} is not supported", "remove it"))
+            self.errors.append((at, f"the YAML tag {quote_input(str(event.tag))} is not supported", "remove it"))
         if isinstance(event, MappingStartEvent):
             return self._mapping(at, depth)
         if isinstance(event, SequenceStartEvent):
@@ -326,7 +326,7 @@ class _Builder:
     def _scalar(self, event: ScalarEvent, at: Mark) -> Node:
         text = _join_surrogates(event.value)
         if match := _FORBIDDEN.search(text):
-            self.faults.append((at, f"the character U+{ord(match[0]):04X} is not allowed in a value", "remove it"))
+            self.errors.append((at, f"the character U+{ord(match[0]):04X} is not allowed in a value", "remove it"))
             return Node(at, "")
         return Node(at, parse_scalar(text) if event.style is None else text)
 
@@ -349,13 +349,13 @@ class _Builder:
         node = self._node(next(self._events), depth + 1)
         if name == "<<" and event.style is None:
             hint = "give each value an anchor (&all) and an alias (*all)"
-            self.faults.append((at, "YAML 1.2 has no merge keys (<<)", hint))
+            self.errors.append((at, "YAML 1.2 has no merge keys (<<)", hint))
         if node.value is None and event.style is None and (match := _KEY_WITHOUT_SPACE.match(name)):
-            self.faults.append((Mark(at.line, at.column + match.end() - 1), *_NO_SPACE))
+            self.errors.append((Mark(at.line, at.column + match.end() - 1), *_NO_SPACE))
             name, node = name[: match.end() - 1], Node(at, parse_scalar(name[match.end() :]))
         if name in entries:
             first = entries[name].at.line
-            self.faults.append(
+            self.errors.append(
                 (at, f"duplicate key {quote_input(name)}, first given in line {first}", "keep one of them")
             )
         entries.setdefault(name, Entry(at, node))
@@ -364,13 +364,13 @@ class _Builder:
         return takewhile(lambda event: not isinstance(event, end), self._events)
 
     def _alias(self, event: AliasEvent, at: Mark) -> Node:
-        anchored = self._anchors.get(event.anchor)
-        if anchored is None:
+        anchored_node = self._anchors.get(event.anchor)
+        if anchored_node is None:
             written = quote_input(f"*{event.anchor}")
             hint = f"a wildcard needs quotes: write {written}" if event.anchor.startswith(".") else ""
             raise _FatalSyntaxError(at, f"the alias {written} refers to no complete, earlier anchor", hint)
-        self._count_nodes(at, anchored.size)
-        return replace(anchored, at=at)
+        self._count_nodes(at, anchored_node.size)
+        return replace(anchored_node, at=at)
 
     def _count_nodes(self, at: Mark, node_count: int) -> None:
         self._nodes += node_count
