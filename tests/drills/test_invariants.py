@@ -20,11 +20,13 @@ ADDRESS = Role("address", "holds the address", self_reported=False)
 PERIOD_S = 0.25
 
 
-def asked(by: str, begin_s: float, end_s: float, *holders: str, role: str = "leader", mark: str = "") -> list[Sample]:
+def asked(
+    by: str, begin_s: float, end_s: float, *holders: str, role: str = "leader", tenure: str = ""
+) -> list[Sample]:
     """Answers of one observer, one each period, from a moment up to another; each takes a millisecond."""
     rounds = round((end_s - begin_s) / PERIOD_S) + 1
     times = [begin_s + number * PERIOD_S for number in range(rounds)]
-    return [Sample(role, by, holders, at_s, at_s + 0.001, mark) for at_s in times]
+    return [Sample(role, by, holders, at_s, at_s + 0.001, tenure) for at_s in times]
 
 
 def broken(samples: list[Sample], errors_s: dict[str, float] | None = None) -> list[tuple[float, float]]:
@@ -43,7 +45,7 @@ def test_a_clean_change_breaks_nothing() -> None:
 
 
 def test_two_leaders_are_seen_with_begin_and_duration() -> None:
-    samples = [*asked("a", 0, 6, "a", mark="timeline 1"), *asked("b", 0, 3.75), *asked("b", 4, 9, "b")]
+    samples = [*asked("a", 0, 6, "a", tenure="timeline 1"), *asked("b", 0, 3.75), *asked("b", 4, 9, "b")]
     (found,) = find_violations((LEADER,), samples, {}, PERIOD_S)
     assert (round(found.at_s, 3), found.until_s) == (4.001, 6.0)
     assert "a (timeline 1) and b at once for 2.00 s" in found.text
@@ -133,10 +135,10 @@ def told(samples: list[Sample], role: Role = LEADER, end_s: float = 10.0) -> lis
 
 def test_roles_are_told_with_who_had_them_and_when_nobody_did() -> None:
     samples = [
-        *asked("a", -1, 3, "a", mark="timeline 1"),
+        *asked("a", -1, 3, "a", tenure="timeline 1"),
         *asked("a", 3.25, 10),
         *asked("b", -1, 4.75),
-        *asked("b", 5, 10, "b", mark="timeline 2"),
+        *asked("b", 5, 10, "b", tenure="timeline 2"),
     ]
     assert told(samples) == [
         (-1.0, 3.0, "a leads the store (timeline 1)"),

@@ -97,10 +97,10 @@ def test_one_lost_write_breaks_the_promise_and_none_read_back_leaves_it_unknown(
 
 
 def test_a_cluster_without_data_is_judged_by_its_readers() -> None:
-    assert judge_read_only(80, confirmed=True, has_clients=True)[0] is Verdict.KEPT
-    assert judge_read_only(0, confirmed=True, has_clients=True)[0] is Verdict.UNKNOWN
-    assert judge_read_only(80, confirmed=False, has_clients=True)[0] is Verdict.UNKNOWN
-    verdict, reason = judge_read_only(0, confirmed=True, has_clients=False)
+    assert judge_read_only(80, is_confirmed=True, has_clients=True)[0] is Verdict.KEPT
+    assert judge_read_only(0, is_confirmed=True, has_clients=True)[0] is Verdict.UNKNOWN
+    assert judge_read_only(80, is_confirmed=False, has_clients=True)[0] is Verdict.UNKNOWN
+    verdict, reason = judge_read_only(0, is_confirmed=True, has_clients=False)
     assert verdict is Verdict.UNKNOWN
     assert "the file has no edge with a vip" in reason
 

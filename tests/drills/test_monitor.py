@@ -248,7 +248,7 @@ def test_answers_become_samples_on_the_clock_of_the_drill() -> None:
     log = a_log(heard(2.25, ["w", 2.0, 2.1, "leader 4"], ["w", 2.2, 2.3, "mumble"], arp=arp))
     first, second = extract_samples(log, "a", answers)
     assert (first.asked_s, first.answered_s) == pytest.approx((11.0, 11.1))
-    assert (first.role, first.observer, first.holders, first.mark) == ("leader", "a", ("a",), "4")
+    assert (first.role, first.observer, first.holders, first.tenure) == ("leader", "a", ("a",), "4")
     assert second.holders == ("b", "02:00:00:00:00:99")
     assert extract_samples(StreamLog("a", watch_events=log.watch_events), "a", answers) == ()
 

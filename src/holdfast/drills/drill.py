@@ -21,9 +21,9 @@ from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.drills.statistics import is_keeping_up, is_steady, success_times
 from holdfast.model.fault import HYPERVISOR, Injection, Targets
 
-# The types of request by which a drill measures an outage. Writes on WRITE_PATHS must never be lost.
+# The types of request ("paths") by which a drill measures an outage. Writes on WRITE_PATHS must never be lost.
 WRITE_PATHS, CACHE_PATHS, READ_PATHS = ("write order", "sql write"), ("cache write",), ("read page",)
-# The longest pause between successes that counts as normal; during the warm-up, also the longest latency.
+# The longest pause between two successes that counts as normal. During the warm-up, it also limits the latency.
 PAUSE_MAX_S = 1.0
 # How long the clients run before the first fault, and after the cluster has recovered.
 WARMUP_S, COOLDOWN_S = 6.0, 4.0
@@ -163,8 +163,8 @@ class _Drill:
         tasks = [
             *(() if self.scenario.loses_site else (self.maintenance.start(),)),
             *(
-                asyncio.create_task(self._inject_planned(number, planned, self.monitor.status))
-                for number, planned in enumerate(self.scenario.faults)
+                asyncio.create_task(self._inject_planned(number, planned_fault, self.monitor.status))
+                for number, planned_fault in enumerate(self.scenario.faults)
             ),
         ]
         try:
@@ -174,25 +174,25 @@ class _Drill:
         finally:
             for task in (outage_watcher, *tasks):
                 task.cancel()
-        # Time spent collecting evidence does not count as part of the fault.
+        # Use the time at which the last fault was undone, because collecting its evidence may have taken longer.
         last_undone_s = max((fault.to_s for fault in self.faults), default=self.clock())
         self.healed_s = self.clock() if self.scenario.during else last_undone_s
 
-    async def _inject_planned(self, number: int, planned: PlannedFault, status: Status | None) -> None:
+    async def _inject_planned(self, number: int, planned_fault: PlannedFault, status: Status | None) -> None:
         """Wait until a fault is due, inject it, and undo it when its time is over."""
         begun_s = self.fault_s
         if self.scenario.during and not self.scenario.loses_site:
             await self.maintenance.under_way.wait()
             begun_s = self.clock()
-        await self._sleep_until(begun_s + planned.at_s)
+        await self._sleep_until(begun_s + planned_fault.at_s)
         if not self.stop_event.is_set():
-            target_status = self.monitor.status if planned.at_s > 0 and not self.scenario.same_hosts else status
-            self.faults.append(await self._run_fault(number, planned, target_status))
+            target_status = self.monitor.status if planned_fault.at_s > 0 and not self.scenario.same_hosts else status
+            self.faults.append(await self._run_fault(number, planned_fault, target_status))
 
-    async def _run_fault(self, number: int, planned: PlannedFault, status: Status | None) -> InjectedFault:
+    async def _run_fault(self, number: int, planned_fault: PlannedFault, status: Status | None) -> InjectedFault:
         """Resolve targets, inject, collect evidence, and undo. Raises DrillError, TargetError, InjectionError."""
-        design, fault = self.environment.design, self.environment.faults[planned.fault]
-        target = planned.target or fault.target
+        design, fault = self.environment.design, self.environment.faults[planned_fault.fault]
+        target = planned_fault.target or fault.target
         hosts = await self._resolve_target(target, status)
         host_list, all_hosts = ", ".join(hosts), tuple(host.name for host in design.spec.hosts)
         injections = fault.injections(Targets(hosts, all_hosts), self.environment.hypervisor)
@@ -200,22 +200,26 @@ class _Drill:
             raise DrillError(f"{fault.name} is not applicable to {host_list}")
         self.diagnoses.append(fault.diagnosis.format(hosts=host_list))
         # An instantaneous fault, such as a kill, has no hold time.
-        hold_s = fault.hold_s if planned.hold_s is None else planned.hold_s
+        hold_s = fault.hold_s if planned_fault.hold_s is None else planned_fault.hold_s
         hold_s = 0.0 if all(injection.is_one_off for injection in injections) else hold_s
         title, requested_s = fault.title.format(hosts=host_list), self.clock()
         self.say(f"{requested_s:6.1f} s  {title}")
-        by_id = {f"{self.seed}-{number}-{i}-{fault.name}"[:100]: injection for i, injection in enumerate(injections)}
+        injections_by_id = {
+            f"{self.seed}-{number}-{i}-{fault.name}"[:100]: injection for i, injection in enumerate(injections)
+        }
         undo_after_s = (
             hold_s + UNDO_TIMER_MARGIN_S + (self.environment.max_outage_s if self.scenario.loses_site else 0.0)
         )
-        took_s = await asyncio.gather(*(self.injector.inject(item, id, undo_after_s) for id, item in by_id.items()))
+        took_s = await asyncio.gather(
+            *(self.injector.inject(item, id, undo_after_s) for id, item in injections_by_id.items())
+        )
         to_s = self.clock()
         # On a busy computer, arming the undo timer takes seconds, and the fault only starts after that.
         from_s = max(requested_s, to_s - max(took_s))
         held_from_s = await self._fail_over_site() if self.scenario.loses_site else from_s
         evidence = await self._collect_evidence(injections, held_from_s, hold_s)
         undone_by_timer = await asyncio.gather(
-            *(self.injector.heal(injection, id) for id, injection in by_id.items())
+            *(self.injector.heal(injection, id) for id, injection in injections_by_id.items())
         )
         if hold_s:
             self.had_held_fault, to_s = True, self.clock()
@@ -251,13 +255,13 @@ class _Drill:
         self, injections: tuple[Injection, ...], from_s: float, hold_s: float
     ) -> tuple[str, ...]:
         """Wait until the fault's hold time is over, and return the evidence that it had an effect."""
-        # Wait first, so as not to take processor time from the election. The evidence stays in the journal.
+        # Wait first, so as not to take processor time from the election. The evidence can still be found afterwards.
         await self._sleep_until(from_s + (min(EVIDENCE_DELAY_S, hold_s / 2) if hold_s else EVIDENCE_DELAY_S))
         until_s = from_s + max(hold_s, EVIDENCE_DELAY_S + 3.0)
         evidence = await self.injector.wait_for_evidence(injections, until_s, self.stop_event)
         if hold_s:
             await self._sleep_until(from_s + hold_s)
-            # Collect again at the end, when the counters are highest.
+            # Collect the evidence again at the end, when counters such as that of dropped packets are highest.
             evidence = await self.injector.wait_for_evidence(injections, 0.0, self.stop_event) or evidence
         return evidence
 
@@ -271,7 +275,7 @@ class _Drill:
         begun_s, timeout_s = self.clock(), self.environment.max_outage_s
         while True:
             await self._show_progress(POLL_S, "fault active")
-            # A working cache does not make up for a shop that takes no orders.
+            # Writes to the cache count only if there are no others: a working cache is no use if orders fail.
             writes = self._histories(*WRITE_PATHS) or self._histories(*CACHE_PATHS)
             histories = writes or self._histories(*READ_PATHS)
             if histories and self.clock() - max([begun_s, *map(_last_success_s, histories.values())]) > timeout_s:

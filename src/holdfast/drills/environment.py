@@ -40,8 +40,8 @@ class Environment:
 
 def find_obstacle(scenario: Scenario, environment: Environment) -> str:
     """Return the reason why a scenario cannot run in this environment, or "" if it can."""
-    for planned in scenario.faults:
-        fault = environment.faults[planned.fault]
+    for planned_fault in scenario.faults:
+        fault = environment.faults[planned_fault.fault]
         if fault.needs and environment.hypervisor is None:
             return f"{fault.name} needs control of the hypervisor ({', '.join(fault.needs)}): only a lab has it"
         for need in fault.needs:

@@ -138,9 +138,9 @@ def judge_safety(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verd
     writes = [request for history in histories for request in history if request.kind is RequestKind.WRITE]
     reads = sum(request.ok for history in histories for request in history if request.kind is RequestKind.READ)
     writes_during_fault = sum(drill.fault_s <= request.started_s <= drill.healed_s + 1.0 for request in writes)
-    confirmed, keys_by_path = all(fault.is_confirmed for fault in drill.faults), drill.loads.final_keys
+    is_confirmed, keys_by_path = all(fault.is_confirmed for fault in drill.faults), drill.loads.final_keys
     if not keys_by_path:
-        return judge_read_only(reads, confirmed, has_clients=bool(drill.loads.active_loads))
+        return judge_read_only(reads, is_confirmed, has_clients=bool(drill.loads.active_loads))
     # A cache may lose writes, so its final read counts only if there is no other write path.
     durable_keys = [keys for path, keys in keys_by_path.items() if without_application(path) in WRITE_PATHS]
     final_keys = durable_keys or list(keys_by_path.values())
@@ -149,12 +149,12 @@ def judge_safety(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verd
         acknowledged=sum(write.ok for write in writes),
         reads=reads,
         attempted_during_fault=writes_during_fault,
-        confirmed=confirmed,
+        confirmed=is_confirmed,
         final_read=None not in final_keys,
     )
 
 
-def judge_read_only(reads: int, confirmed: bool, *, has_clients: bool) -> tuple[Verdict, str]:
+def judge_read_only(reads: int, is_confirmed: bool, *, has_clients: bool) -> tuple[Verdict, str]:
     """Judge the safety of a cluster in which no client can write, so that only successful reads matter.
 
     ``has_clients`` is whether any client can reach the cluster at all.
@@ -162,7 +162,7 @@ def judge_read_only(reads: int, confirmed: bool, *, has_clients: bool) -> tuple[
     no_data_layers = "no database and no cache with a primary"
     if not has_clients:
         return Verdict.UNKNOWN, f"No client can reach the cluster: the file has no edge with a vip, {no_data_layers}."
-    if not confirmed:
+    if not is_confirmed:
         return Verdict.UNKNOWN, "Not enough evidence: nothing shows that the fault had an effect."
     if not reads:
         return Verdict.UNKNOWN, "Not enough evidence: no read succeeded."
@@ -174,8 +174,9 @@ def judge_recovery_time(
 ) -> tuple[Promise, ...]:
     """Compare the longest gaps in the clients' service with the promised recovery time.
 
-    If writes must stop until the healing, ``writes_from_s`` is its time, and their recovery is measured from then.
-    ``slack_factor`` is the factor by which the limit is extended on a busy computer.
+    In some drills, writes must stop until the fault is undone. ``writes_from_s`` is then the time at which it was
+    undone, and the recovery of writes is measured from that time. ``slack_factor`` is the factor by which the limit
+    is extended on a busy computer.
     """
     reads = [(path, "reads", path.longest_gap_s) for path in _served_paths(paths, READ_PATHS)]
     writes = [(path, "writes", path.longest_gap_s) for path in _served_paths(paths, WRITE_PATHS)]
@@ -188,10 +189,10 @@ def judge_recovery_time(
 
 
 def _served_paths(paths: Sequence[PathStatistics], names: Sequence[str]) -> tuple[PathStatistics, ...]:
-    """Return, for each application, the path with the first of ``names`` that has acknowledged requests."""
-    served = [(without_application(path.name), path) for path in paths if path.acknowledged]
-    first_name = next((name for name in names if name in dict(served)), "")
-    return tuple(path for name, path in served if name == first_name)
+    """Return each application's statistics for one path: the first of ``names`` with acknowledged requests."""
+    served_paths = [(without_application(path.name), path) for path in paths if path.acknowledged]
+    first_name = next((name for name in names if name in dict(served_paths)), "")
+    return tuple(path for name, path in served_paths if name == first_name)
 
 
 def _gap_end_s(path: PathStatistics) -> float:
@@ -199,22 +200,22 @@ def _gap_end_s(path: PathStatistics) -> float:
 
 
 def _judge_outage(path: PathStatistics, label: str, outage_s: float, rto_s: float, slack_factor: float) -> Promise:
-    recovered = path.recovered_s is not None
-    measured = f"{outage_s:.2f} s" + ("" if recovered else ", and never recovered")
-    verdict = Verdict.KEPT if outage_s <= rto_s * slack_factor and recovered else Verdict.BROKEN
+    has_recovered = path.recovered_s is not None
+    measured = f"{outage_s:.2f} s" + ("" if has_recovered else ", and never recovered")
+    verdict = Verdict.KEPT if outage_s <= rto_s * slack_factor and has_recovered else Verdict.BROKEN
     suffix = path.name.removeprefix(without_application(path.name))
     target = f"{rto_s:g} s" + (f", on a busy computer {rto_s * slack_factor:g} s" if slack_factor > 1 else "")
     return Promise(f"{label}{suffix} are back within the promised time", target, measured, verdict)
 
 
 def judge_writes_stop(drill: DrillRun, paths: Sequence[PathStatistics]) -> tuple[Promise, ...]:
-    """Return whether writing had stopped by the time the first fault was undone, in a drill that demands it."""
+    """Judge whether writes had stopped before the first fault was undone, if the drill demands that they stop."""
     if not drill.scenario.gives_up or not (write_paths := _served_paths(paths, WRITE_PATHS)):
         return ()
     write_path, undone_s = write_paths[0], min((fault.to_s for fault in drill.faults), default=drill.healed_s)
-    stopped = write_path.gap_from_s < undone_s < _gap_end_s(write_path)
+    has_stopped = write_path.gap_from_s < undone_s < _gap_end_s(write_path)
     measured = f"the last write was acknowledged {write_path.gap_from_s - drill.fault_s:.2f} s after the first fault"
-    verdict = Verdict.KEPT if stopped else Verdict.BROKEN
+    verdict = Verdict.KEPT if has_stopped else Verdict.BROKEN
     return (Promise("without a quorum writing stops", "before the first fault is undone", measured, verdict),)
 
 
@@ -239,12 +240,15 @@ def _edge_tries(requests: Mapping[str, History]) -> tuple[int, int]:
 def judge_no_loss(paths: Sequence[PathStatistics], safety: Verdict) -> tuple[Promise, ...]:
     """Judge that no acknowledged write is missing on the paths that must lose nothing, if there are any."""
     write_paths = [path for path in paths if without_application(path.name) in WRITE_PATHS]
-    counted = [path for path in write_paths if path.lost is not None]
-    lost, acknowledged = sum(path.lost or 0 for path in counted), sum(path.acknowledged for path in counted)
+    verified_paths = [path for path in write_paths if path.lost is not None]
+    lost, acknowledged = (
+        sum(path.lost or 0 for path in verified_paths),
+        sum(path.acknowledged for path in verified_paths),
+    )
     if lost:
         verdict = Verdict.BROKEN
     else:
-        verdict = safety if counted else Verdict.UNKNOWN
+        verdict = safety if verified_paths else Verdict.UNKNOWN
     promise = Promise("nothing acknowledged is lost", "0 lost", f"{lost} lost of {acknowledged}", verdict)
     return (promise,) if write_paths else ()
 
@@ -252,7 +256,7 @@ def judge_no_loss(paths: Sequence[PathStatistics], safety: Verdict) -> tuple[Pro
 def judge_recovery_point(
     ledgers: Collection[LedgerHistory], site_lost_s: float, rpo_s: float, safety: Verdict
 ) -> tuple[Promise, ...]:
-    """Compare the writes lost with a site to the promised recovery point. Any other loss breaks ``safety``."""
+    """Compare the writes lost with a site to the promised recovery point. ``safety`` covers all other losses."""
     if not ledgers:
         return ()
     lost = sum(write.ok for ledger in ledgers for write in lost_tail(ledger, site_lost_s))
@@ -337,7 +341,7 @@ def judge_no_failover(writes: History, fault_s: float) -> tuple[Promise, ...]:
 
 
 def judge_self_healing(drill: DrillRun) -> Promise:
-    """Return whether the cluster healed itself after the faults were undone."""
+    """Judge whether the cluster healed itself after the faults were undone."""
     limit = f"healthy within {drill.scenario.settle_s:g} s of healing"
     if drill.recovery_s is None:
         return Promise("the cluster recovers by itself", limit, drill.stop_reason or "not recovered", Verdict.BROKEN)

@@ -1,7 +1,4 @@
-"""The record of a drill: all observations in one frozen value, from which reports are rendered.
-
-The names of the fields are also the keys in the JSON reports.
-"""
+"""The record of a drill: all observations in one frozen value, from which reports are rendered."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -31,7 +28,8 @@ class InjectedFault:
 
     - ``target``: the name of the target, such as ``leader``. It resolved to ``hosts`` at that moment.
     - ``evidence``: sentences that show that the fault took effect.
-    - ``by_switch``: whether the undo timer on the machine (a dead man's switch) undid the fault before the drill did.
+    - ``undone_by_timer``: whether the undo timer on the machine (a dead man's switch) undid the fault before the
+      drill did.
     """
 
     fault: str
@@ -130,13 +128,13 @@ class LatencyPoint:
 class DrillRecord:
     """The complete record of one drill.
 
-    - ``begun``: the wall-clock time of its start, in ISO 8601.
+    - ``started_at``: the wall-clock time of its start, in ISO 8601.
     - ``phases_s``: the seconds from the first fault to ``detect``, ``elect``, ``promote`` and ``route``, according to
       the engines' journals.
-    - ``old_side_acked_s``: how long after the fault the old leader still acknowledged writes; None if not measured.
-    - ``whole_after_s``: the time from healing until the cluster was healthy; None if it did not become healthy.
-    - ``by_hand``: why the cluster needs manual repair, or "" if it does not.
-    - ``repeat``: the command that repeats the drill.
+    - ``old_leader_acked_s``: how long after the fault the old leader still acknowledged writes; None if not measured.
+    - ``healthy_after_s``: the time from healing until the cluster was healthy; None if it did not become healthy.
+    - ``manual_repair_reason``: why the cluster needs manual repair, or "" if it does not.
+    - ``repeat_command``: the command that repeats the drill.
     """
 
     name: str
@@ -175,10 +173,10 @@ class Proof:
     """A complete run of ``holdfast drill prove``: the tested cluster, the software versions, and all drills.
 
     - ``digest``: the digest of the design.
-    - ``holdfast``, ``engines``: the version of Holdfast, and the installed version of each engine.
-    - ``begun``: the wall-clock time of the start, in ISO 8601.
+    - ``holdfast_version``, ``engine_versions``: the version of Holdfast, and the installed version of each engine.
+    - ``started_at``: the wall-clock time of the start, in ISO 8601.
     - ``machine``: a description of the computer that ran the drills.
-    - ``repeat``: the command that repeats the run.
+    - ``repeat_command``: the command that repeats the run.
     - ``topology_svg``: the diagram of the design.
     - ``limits``: sentences that say what the run does not prove.
     """

@@ -31,20 +31,21 @@ class PlannedFault:
 class Scenario:
     """The definition of a drill: its faults, and optional maintenance that runs at the same time.
 
-    The names of the fields are also the keys in the JSON output of ``holdfast drill list``.
-
     - ``codes``: the known disasters that the drill simulates; see `faults.catalogue`.
     - ``promise``: the condition that must hold.
-    - ``during``: the maintenance operation during which the faults are injected, such as `SWITCHOVER`; "" for none.
+    - ``maintenance``: the maintenance operation during which the faults are injected, such as `SWITCHOVER`; "" for
+      none.
     - ``settle_s``: how long the cluster may take to become healthy after the last fault is undone.
-    - ``fast``: whether the drill belongs to the ten-minute suite.
-    - ``gives_up``: whether the database must refuse writes while the faults last. The promised recovery time then
-      counts from the healing.
-    - ``stays``: whether the database's leader must remain the same.
-    - ``pause_s``: the longest pause that maintenance may cause for clients. If it is not 0, it replaces a longer
+    - ``is_in_fast_suite``: whether the drill belongs to the ten-minute suite.
+    - ``must_refuse_writes``: whether the database must refuse writes while the faults last. The promised recovery
+      time then counts from the healing.
+    - ``must_keep_leader``: whether the database's leader must remain the same.
+    - ``max_pause_s``: the longest pause that maintenance may cause for clients. If it is not 0, it replaces a longer
       promised recovery time, and no request at the edge may fail.
-    - ``both_sites``: whether the drill needs two sites and has clients at both. Targets refer to the site in charge.
-    - ``same_hosts``: whether targets keep referring to the hosts that they matched at the start, even if roles move.
+    - ``uses_both_sites``: whether the drill needs two sites and has clients at both. Targets refer to the site in
+      charge.
+    - ``keeps_targets``: whether targets keep referring to the hosts that they matched at the start, even if roles
+      move.
     - ``changes_files``: whether a client also changes and reads files in the shared folder, if there is one.
     """
 

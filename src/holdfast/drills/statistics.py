@@ -9,6 +9,7 @@ from itertools import pairwise
 from holdfast.drills.history import History, Outcome, Request, RequestKind, requests_of_kind
 from holdfast.drills.record import PathStatistics
 
+# Statistics in seconds are rounded up to this many decimals.
 DIGITS = 3
 # Gaps up to this length do not count as interruptions.
 UNINTERRUPTED_S = 0.5
@@ -87,7 +88,7 @@ def format_seconds(value_s: float | None) -> str:
 
 def path_statistics(
     name: str,
-    operations: History,
+    requests: History,
     begin_s: float,
     end_s: float,
     first_fault_s: float | None = None,
@@ -97,17 +98,17 @@ def path_statistics(
 
     ``final_keys``: the keys read back in the end, or None if nothing could be read or the path does not write.
     """
-    outcomes = Counter(request.outcome for request in operations)
-    latencies_s = [request.ended_s - request.intended_s for request in operations if request.ok]
-    moments_s = tuple(sorted(request.ended_s for request in operations if request.ok))
+    outcomes = Counter(request.outcome for request in requests)
+    latencies_s = [request.ended_s - request.intended_s for request in requests if request.ok]
+    moments_s = tuple(sorted(request.ended_s for request in requests if request.ok))
     gap = longest_gap(moments_s, begin_s, end_s)
     return PathStatistics(
         name=name,
         acknowledged=outcomes[Outcome.OK],
         failed=outcomes[Outcome.FAIL],
         indeterminate=outcomes[Outcome.INDETERMINATE],
-        took_effect=_count_writes(operations, Outcome.INDETERMINATE, final_keys, is_present=True),
-        lost=_count_writes(operations, Outcome.OK, final_keys, is_present=False),
+        took_effect=_count_writes(requests, Outcome.INDETERMINATE, final_keys, is_present=True),
+        lost=_count_writes(requests, Outcome.OK, final_keys, is_present=False),
         longest_gap_s=round_up(gap.length_s, DIGITS),
         gap_from_s=gap.from_s,
         recovered_s=recovery_time_s(moments_s, begin_s, first_fault_s, end_s),
@@ -118,11 +119,11 @@ def path_statistics(
 
 
 def _count_writes(
-    operations: History, outcome: Outcome, final_keys: Collection[str] | None, *, is_present: bool
+    requests: History, outcome: Outcome, final_keys: Collection[str] | None, *, is_present: bool
 ) -> int | None:
     if final_keys is None:
         return None
-    writes = requests_of_kind(operations, RequestKind.WRITE)
+    writes = requests_of_kind(requests, RequestKind.WRITE)
     return sum((request.key in final_keys) is is_present for request in writes if request.outcome is outcome)
 
 

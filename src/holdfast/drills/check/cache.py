@@ -15,9 +15,9 @@ def check_cache(history: CacheHistory) -> tuple[CheckResult, ...]:
     """Check that every acknowledged key survives, unless it was acknowledged close to the start of a failure.
 
     "Close" means at most ``history.bound_s`` before or after that start. Writes from just before it may not have been
-    replicated yet, and are lost with the primary. Just after it, a primary that is cut off together with its clients
-    still accepts writes, until it notices the partition. Any later loss is a violation even while the failure lasts;
-    otherwise a split brain would never be detected.
+    replicated yet, and are lost with the primary. Just after that start, a primary that is cut off together with its
+    clients still accepts writes, until it notices the partition. Any later loss is a violation even while the failure
+    lasts; otherwise a split brain would never be detected.
     """
     if history.final_keys is None:
         return (unknown_result(RULE, "The keys of the cache could not be read in the end."),)

@@ -108,10 +108,10 @@ def find_linearization(
 def _build_problem(
     writes: Sequence[RegisterWrite], reads: Sequence[RegisterRead], final: RegisterState | None
 ) -> SearchProblem:
-    acked = [write for write in writes if write.outcome is Outcome.OK]
+    acked_writes = [write for write in writes if write.outcome is Outcome.OK]
     calls = [
         Call(write.started_s, write.ended_s, (write.value, version_of(write)), write.expected_value)
-        for write in acked
+        for write in acked_writes
     ]
     calls += [Call(read.started_s, read.ended_s, (read.value, read.version)) for read in reads]
     if final:
@@ -122,7 +122,7 @@ def _build_problem(
         group_by_key(
             (write.expected_value, (position, write)) for position, write in enumerate(indeterminate_writes)
         ),
-        frozenset(map(version_of, acked)),
+        frozenset(map(version_of, acked_writes)),
     )
 
 
@@ -138,24 +138,26 @@ def _ready_calls(problem: SearchProblem, ordered_bits: int) -> tuple[list[int], 
 
     An operation that started after that end cannot come next.
     """
-    deadline_s, ready = math.inf, []
+    deadline_s, ready_positions = math.inf, []
     # Start at the lowest bit that is not set: the first call that is not in the order yet.
     position = (~ordered_bits & (ordered_bits + 1)).bit_length() - 1
     while position < len(problem.calls) and problem.calls[position].started_s <= deadline_s:
         if not ordered_bits >> position & 1:
-            ready.append(position)
+            ready_positions.append(position)
             deadline_s = min(deadline_s, problem.calls[position].ended_s)
         position += 1
-    return ready, deadline_s
+    return ready_positions, deadline_s
 
 
 def _apply_reads(problem: SearchProblem, state: SearchState) -> SearchState:
     """Linearize every read that matches the current value. Reads change nothing, so deferring them never helps."""
-    ordered_bits, progressed = state.ordered_bits, True
-    while progressed:
-        ready, _ = _ready_calls(problem, ordered_bits)
-        matching_reads = [position for position in ready if _is_read_of(problem.calls[position], state.value)]
-        progressed = bool(matching_reads)
+    ordered_bits, has_progressed = state.ordered_bits, True
+    while has_progressed:
+        ready_positions, _ = _ready_calls(problem, ordered_bits)
+        matching_reads = [
+            position for position in ready_positions if _is_read_of(problem.calls[position], state.value)
+        ]
+        has_progressed = bool(matching_reads)
         for position in matching_reads:
             ordered_bits |= 1 << position
     return SearchState(ordered_bits, state.indeterminate_bits, state.value)
@@ -167,21 +169,22 @@ def _is_read_of(call: Call, value: RegisterState) -> bool:
 
 def _write_successors(problem: SearchProblem, state: SearchState) -> Iterator[SearchState]:
     """Yield the states that one more write can lead to."""
-    ready, deadline_s = _ready_calls(problem, state.ordered_bits)
-    for position in ready:
+    ready_positions, deadline_s = _ready_calls(problem, state.ordered_bits)
+    for position in ready_positions:
         call = problem.calls[position]
         state_after = call.apply(state.value)
         if call.expected_value is not None and state_after:
             yield SearchState(state.ordered_bits | 1 << position, state.indeterminate_bits, state_after)
     value, version = state.value
+    # An indeterminate write cannot have created a version that was acknowledged to another write.
     if version + 1 in problem.acked_versions:
         return
     # Try only one of several equivalent indeterminate writes: the others can still take effect later.
-    unused = [
+    unused_writes = [
         (position, write)
         for position, write in problem.indeterminate_writes.get(value, ())
         if not state.indeterminate_bits >> position & 1
     ]
-    candidates = {write.value: position for position, write in unused if write.started_s <= deadline_s}
+    candidates = {write.value: position for position, write in unused_writes if write.started_s <= deadline_s}
     for after_value, position in candidates.items():
         yield SearchState(state.ordered_bits, state.indeterminate_bits | 1 << position, (after_value, version + 1))

@@ -12,10 +12,12 @@ def lost_tail(history: LedgerHistory, site_lost_s: float) -> History:
     Writes that were acknowledged after that time went to the other site, and refused writes had no effect.
     """
     surviving_keys = {key for keys in history.final_keys.values() for key in keys}
-    accepted = (write for write in history.writes if (write.ended_s if write.ok else write.started_s) < site_lost_s)
+    earlier_writes = (
+        write for write in history.writes if (write.ended_s if write.ok else write.started_s) < site_lost_s
+    )
     return tuple(
         write
-        for write in accepted
+        for write in earlier_writes
         if history.final_keys and write.outcome is not Outcome.FAIL and write.key not in surviving_keys
     )
 

@@ -122,15 +122,15 @@ def _bits_from(bits: int, position: int) -> int:
 
 def check_dual_primary(index: LedgerIndex) -> CheckResult:
     """Rule 8: once a newer timeline has acknowledged a write, no write begun later succeeds on an older one."""
-    acknowledged = [(write, write.timeline) for write in index.writes if write.ok and write.timeline is not None]
-    if not acknowledged:
+    acked_writes = [(write, write.timeline) for write in index.writes if write.ok and write.timeline is not None]
+    if not acked_writes:
         return unknown_result("dual primary", "No acknowledgement reported its timeline.")
-    timelines = sorted({timeline for _, timeline in acknowledged})
+    timelines = sorted({timeline for _, timeline in acked_writes})
     return make_result(
         "dual primary",
-        _find_old_timeline_writes(acknowledged),
-        f"{len(acknowledged)} acknowledgements came from {_format_timelines(timelines)}.",
-        f"{{count}} of {len(acknowledged)} writes were acknowledged on an old timeline "
+        _find_old_timeline_writes(acked_writes),
+        f"{len(acked_writes)} acknowledgements came from {_format_timelines(timelines)}.",
+        f"{{count}} of {len(acked_writes)} writes were acknowledged on an old timeline "
         "after a newer one had taken over.",
     )
 
@@ -141,11 +141,11 @@ def _format_timelines(timelines: Sequence[int]) -> str:
     return f"timelines {', '.join(map(str, timelines))}, one after the other"
 
 
-def _find_old_timeline_writes(acknowledged: Sequence[tuple[Request, int]]) -> Iterator[str]:
+def _find_old_timeline_writes(acked_writes: Sequence[tuple[Request, int]]) -> Iterator[str]:
     """Describe each write that an older timeline acknowledged although a newer one was active before it began."""
-    by_end_time = sorted(acknowledged, key=lambda pair: pair[0].ended_s)
+    by_end_time = sorted(acked_writes, key=lambda pair: pair[0].ended_s)
     newest_timeline, cursor = -1, 0
-    for write, timeline in acknowledged:
+    for write, timeline in acked_writes:
         while by_end_time[cursor][0].ended_s < write.started_s:
             newest_timeline, cursor = max(newest_timeline, by_end_time[cursor][1]), cursor + 1
         if timeline < newest_timeline:
@@ -159,12 +159,14 @@ def _find_old_timeline_writes(acknowledged: Sequence[tuple[Request, int]]) -> It
 def check_session(index: LedgerIndex) -> CheckResult:
     """Rule 9: at the primary endpoint a session sees its own acknowledged writes and every key it read before."""
     reads_by_session = group_by_key((indexed_read.read.session, indexed_read) for indexed_read in index.primary_reads)
-    positions = group_by_key(
+    write_positions = group_by_key(
         (index.writes[position].session, position) for position in bit_positions(index.acked_bits)
     )
     checked_count, violations = 0, list[str]()
     for session, reads in sorted(reads_by_session.items()):
-        requirements = [(index.writes[position].ended_s, 1, position) for position in positions.get(session, ())]
+        requirements = [
+            (index.writes[position].ended_s, 1, position) for position in write_positions.get(session, ())
+        ]
         requirements += [(indexed_read.read.ended_s, indexed_read.bits, 0) for indexed_read in reads]
         requirements.sort()
         timed_reads = [(indexed_read.read.started_s, indexed_read) for indexed_read in reads]

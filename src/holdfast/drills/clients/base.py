@@ -17,7 +17,7 @@ Clock = Callable[[], float]
 SendRequest = Callable[[int, float], Awaitable[None]]
 # The name of the schema and the key prefix under which loads create their data in the cluster.
 DRILL_NAMESPACE = "holdfast_drill"
-# How long requests may take to end after their connections were aborted; they need about one round trip.
+# How long requests may take to end after their connections were aborted. Normally that takes one round trip.
 STOP_GRACE_S = 5.0
 
 
@@ -140,7 +140,7 @@ class Load:
     @property
     def histories(self) -> Mapping[str, History]:
         """All requests that have ended, by path. A path names a type of request, such as ``sql write``."""
-        # Copy first: lab tests read this from another thread while paths are being added.
+        # The dictionary is copied first, because lab tests read it from another thread while paths are being added.
         return {path: tuple(requests) for path, requests in list(self._requests.items())}
 
     @property

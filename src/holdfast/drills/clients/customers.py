@@ -119,7 +119,7 @@ class CustomerLoad(Load):
 
     async def stop(self) -> None:
         """Stop issuing requests and wait for running ones; see `Load.stop`."""
-        # An abandoned order would be missing from the history, but might exist in the shop.
+        # Wait for all retries: an order that was cut short would be missing from the history, but might exist.
         pace = self._pace.customers
         await self._scheduler.stop(pace.give_up_s + 2 * pace.write_timeout_s, lambda: None)
 

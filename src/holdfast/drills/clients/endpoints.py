@@ -60,7 +60,8 @@ def applications(design: Design, ca: Path, site: str = "") -> tuple[Application,
 def _entry_addresses(spec: Spec) -> tuple[str, ...]:
     """Return the addresses at which visitors reach a site: normally its floating address.
 
-    If there is none, a cluster with sites or WireGuard is reached at its edge hosts, and any other not at all.
+    Without a floating address, a cluster that has two sites or uses WireGuard is reached at its edge hosts. Any other
+    cluster has no known entry address.
     """
     if spec.edge.vip:
         return (spec.edge.vip,)

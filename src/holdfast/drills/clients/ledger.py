@@ -22,7 +22,7 @@ WRITE, READ, READ_REPLICA = "sql write", "sql read", "sql read replica"
 # The path of reads in a long-lived session that never writes. Such a session does not block when its server loses the
 # standbys, so it keeps reading from a deposed leader until the router ends it.
 READ_LONG_LIVED = "sql read in a kept session"
-# No unique constraint: a row that is written twice must appear twice.
+# The table has no unique constraint, because a row that is written twice must appear twice.
 TABLES = ("CREATE TABLE ledger (run text, session text, seq int{row_key})",)
 
 

@@ -26,16 +26,18 @@ class Connection(Protocol):
         """Close the connection."""
 
 
-L = TypeVar("L", bound=Connection)
+ConnectionT = TypeVar("ConnectionT", bound=Connection)
 T = TypeVar("T")
+# The longest time for which one login holds up the next; see `LoginQueue`.
 TURN_S = 1.0
+# The pause before `run_from_any_host` tries all hosts again.
 PAUSE_S = 0.5
 
 
 async def run_from_any_host(
     hosts: tuple[str, ...],
-    opener: Callable[[str], Awaitable[L]],
-    work: Callable[[L], Awaitable[T]],
+    opener: Callable[[str], Awaitable[ConnectionT]],
+    work: Callable[[ConnectionT], Awaitable[T]],
     timeout_s: float,
     service_name: str,
 ) -> T:
@@ -87,15 +89,15 @@ class LoginQueue:
 
 
 @dataclass(slots=True, eq=False)
-class Slot(Generic[L]):
-    """A place in a session pool. When its session ends, the next session takes over the slot.
+class Slot(Generic[ConnectionT]):
+    """One position in a session pool. When its session ends, the next session takes over the slot.
 
     ``session`` is the name of the current session, and ``write_count`` counts that session's writes.
     """
 
     host: str
     session: str
-    connection: L | None = None
+    connection: ConnectionT | None = None
     is_busy: bool = False
     is_connecting: bool = False
     write_count: int = 0
@@ -110,7 +112,7 @@ class Result(Generic[T]):
     reason: str = ""
 
 
-class SessionPool(Generic[L]):
+class SessionPool(Generic[ConnectionT]):
     """The sessions of one load: ``per_host`` on every host at first, and up to ``max_per_host`` while they are busy.
 
     ``opener(host)`` opens a connection or raises NotSentError or WireError.
@@ -123,7 +125,7 @@ class SessionPool(Generic[L]):
     def __init__(
         self,
         hosts: tuple[str, ...],
-        opener: Callable[[str], Awaitable[L]],
+        opener: Callable[[str], Awaitable[ConnectionT]],
         per_host: int,
         max_per_host: int,
         timeout_s: float,
@@ -134,14 +136,14 @@ class SessionPool(Generic[L]):
         self._timeout_s = timeout_s
         self._session_count = 0
         self.hosts = hosts
-        self.slots: list[Slot[L]] = []
+        self.slots: list[Slot[ConnectionT]] = []
         self.skipped_requests = 0
         for _ in range(per_host):
             for host in hosts:
                 self._add_slot(host)
 
-    def _add_slot(self, host: str) -> Slot[L]:
-        slot: Slot[L] = Slot(host, self._new_session_name(host))
+    def _add_slot(self, host: str) -> Slot[ConnectionT]:
+        slot: Slot[ConnectionT] = Slot(host, self._new_session_name(host))
         self.slots.append(slot)
         return slot
 
@@ -153,7 +155,7 @@ class SessionPool(Generic[L]):
         """Open the connection of every slot. A connection that fails is retried when its slot is used."""
         await asyncio.gather(*(self._open(slot) for slot in self.slots), return_exceptions=True)
 
-    def take(self, host: str) -> Slot[L] | None:
+    def take(self, host: str) -> Slot[ConnectionT] | None:
         """Return the host's least recently used free slot, or a new one; None if a limit is reached."""
         host_slots = [slot for slot in self.slots if slot.host == host]
         free_slots = [slot for slot in host_slots if not slot.is_busy]
@@ -172,7 +174,7 @@ class SessionPool(Generic[L]):
         self.slots.append(slot)
         return slot
 
-    async def use(self, slot: Slot[L], work: Callable[[L], Awaitable[T]]) -> Result[T]:
+    async def use(self, slot: Slot[ConnectionT], work: Callable[[ConnectionT], Awaitable[T]]) -> Result[T]:
         """Run one request in a taken slot, then release the slot.
 
         An indeterminate request ends its session: the slot continues under a new session name.
@@ -193,7 +195,7 @@ class SessionPool(Generic[L]):
             slot.session, slot.write_count = self._new_session_name(slot.host), 0
         return result
 
-    async def _open(self, slot: Slot[L]) -> L:
+    async def _open(self, slot: Slot[ConnectionT]) -> ConnectionT:
         slot.is_connecting = True
         try:
             async with asyncio.timeout(self._timeout_s):
@@ -206,7 +208,7 @@ class SessionPool(Generic[L]):
             slot.is_connecting = False
         return slot.connection
 
-    async def _drop(self, slot: Slot[L]) -> None:
+    async def _drop(self, slot: Slot[ConnectionT]) -> None:
         connection, slot.connection = slot.connection, None
         if connection:
             connection.hang_up()
@@ -236,29 +238,31 @@ class Connector:
     login_queue: LoginQueue = field(default_factory=LoginQueue, repr=False)
 
 
-class SessionLoad(Load, Generic[L]):
+class SessionLoad(Load, Generic[ConnectionT]):
     """A load whose requests each use a pooled session from one of the applications' hosts."""
 
     def __init__(
         self,
         hosts: tuple[str, ...],
-        opener: Callable[[str], Awaitable[L]],
+        opener: Callable[[str], Awaitable[ConnectionT]],
         per_host: int,
         pace: LoadPace,
         clock: Clock,
     ) -> None:
         super().__init__(pace, clock)
         self._hosts = hosts
-        self._pools: list[SessionPool[L]] = []
+        self._pools: list[SessionPool[ConnectionT]] = []
         self._pool = self._add_pool(opener, per_host, pace.max_sessions_per_host)
 
-    def _add_pool(self, opener: Callable[[str], Awaitable[L]], per_host: int, max_per_host: int) -> SessionPool[L]:
+    def _add_pool(
+        self, opener: Callable[[str], Awaitable[ConnectionT]], per_host: int, max_per_host: int
+    ) -> SessionPool[ConnectionT]:
         """Create and register another session pool for this load."""
         pool = SessionPool(self._hosts, opener, per_host, max_per_host, self._pace.connect_timeout_s)
         self._pools.append(pool)
         return pool
 
-    def take_slot(self, number: int, pool: SessionPool[L] | None = None) -> Slot[L] | None:
+    def take_slot(self, number: int, pool: SessionPool[ConnectionT] | None = None) -> Slot[ConnectionT] | None:
         """Take a free slot for request ``number``, rotating through the hosts; None if none is available."""
         return (pool or self._pool).take(self._hosts[number % len(self._hosts)])
 

@@ -53,13 +53,15 @@ def scenarios(design: Design) -> tuple[Scenario, ...]:
     A drill whose faults need a layer that the design does not have is left out.
     """
     faults = {fault.name: fault for fault in faults_of(design)}
-    predefined = tuple(scenario for template in SCENARIOS if (scenario := _bind_scenario(template, design, faults)))
+    predefined_drills = tuple(
+        scenario for template in SCENARIOS if (scenario := _bind_scenario(template, design, faults))
+    )
     covered_codes = {code for template in SCENARIOS for code in template.codes}
     standalone_faults = (fault for fault in faults.values() if fault.is_drill or set(fault.codes) - covered_codes)
     single_fault_drills = (
         _single_fault_scenario(fault) for fault in standalone_faults if is_target_possible(fault.target, design)
     )
-    return tuple(sorted((*predefined, *single_fault_drills), key=lambda scenario: scenario.name))
+    return tuple(sorted((*predefined_drills, *single_fault_drills), key=lambda scenario: scenario.name))
 
 
 def _bind_scenario(template: Scenario, design: Design, faults: Mapping[str, Fault]) -> Scenario | None:
@@ -67,11 +69,13 @@ def _bind_scenario(template: Scenario, design: Design, faults: Mapping[str, Faul
     if template.both_sites and not design.spec.sites:
         return None
     bound_faults = []
-    for planned in template.faults:
-        name = _resolve_fault_name(planned.fault, design, faults)
-        if name not in faults or not is_target_possible(target := planned.target or faults[name].target, design):
+    for planned_fault in template.faults:
+        name = _resolve_fault_name(planned_fault.fault, design, faults)
+        if name not in faults or not is_target_possible(
+            target := planned_fault.target or faults[name].target, design
+        ):
             return None
-        bound_faults.append(PlannedFault(name, target, planned.at_s, planned.hold_s))
+        bound_faults.append(PlannedFault(name, target, planned_fault.at_s, planned_fault.hold_s))
     is_applicable = template.faults or template.both_sites or design.spec.hosts_of("database")
     return replace(template, faults=tuple(bound_faults)) if is_applicable else None
 
@@ -101,9 +105,9 @@ def _find_vip_component(design: Design) -> str:
 
 
 def _single_fault_scenario(fault: Fault) -> Scenario:
-    planned = PlannedFault(fault.name, fault.target)
+    planned_fault = PlannedFault(fault.name, fault.target)
     title = fault.title.format(hosts=describe_target(fault.target))
-    return Scenario(fault.name, title, (planned,), fault.codes, fault.promise, fast=fault.fast)
+    return Scenario(fault.name, title, (planned_fault,), fault.codes, fault.promise, fast=fault.fast)
 
 
 def describe_target(target: str) -> str:
@@ -120,8 +124,8 @@ def _describe_single_target(target: str) -> str:
 
 def unsupported_faults(design: Design) -> tuple[Unsupported, ...]:
     """Return the known disasters that no drill of a design simulates, each with the reason."""
-    covered = {code for scenario in scenarios(design) for code in scenario.codes}
-    return tuple(disaster for disaster in _UNSUPPORTED if not covered.intersection(disaster.codes))
+    covered_codes = {code for scenario in scenarios(design) for code in scenario.codes}
+    return tuple(disaster for disaster in _UNSUPPORTED if not covered_codes.intersection(disaster.codes))
 
 
 # Known disasters that some designs have no drill for: code, description, reason.

@@ -47,8 +47,8 @@ def member_fault_name(design: Design, component: str, action: str) -> str:
 def _service_units(design: Design, component: str) -> dict[str, frozenset[str]]:
     """Return the units of a component that have processes, and the hosts of each."""
     hosts_by_unit: dict[str, frozenset[str]] = {}
-    # Start with the member that has the most parts, so that the main unit comes first. A member that only votes in
-    # elections may lack that unit.
+    # Start with the member that has the most parts, so that the main unit comes first. An arbitrator, which only
+    # votes in elections, may lack that unit.
     for member in sorted(design.members_of(component), key=lambda candidate: -len(design.parts[candidate])):
         for part in design.parts[member]:
             if isinstance(part, Unit) and part.running and _has_processes(design, member, part.name):

@@ -44,17 +44,18 @@ class Injector:
         """Connect to the machines concurrently, so that injections start without delay. Raises WireError."""
         await asyncio.gather(*(self._open(machine) for machine in machines))
 
-    async def inject(self, injection: Injection, id: str, undo_after_s: float) -> float:
+    async def inject(self, injection: Injection, injection_id: str, undo_after_s: float) -> float:
         """Start the undo timer, then inject a fault; return how many seconds its commands took on the machine.
 
-        ``id`` identifies the injection on that machine. The timer undoes the fault after ``undo_after_s``, even if
-        the drill was killed. Raises InjectionError; the fault may be active even then, so the caller must heal it.
+        ``injection_id`` identifies the injection on that machine. The timer undoes the fault after ``undo_after_s``,
+        even if the drill was killed. Raises InjectionError; the fault may be active even then, so the caller must
+        heal it.
         """
         if not injection.is_one_off:
-            self._active[injection.host, id] = injection
+            self._active[injection.host, injection_id] = injection
         request = {
             "do": "inject",
-            "id": id,
+            "id": injection_id,
             "undo_after_s": undo_after_s,
             "switch": agent.read_helper_source("switch"),
         }
@@ -62,9 +63,11 @@ class Injector:
         try:
             answer = await self._ask(injection.host, request | commands)
         except HelperError as error:
-            raise InjectionError(f"{_format_machine(injection.host)}: {id} could not be injected: {error}") from error
+            raise InjectionError(
+                f"{_format_machine(injection.host)}: {injection_id} could not be injected: {error}"
+            ) from error
         except WireError as error:
-            raise InjectionError(f"{id}: cannot tell whether it was injected: {error}") from error
+            raise InjectionError(f"{injection_id}: cannot tell whether it was injected: {error}") from error
         return float(answer["took_s"])
 
     async def evidence(self, injection: Injection) -> tuple[str, ...]:
@@ -86,14 +89,14 @@ class Injector:
                 return ()
             await asyncio.sleep(RETRY_S)
 
-    async def heal(self, injection: Injection, id: str) -> bool:
+    async def heal(self, injection: Injection, injection_id: str) -> bool:
         """Undo an injection, with retries; return whether its undo timer had already undone it.
 
         Raises InjectionError after the injector's timeout.
         """
         if injection.is_one_off:
             return False
-        request = {"do": "heal", "id": id, "heal": injection.heal}
+        request = {"do": "heal", "id": injection_id, "heal": injection.heal}
         begun_s = self._clock()
         while True:
             try:
@@ -101,10 +104,10 @@ class Injector:
                 break
             except (WireError, HelperError) as error:
                 if (waited_s := self._clock() - begun_s) > self._timeout_s:
-                    message = f"{_format_machine(injection.host)}: {id} not undone after {waited_s:.0f} s: {error}"
-                    raise InjectionError(message) from error
+                    message = f"{injection_id} not undone after {waited_s:.0f} s: {error}"
+                    raise InjectionError(f"{_format_machine(injection.host)}: {message}") from error
             await asyncio.sleep(RETRY_S)
-        self._active.pop((injection.host, id), None)
+        self._active.pop((injection.host, injection_id), None)
         return bool(answer["by_switch"])
 
     async def heal_all(self) -> None:
@@ -115,12 +118,13 @@ class Injector:
         errors: list[BaseException] = []
         for on_hypervisor in (True, False):
             injections = [
-                (injection, id)
-                for (machine, id), injection in self._active.items()
+                (injection, injection_id)
+                for (machine, injection_id), injection in self._active.items()
                 if (machine == HYPERVISOR) is on_hypervisor
             ]
             results = await asyncio.gather(
-                *(self.heal(injection, id) for injection, id in injections), return_exceptions=True
+                *(self.heal(injection, injection_id) for injection, injection_id in injections),
+                return_exceptions=True,
             )
             errors += [result for result in results if isinstance(result, BaseException)]
         if errors:

@@ -13,8 +13,8 @@ SERVICE_PROMISE = "clients are served within the promised time, and nothing ackn
 _SLOWDOWN_PROMISE = "clients notice nothing but slowness, and no role changes"
 # For comparison, a lab machine writes to its disk 8 to 13 times a second at rest, and 70 to 80 times in a drill.
 HARD_DISK_WRITES_PER_S, FAILING_DISK_WRITES_PER_S = 100, 20
-_HOG_UNIT = "holdfast-drill-cpu.service"
-_HOG = """
+_BUSY_LOOP_UNIT = "holdfast-drill-cpu.service"
+_BUSY_LOOP = """
 import os
 for _ in range(2 * os.cpu_count() - 1):
     if os.fork() == 0:
@@ -49,7 +49,7 @@ with open(sys.argv[1], "wb") as file:
         except OSError:
             step //= 2
 """
-# Looking up a nonexistent name sends packets, whether or not an answer comes.
+# This script looks up a nonexistent name, which always sends packets, and then prints the counters of dropped ones.
 _LOOK_UP_AND_LIST_RULES = """
 timeout 2 getent ahostsv4 drill.holdfast.invalid > /dev/null
 nft --json list table inet "$1"
@@ -243,9 +243,6 @@ def _dns_fault() -> Fault:
     return Fault("inside-dns", "drop all DNS queries of {hosts}", "everyone", promise, diagnosis, injections)
 
 
-# Resource exhaustion
-
-
 def _resource_faults() -> tuple[Fault, ...]:
     return (
         Fault(
@@ -314,16 +311,16 @@ def _slow_disk_fault(name: str, writes_per_s: int, promise: str) -> Fault:
 
 
 def _starve_cpu(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-    argv = ("systemctl", "show", "--property=CPUUsageNSec", "--value", _HOG_UNIT)
+    argv = ("systemctl", "show", "--property=CPUUsageNSec", "--value", _BUSY_LOOP_UNIT)
     options = ("--property=Nice=-10",)
     return tuple(
-        run_transient_unit(host, _HOG_UNIT, options, python_argv(_HOG), Evidence(argv, read_cpu_time))
+        run_transient_unit(host, _BUSY_LOOP_UNIT, options, python_argv(_BUSY_LOOP), Evidence(argv, read_cpu_time))
         for host in targets.hosts
     )
 
 
 def read_cpu_time(output: Output) -> str:
-    """Return evidence of the CPU hogs from their processor time, which systemd prints in nanoseconds."""
+    """Return evidence of the busy loops from their processor time, which systemd prints in nanoseconds."""
     cpu_ns = output.stdout.strip()
     cpu_s = int(cpu_ns) / 1e9 if output.exit_code == 0 and cpu_ns.isdigit() else 0.0
     # systemd reports 2^64-1 for a unit that is not running.

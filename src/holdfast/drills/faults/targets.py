@@ -20,7 +20,7 @@ class TargetError(KnownError):
 
 
 class UnknownTargetError(TargetError):
-    """A target is neither a host nor a known name for hosts."""
+    """A target is neither the name of a host nor a known target such as ``leader``."""
 
     exit = Exit.USAGE
 
@@ -91,7 +91,7 @@ def qualify_target(target: str, design: Design, component: str) -> str:
 
 
 def is_additional_layer(design: Design, component: str, *kinds: str) -> bool:
-    """Return whether a component is a further database, dcs or cache beside the default one.
+    """Return whether a component is a second database, dcs or cache, in addition to the default one.
 
     A target without a prefix, such as ``leader``, refers to the default one. ``kinds`` limits the kinds to consider.
     """
@@ -176,7 +176,7 @@ def _members(design: Design, kind: str, component: str = "") -> tuple[Member, ..
 
 
 def _roles(context: _TargetContext, kind: str) -> dict[str, str]:
-    """Return host → role of the members that offer a kind; those without a role are left out."""
+    """Return, by host, the role of each member that offers a kind. Members without a role are left out."""
     members = set(_members(context.design, kind, context.component))
     return {
         member.host: reading.role for member, reading in context.status.members if member in members and reading.role

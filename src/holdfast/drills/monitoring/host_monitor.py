@@ -12,15 +12,15 @@ from holdfast.runner.fleet import Connect
 from holdfast.wire.base import Wire, WireError
 
 # The machine's clocks are read several times at the start and at the end. In between they are read at an interval,
-# because `onhost.watch` exits when it receives no requests.
+# because the helper on the machine (`onhost.watch`) exits when it receives no requests.
 CLOCK_BURST_REQUESTS = 8
 CLOCK_INTERVAL_S = 5.0
 CLOCK_TIMEOUT_S = 0.5
 # Events arrive several times a second, so a machine that is silent this long is down or frozen. The stream stays open
-# in case it is frozen, and a new connection is tried in case it was down.
+# in case the machine is only frozen. Meanwhile a new connection is tried, in case the machine has rebooted.
 SILENT_S = 3.0
-# A machine counts as ready once all its watches have answered, or after this many polls: a watch of a server that is
-# down never answers.
+# A machine counts as ready once all its watches (the commands that poll for roles) have answered. It also counts as
+# ready after this many polls, because a watch never answers if its service is down.
 SETTLE_ROUNDS = 12
 RETRY_S = 0.5
 CLOSE_S = 2.0
@@ -193,8 +193,8 @@ class HostMonitor:
         await self._stream_ready.wait()
         number = 0
         while True:
-            stopping = self._stopping.is_set()
-            request_count = CLOCK_BURST_REQUESTS if stopping or not number else 1
+            is_stopping = self._stopping.is_set()
+            request_count = CLOCK_BURST_REQUESTS if is_stopping or not number else 1
             for _ in range(request_count):
                 number += 1
                 self._clock_answered.clear()
@@ -202,7 +202,7 @@ class HostMonitor:
                 self._lines.put_nowait(f"clock {number}\n".encode())
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._clock_answered.wait(), CLOCK_TIMEOUT_S)
-            if stopping:
+            if is_stopping:
                 self._lines.put_nowait(None)
                 return
             await self._pause(CLOCK_INTERVAL_S)

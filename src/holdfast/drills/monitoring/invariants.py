@@ -13,7 +13,7 @@ from holdfast.drills.record import Moment
 
 # Nothing is assumed about the time between two samples that are farther apart than this.
 MAX_SAMPLE_GAP_S = 1.0
-# Shorter periods without a holder are only the gaps between two polls.
+# A role counts as vacant only if it has no holder for this long. Shorter periods are just the gaps between polls.
 MIN_VACANCY_S = 0.6
 
 
@@ -40,7 +40,8 @@ class Role:
 class Sample:
     """The holders of a role as ``observer`` saw them, between ``asked_s`` and ``answered_s`` (drill's clock).
 
-    ``mark`` is a detail that is shown after the holder's name, such as its timeline. A new mark starts a new period.
+    ``tenure`` tells apart the times at which one host held the role; a database reports its timeline there. It is
+    shown after the holder's name, and a new tenure starts a new period.
     """
 
     role: str
@@ -48,7 +49,7 @@ class Sample:
     holders: tuple[str, ...]
     asked_s: float
     answered_s: float
-    mark: str = ""
+    tenure: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,12 +61,12 @@ class RolePeriod:
     host: str
     from_s: float
     to_s: float
-    mark: str = ""
+    tenure: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Overlap:
-    """A period during which two or more hosts held an exclusive role. ``holders``: pairs of host and mark."""
+    """A period during which two or more hosts held an exclusive role. ``holders``: pairs of host and tenure."""
 
     role: str
     holders: frozenset[tuple[str, str]]
@@ -94,10 +95,12 @@ def _split_into_periods(samples: list[Sample]) -> Iterable[RolePeriod]:
         is_continuous = sample.answered_s - previous_asked_s <= MAX_SAMPLE_GAP_S
         current_periods = {}
         for host in dict.fromkeys(sample.holders):
-            period = RolePeriod(sample.role, sample.observer, host, sample.answered_s, sample.answered_s, sample.mark)
-            if is_continuous and (earlier := open_periods.pop((host, sample.mark), None)):
+            period = RolePeriod(
+                sample.role, sample.observer, host, sample.answered_s, sample.answered_s, sample.tenure
+            )
+            if is_continuous and (earlier := open_periods.pop((host, sample.tenure), None)):
                 period = replace(earlier, to_s=max(sample.asked_s, earlier.from_s))
-            current_periods[host, sample.mark] = period
+            current_periods[host, sample.tenure] = period
         yield from open_periods.values()
         open_periods, previous_asked_s = current_periods, sample.asked_s
     yield from open_periods.values()
@@ -131,7 +134,7 @@ def _do_periods_overlap(role: Role, first: RolePeriod, second: RolePeriod, error
 def _make_overlap(first: RolePeriod, second: RolePeriod) -> Overlap:
     return Overlap(
         first.role,
-        frozenset({(first.host, first.mark), (second.host, second.mark)}),
+        frozenset({(first.host, first.tenure), (second.host, second.tenure)}),
         frozenset({first.observer, second.observer}),
         max(first.from_s, second.from_s),
         min(first.to_s, second.to_s),
@@ -140,15 +143,17 @@ def _make_overlap(first: RolePeriod, second: RolePeriod) -> Overlap:
 
 def _merge_overlaps(overlaps: Iterable[Overlap]) -> tuple[Overlap, ...]:
     """Merge the overlaps of a role that touch or intersect, regardless of the observer."""
-    merged: list[Overlap] = []
+    merged_overlaps: list[Overlap] = []
     for current in sorted(overlaps, key=lambda overlap: (overlap.role, overlap.from_s)):
-        last = merged[-1] if merged else None
+        last = merged_overlaps[-1] if merged_overlaps else None
         if last is not None and last.role == current.role and current.from_s <= last.to_s:
             holders, observers = last.holders | current.holders, last.observers | current.observers
-            merged[-1] = replace(last, holders=holders, observers=observers, to_s=max(last.to_s, current.to_s))
+            merged_overlaps[-1] = replace(
+                last, holders=holders, observers=observers, to_s=max(last.to_s, current.to_s)
+            )
         else:
-            merged.append(current)
-    return tuple(sorted(merged, key=lambda overlap: overlap.from_s))
+            merged_overlaps.append(current)
+    return tuple(sorted(merged_overlaps, key=lambda overlap: overlap.from_s))
 
 
 def find_violations(
@@ -172,7 +177,7 @@ def find_violations(
 
 
 def _describe_overlap(overlap: Overlap, self_reported: bool, period_s: float) -> str:
-    holders = " and ".join(_with_mark(host, mark) for host, mark in sorted(overlap.holders))
+    holders = " and ".join(_with_tenure(host, tenure) for host, tenure in sorted(overlap.holders))
     length_s = overlap.to_s - overlap.from_s
     observers = "" if self_reported else f", observed by {' and '.join(sorted(overlap.observers))}"
     return (
@@ -181,8 +186,8 @@ def _describe_overlap(overlap: Overlap, self_reported: bool, period_s: float) ->
     )
 
 
-def _with_mark(host: str, mark: str) -> str:
-    return f"{host} ({mark})" if mark else host
+def _with_tenure(host: str, tenure: str) -> str:
+    return f"{host} ({tenure})" if tenure else host
 
 
 def role_moments(
@@ -200,24 +205,24 @@ def role_moments(
 
 def _merge_by_host(periods: Iterable[RolePeriod]) -> list[RolePeriod]:
     """Merge the periods that several observers saw for the same holder."""
-    merged: list[RolePeriod] = []
-    for current in sorted(periods, key=lambda period: (period.host, period.mark, period.from_s)):
-        last = merged[-1] if merged else None
+    merged_periods: list[RolePeriod] = []
+    for current in sorted(periods, key=lambda period: (period.host, period.tenure, period.from_s)):
+        last = merged_periods[-1] if merged_periods else None
         if (
             last
-            and (last.host, last.mark) == (current.host, current.mark)
+            and (last.host, last.tenure) == (current.host, current.tenure)
             and current.from_s - last.to_s <= MAX_SAMPLE_GAP_S
         ):
-            merged[-1] = replace(last, to_s=max(last.to_s, current.to_s))
+            merged_periods[-1] = replace(last, to_s=max(last.to_s, current.to_s))
         else:
-            merged.append(current)
-    return merged
+            merged_periods.append(current)
+    return merged_periods
 
 
 def _holder_moment(role: Role, period: RolePeriod, end_s: float) -> Moment:
     until_s = None if period.to_s >= end_s - MAX_SAMPLE_GAP_S else period.to_s
     text = f"{period.host} {role.activity}"
-    return Moment(period.from_s, "role", _with_mark(text, period.mark), period.host, until_s)
+    return Moment(period.from_s, "role", _with_tenure(text, period.tenure), period.host, until_s)
 
 
 def _find_gaps(periods: Iterable[RolePeriod], begin_s: float, end_s: float) -> list[tuple[float, float]]:

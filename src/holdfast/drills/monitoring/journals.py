@@ -20,7 +20,8 @@ FIELDS = "MESSAGE,_SYSTEMD_UNIT,UNIT,SYSLOG_IDENTIFIER"
 TIMEOUT_S = 30.0
 # The phases of a failover, each with the phases that precede it.
 PHASES = {"detect": (), "elect": ("detect",), "promote": ("detect", "elect"), "route": ("detect",)}
-# Shorter lines of a secret (a key has many lines) are boilerplate of its format and are not masked.
+# Secrets are masked line by line, because a key has many lines. Lines shorter than this are not masked: they would
+# also match ordinary text.
 MIN_SECRET_LINE_LENGTH = 12
 
 
@@ -135,8 +136,8 @@ def failover_milestones(design: Design) -> tuple[Milestone, ...]:
     """Return the milestones of the first database, and of the components that route clients to it."""
     engine = design.member_name_for("database")
     engine_milestones = component_milestones(design, engine) if engine else ()
-    helpers = [name for name, component in design.components.items() if not component.kind]
-    helper_milestones = (milestone for name in helpers for milestone in component_milestones(design, name))
+    helper_components = [name for name, component in design.components.items() if not component.kind]
+    helper_milestones = (milestone for name in helper_components for milestone in component_milestones(design, name))
     return (*engine_milestones, *(milestone for milestone in helper_milestones if milestone.phase == "route"))
 
 

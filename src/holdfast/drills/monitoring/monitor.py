@@ -27,18 +27,20 @@ from holdfast.runner.agent import Data
 from holdfast.runner.fleet import Connect, probes_to_run, readings_of
 from holdfast.wire.base import WireError
 
+# How often roles are polled.
 PERIOD_S = 0.25
-# A machine's probes cost about 0.2 s of CPU in total, at the lowest priority.
+# How often health is probed. One round costs a machine about 0.2 s of processor time, at the lowest priority.
 STATUS_PERIOD_S = 3.0
 # How long health probes pause around a fault. They would slow the failover, and the roles and journals already show
 # which host takes over and when.
 PAUSE_S = 4.0
+# How long to wait for a machine's first answers.
 READY_S = 20.0
 # The time limit for one round of probes. The slowest probe may take 3 s, and longer on an overloaded machine.
 ROUND_S = 8.0
 ADDRESS_ROLE = "floating address"
 # How long two hosts may hold the floating address. A holder that is cut off from the other edge hosts needs time to
-# notice that. This applies to three or more edge hosts: with two, neither can tell which one is isolated.
+# notice that. The limit applies only to three or more edge hosts: with two, neither can tell which one is isolated.
 ISOLATION_GRACE_S = 4.0
 # The name of the hypervisor in reports.
 HYPERVISOR_LABEL = "this computer"

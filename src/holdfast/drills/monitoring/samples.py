@@ -28,8 +28,10 @@ def extract_samples(log: StreamLog, machine: str, context: SampleContext) -> tup
     if clock is None:
         return ()
 
-    def make_sample(role: str, holders: tuple[str, ...], asked_s: float, answered_s: float, mark: str = "") -> Sample:
-        return Sample(role, machine, holders, clock.from_monotonic(asked_s), clock.from_monotonic(answered_s), mark)
+    def make_sample(
+        role: str, holders: tuple[str, ...], asked_s: float, answered_s: float, tenure: str = ""
+    ) -> Sample:
+        return Sample(role, machine, holders, clock.from_monotonic(asked_s), clock.from_monotonic(answered_s), tenure)
 
     samples: list[Sample] = []
     for event in log.watch_events:
