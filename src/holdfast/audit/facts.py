@@ -14,7 +14,7 @@ class Listener:
 
 @dataclass(frozen=True, slots=True)
 class FilePermissions:
-    """The owner and mode of a file. ``open`` is true if every user of the server can read it."""
+    """The owner and mode of a file. ``is_world_readable`` is true if every user of the server can read it."""
 
     owner: str
     mode: int
@@ -35,7 +35,8 @@ class AuthorizedKey:
 class Account:
     """A user who can log in.
 
-    ``password`` is true if the user's password is not locked, and ``no_password`` is true if the password is empty.
+    ``has_password`` is true if the user's password is not locked, and ``has_empty_password`` is true if the password
+    is empty.
     """
 
     user: str
@@ -57,16 +58,15 @@ class InstalledPackage:
 
 @dataclass(frozen=True, slots=True)
 class AuditFacts:
-    """The report of one server. The names of the fields are the keys that `runner.onhost.audit` sends.
+    """The report that `runner.onhost.audit` sends from one server.
 
-    - ``failed``: the error of each query that failed, by the query's name.
-    - ``listening``: the ports that have a listener.
-    - ``ssh``: the effective settings of sshd.
-    - ``secrets``: the permissions of the design's files with secrets, by path.
-    - ``open_keys``: the paths of private keys that every user can read.
-    - ``searched``: whether the search for such keys finished in time.
-    - ``lists_s``: the Unix time at which apt's package lists were last updated, or 0.
-    - ``debians``: the names of the installed packages that come from Debian.
+    - ``query_errors``: the error of each query that failed, by the query's name.
+    - ``sshd_settings``: the effective settings of sshd.
+    - ``secret_files``: the permissions of the design's files with secrets, by path.
+    - ``readable_keys``: the paths of private keys that every user can read.
+    - ``is_key_search_complete``: whether the search for such keys finished in time.
+    - ``apt_lists_updated_s``: the Unix time at which apt's package lists were last updated, or 0.
+    - ``debian_packages``: the names of the installed packages that come from Debian.
     """
 
     failed: dict[str, str]

@@ -125,7 +125,7 @@ async def scan_ports(
         return frozenset((address, port) for address, port, outcome in answer["outcomes"] if outcome == OPEN)
 
     def scan_from_outside() -> frozenset[Target]:
-        # Ports with a known listener get the full timeout, so that a lost packet cannot hide them.
+        # Ports with a known listener get the longer default timeout, so that a lost packet cannot hide them.
         listening_targets = [target for target in targets[""] if target[1] in known_ports]
         other_targets = [target for target in targets[""] if target[1] not in known_ports]
         outcomes = try_connections(listening_targets) | try_connections(other_targets, CONNECT_TIMEOUT_S)

@@ -58,9 +58,9 @@ def public_endpoints(design: Design) -> tuple[Endpoint, ...]:
     names = requestable_names(design.spec.domains) or ((design.spec.edge.vip,) if design.spec.edge.vip else ())
     public_ports = {
         (member.host, offer.port)
-        for member, declared in design.declarations.items()
-        for offer in declared.offers
-        # The entry has a second port without TLS, which redirects to the first.
+        for member, declaration in design.declarations.items()
+        for offer in declaration.offers
+        # The edge also has a port without TLS, which only redirects. That port is skipped.
         if offer.public and not (isinstance(offer.terms, EdgeTerms) and offer.port == offer.terms.live_port)
     }
     hosts = {host.name: host.external_address for host in design.spec.hosts}

@@ -18,7 +18,7 @@ MIN_SESSIONS, MIN_SESSION_SHARE = 2.0, 0.5
 
 @dataclass(frozen=True, slots=True)
 class Bottleneck:
-    """The resource that limits a cluster: its name in one sentence (``what``), the evidence, and a remedy."""
+    """The resource that limits a cluster: its description, the evidence, and a remedy."""
 
     what: str
     evidence: tuple[str, ...] = ()
@@ -53,13 +53,13 @@ def _find_causes(step: RateStep, usages: Sequence[HostUsage]) -> Iterator[Bottle
 
 
 def _disk_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
-    slowest = max(usages, key=lambda usage: usage.disk_wait_share, default=None)
-    if slowest and slowest.disk_wait_share >= DISK_WAIT_LIMIT:
+    slowest_host = max(usages, key=lambda usage: usage.disk_wait_share, default=None)
+    if slowest_host and slowest_host.disk_wait_share >= DISK_WAIT_LIMIT:
         evidence = (
             f"on {usage.host} processes wait for the disk {usage.disk_wait_share:.0%} of the time" for usage in usages
         )
         remedy = "a faster disk, or fewer writes to it"
-        yield Bottleneck(f"the disk of {slowest.host}", tuple(evidence), remedy)
+        yield Bottleneck(f"the disk of {slowest_host.host}", tuple(evidence), remedy)
 
 
 def _wait_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:

@@ -24,10 +24,10 @@ class Visit:
 class Tally:
     """A summary of the requests that were sent at one rate.
 
-    - ``requests``: the number of all requests.
-    - ``failed``: the number of requests that failed.
+    - ``request_count``: the number of all requests.
+    - ``failed_count``: the number of requests that failed.
     - ``reasons``: the number of failed requests for each reason, the most frequent reason first.
-    - ``late``: the number of requests that succeeded, but took longer than the limit.
+    - ``late_count``: the number of requests that succeeded, but took longer than the limit.
     - ``median_s``, ``slowest_s``: the median and the highest latency of the successful requests.
     """
 

@@ -36,9 +36,9 @@ StatusReader = Callable[[], Awaitable[Status]]
 class Capacity:
     """The result of one capacity test.
 
-    - ``without``: the host that was out of service, or "" if all hosts served.
-    - ``per_s``: the highest number of requests per second that was served in time.
-    - ``limit``: the bottleneck that prevented a higher rate.
+    - ``stopped_host``: the host that was out of service, or "" if all hosts served.
+    - ``rate_per_s``: the highest number of requests per second that was served in time.
+    - ``bottleneck``: the bottleneck that prevented a higher rate.
     - ``request_ms``: the processor time of one request, summed over all hosts.
     """
 
@@ -92,16 +92,16 @@ class CapacityTest:
         )
 
     async def _run_step(self, rate_per_s: float, stopped_host: str) -> tuple[RateStep, tuple[HostUsage, ...]]:
-        finished, hosts = asyncio.Event(), [host for host in self._wires if host != stopped_host]
-        measurements = asyncio.gather(*(self._measure_usage(host, finished) for host in hosts))
-        step, usages = await asyncio.gather(self._visitors.run_step(rate_per_s, finished), measurements)
+        finished_event, hosts = asyncio.Event(), [host for host in self._wires if host != stopped_host]
+        measurements = asyncio.gather(*(self._measure_usage(host, finished_event) for host in hosts))
+        step, usages = await asyncio.gather(self._visitors.run_step(rate_per_s, finished_event), measurements)
         return step, tuple(usages)
 
-    async def _measure_usage(self, host: str, finished: asyncio.Event) -> HostUsage:
-        """Measure a host's usage until ``finished`` is set."""
+    async def _measure_usage(self, host: str, finished_event: asyncio.Event) -> HostUsage:
+        """Measure a host's usage until ``finished_event`` is set."""
         wire, samples = self._wires[host], list[tuple[Activity, ...]]()
         before = await agent.ask(wire, "usage", {})
-        while not finished.is_set():
+        while not finished_event.is_set():
             samples.append(await self._sample_activities(host, wire))
         return usage_between(host, before, await agent.ask(wire, "usage", {}), average_activities(samples))
 

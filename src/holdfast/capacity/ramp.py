@@ -18,10 +18,10 @@ LOWEST_PER_S = 1.0
 class RateStep:
     """The result of holding one request rate for some seconds.
 
-    - ``kept``: whether the requests were served in time.
-    - ``slow_s``: the 95th percentile of the latency.
-    - ``failed``: the number of requests that failed.
-    - ``asking``: the share of one processor that this computer needed to generate the load.
+    - ``was_served``: whether the requests were served in time.
+    - ``p95_s``: the 95th percentile of the latency.
+    - ``failed_count``: the number of requests that failed.
+    - ``generator_cpu_share``: the share of one processor that this computer needed to generate the load.
     """
 
     JSON_KIND: ClassVar[str] = "step"

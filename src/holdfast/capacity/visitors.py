@@ -16,9 +16,11 @@ from holdfast.wire.http import HttpRequester
 
 # The duration of a step, and of its warm-up, in which caches and connections are still cold.
 STEP_DURATION_S, WARMUP_S = 6.0, 2.0
+# The share of requests that must be served in time.
 REQUIRED_SHARE = 0.95
 # A step ends early if no request was served in time for this long.
 GIVE_UP_S = 1.5
+# In the sample shop, one request in ORDER_EVERY is an order for one of its PRODUCTS products.
 ORDER_EVERY, PRODUCTS = 10, 10
 POLL_S = 0.1
 SETTLED_STREAK, SETTLE_TIMEOUT_S = 20, 60.0

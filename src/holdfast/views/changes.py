@@ -84,7 +84,8 @@ def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
 def _select_changes_to_summarize(changes: Sequence[Change], on_new_host: bool) -> Sequence[Change]:
     """Return those changes of a member that are shown only as a count.
 
-    On a new host, these are all additions, steps and units. Elsewhere, they are all changes of a new member.
+    On a new host, these are the additions, steps and units. On other hosts, changes are summarized only if the member
+    itself is new.
     """
     if on_new_host:
         return [change for change in changes if change.action == "+" or change.key.startswith(("step:", "unit:"))]
@@ -191,7 +192,7 @@ def summarize_plan(plan: Plan) -> Text:
 
 
 def _describe_interruptions(plan: Plan) -> Text:
-    """Summarize the interruptions per member, not per change: three new files restart their unit only once."""
+    """Summarize the interruptions. Each member counts once, because several changed files cause a single restart."""
     counts = Counter(map(max, group_by_key((change.member, change.effect) for change in plan.changes).values()))
     phrases = [
         Text(phrase, EFFECTS[effect])

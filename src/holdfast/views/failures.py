@@ -1,6 +1,6 @@
 """Describe the cost of each failure, grouping failures that cost the same."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from holdfast.design.failures import Cost
 from holdfast.model.grouping import group_by_key
@@ -22,9 +22,8 @@ READS_NOTICE = (
 )
 
 
-def failure_lines(singles: Iterable[Cost], doubles: Iterable[Cost], remedy: str) -> Page:
+def failure_lines(single_costs: Sequence[Cost], double_costs: Sequence[Cost], remedy: str) -> Page:
     """Render the cost of each single failure, and of each pair of failures that is worse than both taken alone."""
-    single_costs, double_costs = tuple(singles), tuple(doubles)
     lines = [
         make_line(("When one thing fails", "bold")),
         *_group_lines(single_costs),
@@ -39,13 +38,13 @@ def failure_lines(singles: Iterable[Cost], doubles: Iterable[Cost], remedy: str)
     return Page(tuple(lines))
 
 
-def additional_costs(singles: Iterable[Cost], doubles: Iterable[Cost]) -> Iterator[Cost]:
+def additional_costs(single_costs: Iterable[Cost], double_costs: Iterable[Cost]) -> Iterator[Cost]:
     """Yield the cost of each double failure, reduced to the lasting outages that neither failure causes alone."""
     lasting_by_failure = {
         cost.failure.name: [name for name, outage in cost.outages.items() if outage.lasts_until_repair]
-        for cost in singles
+        for cost in single_costs
     }
-    for cost in doubles:
+    for cost in double_costs:
         caused_alone = {name for part in cost.failure.parts for name in lasting_by_failure[part]}
         extra_outages = {
             name: outage

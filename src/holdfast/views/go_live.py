@@ -25,7 +25,11 @@ MAX_AGE = timedelta(days=30)
 
 
 class Result(StrEnum):
-    """An item's status. ``UNKNOWN``: the check got no answer. ``MANUAL``: only a person can check the item."""
+    """An item's status.
+
+    ``OPEN`` means that the item is not done yet, ``UNKNOWN`` that the check got no answer, and ``MANUAL`` that only a
+    person can check the item.
+    """
 
     OK = "ok"
     SKIPPED = "skipped"
@@ -72,9 +76,9 @@ class Item:
     judge: Callable[[ChecklistFacts], Outcome] | None = None
 
 
-def _make_outcome(faults: Iterable[str], doubts: Iterable[str] = ()) -> Outcome:
-    """Return OPEN if there are faults, UNKNOWN if there are only doubts, and OK otherwise."""
-    for result, reasons in ((Result.OPEN, unique(faults)), (Result.UNKNOWN, unique(doubts))):
+def _make_outcome(problems: Iterable[str], doubts: Iterable[str] = ()) -> Outcome:
+    """Return OPEN if there are problems, UNKNOWN if there are only doubts, and OK otherwise."""
+    for result, reasons in ((Result.OPEN, unique(problems)), (Result.UNKNOWN, unique(doubts))):
         if reasons:
             return Outcome(result, "; ".join(reasons))
     return Outcome(Result.OK)
@@ -133,33 +137,33 @@ def _check_certificate(facts: ChecklistFacts) -> Outcome:
 _NO_STORAGE = Outcome(Result.OPEN, "the file names no off-site storage")
 
 
-def _check_off_site(facts: ChecklistFacts, find_fault: Callable[[BackupListing], str]) -> Outcome:
+def _check_off_site(facts: ChecklistFacts, find_problem: Callable[[BackupListing], str]) -> Outcome:
     """Check the backups of every database and application in each off-site storage.
 
-    ``find_fault`` returns the problem of one repository, or "".
+    ``find_problem`` returns the problem of one repository, or "".
     """
     if not facts.subject.offsite_locations:
         return _NO_STORAGE
-    faults, doubts, expected_names = list[str](), list[str](), facts.expected_backups()
+    problems, doubts, expected_names = list[str](), list[str](), facts.expected_backups()
     if not expected_names:
         return Outcome(Result.OPEN, "nothing is backed up: the file names no database, and no folder under files")
     for storage in facts.subject.offsite_locations:
         repos = [repo for repo in facts.backups() if repo.location == storage and repo.database in expected_names]
-        faults += [f"{repo.database} on {storage}: {reason}" for repo in repos if (reason := find_fault(repo))]
+        problems += [f"{repo.database} on {storage}: {reason}" for repo in repos if (reason := find_problem(repo))]
         if missing_names := sorted(expected_names - {repo.database for repo in repos}):
             doubts.append(f"{storage} lists no backup of {format_list(missing_names)}")
-    return _make_outcome(faults, doubts)
+    return _make_outcome(problems, doubts)
 
 
 def _check_backup(facts: ChecklistFacts) -> Outcome:
-    def find_fault(repo: BackupListing) -> str:
+    def find_problem(repo: BackupListing) -> str:
         if repo.unrestorable_reason or repo.newest_backup_problem:
             return repo.unrestorable_reason or repo.newest_backup_problem
         ended_at = repo.backups[-1].ended
         is_overdue = (facts.now - ended_at).total_seconds() > OVERDUE_AFTER_S
         return f"the newest is from {ended_at:%Y-%m-%d}" if is_overdue else ""
 
-    return _check_off_site(facts, find_fault)
+    return _check_off_site(facts, find_problem)
 
 
 def _check_restore(facts: ChecklistFacts) -> Outcome:
@@ -175,8 +179,10 @@ def _check_ransomware(facts: ChecklistFacts) -> Outcome:
         return _NO_STORAGE
     results = [result for result in facts.canaries() if result.verdict is not canary.Verdict.UNKNOWN]
     untested_storages = sorted(set(facts.subject.offsite_locations) - {result.place for result in results})
-    faults = (f"{result.place}: {result.why}" for result in results if result.verdict is not canary.Verdict.PROTECTED)
-    return _make_outcome(faults, (f"{storage} could not be tested" for storage in untested_storages))
+    problems = (
+        f"{result.place}: {result.why}" for result in results if result.verdict is not canary.Verdict.PROTECTED
+    )
+    return _make_outcome(problems, (f"{storage} could not be tested" for storage in untested_storages))
 
 
 def _recent_records(facts: ChecklistFacts) -> list[RunRecord]:

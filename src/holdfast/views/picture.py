@@ -15,7 +15,8 @@ class Link:
     """All bindings of one kind between a client member and a server member.
 
     - ``same_host``: the client accepts only a server on its own host.
-    - ``connects``: the client opens connections. Otherwise it only reads the server's terms, such as its address.
+    - ``connects``: the client opens connections. If not, it only needs to know the server's settings, such as its
+      address.
     """
 
     client: Member

@@ -76,7 +76,7 @@ class Label:
 class PictureLayout:
     """The picture's size and the positions of its elements.
 
-    - ``list_zones``, ``host_boxes``: the frame of each zone and the card of each host, by name.
+    - ``zones``, ``host_boxes``: the frame of each zone and the card of each host, by name.
     - ``boxes``: the box of each ordinary member.
     - ``chips``: the chip of each member of a system component.
     - ``entry_point``: the box above the zones that stands for the address at which visitors arrive.

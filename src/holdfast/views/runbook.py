@@ -52,7 +52,7 @@ def _table_as_list(table: str) -> Iterator[str]:
 
 
 def _rewrite_links(text: str, format_link: Callable[[str, str], str]) -> str:
-    """Rewrite links within the runbook with ``link(label, anchor)``. Links to other pages become plain text."""
+    """Rewrite links within the runbook with ``format_link(label, anchor)``. Other links become plain text."""
 
     def rewrite(match: re.Match[str]) -> str:
         label, page = match["words"], match["page"]

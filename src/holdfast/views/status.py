@@ -41,8 +41,8 @@ class StatusView:
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         """Yield the lines, for rich."""
         grid = _grid_lines(self.status)
-        fits = max(line.text.cell_len for line in grid) <= options.max_width
-        overview = grid if fits else _component_summary(self.status)
+        grid_fits = max(line.text.cell_len for line in grid) <= options.max_width
+        overview = grid if grid_fits else _component_summary(self.status)
         yield Page(
             (headline(self.status), *problem_report(self.status), BLANK, *overview, *_warning_lines(self.status))
         )
@@ -153,7 +153,8 @@ def list_problems(status: Status) -> tuple[Problem, ...]:
     subjects = (problem.subject for problem in all_problems)
     lost_hosts = [subject.removeprefix(_HOST_PREFIX) for subject in subjects if subject.startswith(_HOST_PREFIX)]
     if lost_hosts:
-        # A problem without a known remedy is probably caused by the lost host, and ends with the failover.
+        # An apply must leave out the lost hosts. A problem without a known remedy is probably caused by a lost host
+        # and will end with the failover, so the operator only has to watch.
         apply_command = " --without ".join((APPLY_REMEDY, *lost_hosts))
         all_problems = [
             replace(problem, remedy=problem.remedy.replace(APPLY_REMEDY, apply_command) or _WATCH_COMMAND)

@@ -282,13 +282,13 @@ def _draw_chip(member: Member, box: Box, reading: Reading | None) -> str:
     )
 
 
-def _draw_legend(layout: PictureLayout, coloured: bool) -> Iterable[str]:
+def _draw_legend(layout: PictureLayout, shows_states: bool) -> Iterable[str]:
     y = layout.height - LEGEND_HEIGHT / 2 + 4
     x = float(MARGIN)
     for label, sample in (("uses", "tie h0 here"), ("on another host", "tie h0"), ("peers", "peer")):
         yield path(f"M{x:g} {y - 4:g}h26", sample) + text(x + 33, y, label, "small")
         x += 54 + 6.6 * len(label)
-    if not coloured:
+    if not shows_states:
         return
     for state in State:
         yield _draw_state_symbol(x + 6, y - 4, state) + text(x + 17, y, state.value, "small")

@@ -14,9 +14,9 @@ from holdfast.views.page import Page, columns, heading_row, make_line
 from holdfast.views.text import clean
 
 
-def history_lines(past: Iterable[RunSummary]) -> RenderableType:
+def history_lines(past_runs: Iterable[RunSummary]) -> RenderableType:
     """Return all runs, the latest last."""
-    runs = tuple(past)
+    runs = tuple(past_runs)
     if not runs:
         return Page((make_line("nothing was done to this cluster yet"),))
     return Page(columns([heading_row("run", "begun (UTC)", "who", "what", "design", "result"), *map(_run_row, runs)]))

@@ -51,7 +51,7 @@ class Subject:
 
     @property
     def spec(self) -> Spec:
-        """The spec of the main site. Its field ``other`` describes the standby site."""
+        """The spec of the main site. Its field ``other_site`` describes the standby site."""
         return self.main_design.spec
 
     @property

@@ -17,7 +17,8 @@ from holdfast.views.report.markdown import (
 from holdfast.views.report.outcomes import headline
 from holdfast.views.svg_elements import xml
 
-# The most points in all plots of a page together. They take about a megabyte, which a phone can still open.
+# The maximum number of points in all plots of a page together. That many take about a megabyte, which a phone can
+# still open.
 _MAX_PAGE_POINTS = 40_000
 # With more drills than this, the drills that kept their promises are collapsed.
 _MAX_EXPANDED_DRILLS = 3

@@ -216,7 +216,7 @@ def _paths_table(paths: Sequence[PathStatistics]) -> str:
 def _recovery_points(drill: DrillRecord) -> Iterable[str]:
     if phases := describe_failover_phases(drill):
         yield f"After the fault: {escape_markdown(phases)} (from the engines' journals)."
-    yield f"Old side: {describe_old_side(drill)}."
+    yield f"Old leader: {describe_old_side(drill)}."
     yield f"Healed {escape_markdown(describe_recovery(drill))}."
     yield (
         f"Begun {escape_markdown(format_timestamp(drill.begun))}, "

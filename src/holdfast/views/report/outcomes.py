@@ -189,7 +189,7 @@ def describe_recovery(drill: DrillRecord) -> str:
 
 
 def describe_old_side(drill: DrillRecord) -> str:
-    """Describe how long the hosts that the fault cut off (the "old side") kept acknowledging writes."""
+    """Describe how long the old leader kept acknowledging writes after the fault."""
     if drill.old_side_acked_s is None:
         return "not watched"
     if drill.old_side_acked_s <= 0:

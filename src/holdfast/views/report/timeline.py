@@ -26,7 +26,7 @@ _MAX_ROWS = 6
 # Shorter gaps would be too small to see, so they are not drawn.
 _MIN_GAP_S = 1.0
 
-# Symbols of 10 px, centred on the origin. The shape alone identifies the kind.
+# The symbol of each kind of event, 10 px wide and centred on the origin. They are distinct even without colour.
 MARKS: Mapping[str, str] = {
     "role": "M0-5.2L5.2 0L0 5.2L-5.2 0z",
     "milestone": "M-3.6-5L5 0L-3.6 5z",
@@ -34,6 +34,7 @@ MARKS: Mapping[str, str] = {
     "violation": "M-5-3L-3-5L0-2L3-5L5-3L2 0L5 3L3 5L0 2L-3 5L-5 3L-2 0z",
     "maintenance": "M-4.2-4.2h8.4v8.4h-8.4z",
 }
+# The label of the lane for each kind of event, from top to bottom.
 LANES: Mapping[str, str] = {
     "maintenance": "maintenance",
     "violation": "violations",
