@@ -77,7 +77,8 @@ def _find_verb(verb_path: str, args: list[str]) -> tuple[str, Any, list[str]]:
     argument, other_args = _split_first_argument(command, args)
     if f"{verb_path} {argument}" in VERBS:
         return _find_verb(f"{verb_path} {argument}", other_args)
-    # Translate the older spellings in `ALIASES`: a positional argument that became an option, and a reassigned `-f`.
+    # Accept two spellings of version 1.0 that `ALIASES` lists: a positional argument that is now an option, and `-f`
+    # where it meant something other than --file.
     if argument is not None and (spelling := ALIASES.get(f"{verb_path} NAME")):
         args = [spelling.split()[-2], argument, *other_args]
     if spelling := ALIASES.get(f"{verb_path} -f"):

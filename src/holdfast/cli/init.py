@@ -47,10 +47,10 @@ def init(
     change them and run it again. A cluster file that you have edited or applied is never overwritten.
     """
     given_servers = _with_network(parse_servers(servers or (), vip, standby or ()), public or (), subnet)
-    needs, prices = _read_answers(file, answers, answer or ()), load_prices(file)
-    if ask or (not (needs or given_servers or file.exists()) and sys.stdin.isatty()):
-        needs = interview(dict(needs.texts) if needs else {}, prices)
-    if not plan_first_file(file, needs, prices, given_servers):
+    given_answers, prices = _read_answers(file, answers, answer or ()), load_prices(file)
+    if ask or (not (given_answers or given_servers or file.exists()) and sys.stdin.isatty()):
+        given_answers = interview(dict(given_answers.texts) if given_answers else {}, prices)
+    if not plan_first_file(file, given_answers, prices, given_servers):
         raise typer.Exit(Exit.UNFIT)
 
 

@@ -77,7 +77,7 @@ def lab_down(file: FileOption = CLUSTER_FILE) -> None:
     """
     folder = state_folder(file)
     with on_interrupt("run holdfast lab down again to continue"):
-        # Without a lab there is only state to set aside, which needs no root.
+        # If the folder has no lab any more, only its state must be set aside. That works even without root.
         if lab_state.has_lab(folder) or not lab_obstacle():
             lab_of(file, open_design(file)).down()
         if lab_state.retire_lab_state(folder):

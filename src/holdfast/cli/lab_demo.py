@@ -43,7 +43,7 @@ def lab_demo(
 
 def _closing_lines(file: Path, design: Design) -> tuple[str, ...]:
     file_option = "" if file == CLUSTER_FILE else f" -f {shlex.quote(str(file))}"
-    # sudo searches only the system's folders for programs.
+    # sudo finds a program by its name only in the system's folders. Anywhere else, the full path is needed.
     is_installed = sys.argv[0] in ("/usr/bin/holdfast", "/usr/local/bin/holdfast")
     program = "holdfast" if is_installed else shlex.quote(sys.argv[0])
     root_program = f"sudo {program}" if "SUDO_UID" in os.environ else program

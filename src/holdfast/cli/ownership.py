@@ -27,7 +27,8 @@ def files_owned_by_user() -> Iterator[None]:
     if not uid:
         yield
         return
-    # Include an existing state folder only in the user's own folder. In a shared one such as /tmp, it may be root's.
+    # An existing state folder is included only if the current folder is the user's own. In a shared folder such as
+    # /tmp, the state folder may rightly belong to root.
     created_paths = {Path(_STATE_FOLDER).absolute()} if Path().stat().st_uid == uid else set()
 
     def record(event: str, arguments: tuple[Any, ...]) -> None:
@@ -40,7 +41,7 @@ def files_owned_by_user() -> Iterator[None]:
         yield
     finally:
         for path in sorted(created_paths):
-            # Temporary files are gone by now, and some file systems have no owners.
+            # This fails for temporary files, which are gone by now, and on file systems that have no owners.
             with suppress(OSError):
                 _chown_tree(path, uid, gid)
 

@@ -89,6 +89,6 @@ def secret_recovery_key(file: FileOption = CLUSTER_FILE) -> None:
     recovery_key = vault.recovery_key
     stdout_console.print(recovery_key, markup=False, highlight=False)
     if vault.has_unsaved_changes:
-        # The key was just generated, because an older version set this cluster up.
+        # The vault had no recovery key, so one was generated just now.
         vault.save()
         say("the servers' state is not encrypted with this key yet: run holdfast apply")

@@ -1,4 +1,4 @@
-"""The table of all commands; `dispatch.py` finds the function that implements a command."""
+"""The table of all commands, which the code calls *verbs*. `dispatch.py` finds the function for each of them."""
 
 from dataclasses import dataclass
 

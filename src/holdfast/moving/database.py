@@ -28,7 +28,7 @@ from holdfast.wire.sql import BulkSession, SqlAddress
 
 T = TypeVar("T")
 LOGIN_TIMEOUT_S, CLEAN_TIMEOUT_S, ACCOUNT_TIMEOUT_S = 20.0, 20.0, 600.0
-# An estimate: the tables, their indexes, and the log with its archive each take as much space as the dump.
+# The tables, their indexes, and the log with its archive are each estimated to take as much space as the dump.
 SPACE_PER_DUMP_BYTE = 3
 NOTHING_CHANGED = "No data was changed: run the same command again"
 OUTCOME_UNKNOWN = "The dump may or may not have been imported: run the same command to find out"
@@ -169,7 +169,7 @@ class Access:
             if result.exit_code:
                 reason = result.stderr.strip().rpartition("\n")[2]
                 raise DumpError(f"{host} cannot create the account {name}: {reason}. {advice}")
-            # Not through a router: the account may exist on this member only.
+            # Connect directly instead of through a router, because the account may exist on this member only.
             login = SqlAddress(await wire.forward(port, address), name, name, password, self.ca)
             async with _closing(await OPENERS[terms.dialect.driver](login, LOGIN_TIMEOUT_S)) as session:
                 yield session

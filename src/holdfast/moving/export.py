@@ -12,11 +12,11 @@ from holdfast.moving.uploads import UploadFolder
 from holdfast.wire.base import Wire, single_chunk
 
 DUMP_FILE, FILES_FILE = "database.sql.gz", "files.tar.gz"
-# The data are sent in base64, because a wire carries lines of text. They are compressed at gzip's fastest level and
+# The data are sent in base64, because `Wire.lines` carries only text. They are compressed at gzip's fastest level and
 # with low priority, because most uploads are compressed already, and visitors need the CPU.
 _SEND_SCRIPT = 'set -o pipefail; "$@" | nice gzip --fast | base64 --wrap=65536'
-# Runs as the application. Each folder is given as FOLDER/. so that tar follows the link to a shared folder.
-# tar's exit code 1 is accepted: it means only that a file changed while it was read.
+# This script runs as the application. Each folder is given as FOLDER/. so that tar follows the link to a shared
+# folder. tar's exit code 1 is accepted: it means only that a file changed while it was read.
 _PACK_SCRIPT = """cd "$STATE_DIRECTORY" || exit 2
 export LC_ALL=C
 tar -cf - --hard-dereference --warning=no-file-changed --exclude=.released --exclude='.import-*' -- "$@" || [ $? = 1 ]

@@ -1,12 +1,12 @@
-"""Estimate how long a move takes: from the size benchmark at first, and from a rehearsal once there is one."""
+"""Estimate how long moving a site in takes: from assumed rates at first, and from a rehearsal once there is one."""
 
 from dataclasses import dataclass
 
-# Assumed: the operator has a link of 50 Mbit/s.
+# This assumes that the operator has a link of 50 Mbit/s.
 LINK_BYTES_PER_S = 5e6
-# Measured at the reference size: see "Real data sizes" in docs/measured.md. Each engine has a rate for dumps.
+# This rate was measured; see "Real data sizes" in docs/measured.md. The rate for dumps is defined by each engine.
 FILES_PER_S = 300.0
-# Assumed: the time to export and download the data, as a fraction of the time to import them. An export is faster,
+# The assumed time to export and download the data, as a fraction of the time to import them. An export is faster,
 # because it builds no indexes and waits for no replica.
 FETCH_SHARE = 0.5
 # Time to check the new site, and to wait for DNS records with a TTL of five minutes.

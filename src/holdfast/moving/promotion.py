@@ -73,10 +73,10 @@ def read_listing(text: str) -> Listing:
 
 def list_changes(listing: Listing, paths: Sequence[str] = ()) -> tuple[Change, ...]:
     """Return the changed files, sorted by name. If ``paths`` are given, include only files below them."""
-    differences, absent = [], ("", 0)
+    differences, absent_file = [], ("", 0)
     for name in sorted(listing.baseline.keys() | listing.current.keys()):
-        old_digest, _ = listing.baseline.get(name, absent)
-        new_digest, size_bytes = listing.current.get(name, absent)
+        old_digest, _ = listing.baseline.get(name, absent_file)
+        new_digest, size_bytes = listing.current.get(name, absent_file)
         is_wanted = not paths or any(map(PurePosixPath(name).is_relative_to, paths))
         if old_digest != new_digest and is_wanted and not _RUNTIME_FILES.search(name):
             exclusion_reason = _find_exclusion_reason(name, (old_digest, new_digest), size_bytes)
@@ -145,25 +145,28 @@ def require_free_space(source: Path, changes: Sequence[Change]) -> None:
 
 async def receive(lines: AsyncIterable[str], changes: Sequence[Change], folder: Path) -> None:
     """Save the received files in ``folder``, named by digest. Raises RunError unless they match the listing."""
-    pending, content = [*reversed(changes)], bytearray()
+    pending_changes, content = [*reversed(changes)], bytearray()
     async for line in lines:
         try:
             content += b"" if line == "." else base64.b64decode(line, validate=True)
         except ValueError:
             break
-        if not pending or len(content) > pending[-1].size_bytes:
+        if not pending_changes or len(content) > pending_changes[-1].size_bytes:
             break
         if line == ".":
-            if sha256(content).hexdigest() != pending[-1].new_digest:
+            if sha256(content).hexdigest() != pending_changes[-1].new_digest:
                 break
-            (folder / pending.pop().new_digest).write_bytes(content)
+            (folder / pending_changes.pop().new_digest).write_bytes(content)
             content.clear()
-    if pending:
-        raise RunError(f"{pending[-1].name} has changed since it was listed; nothing was promoted: try again")
+    if pending_changes:
+        raise RunError(f"{pending_changes[-1].name} has changed since it was listed; nothing was promoted: try again")
 
 
 def apply_changes(source: Path, changes: Sequence[Change], folder: Path) -> None:
-    """Apply changes to a source folder, each file atomically. ``folder`` has the received files. Idempotent."""
+    """Apply changes to a source folder, each file atomically. ``folder`` has the received files.
+
+    After an interruption, it is safe to apply the same changes again.
+    """
     for change in sorted(changes, key=lambda change: bool(change.new_digest)):
         path = source / change.name
         if change.new_digest:

@@ -60,7 +60,7 @@ def open_zip(file: IO[bytes]) -> Iterator[zipfile.ZipFile]:
         members = archive.infolist()
         if all(member.header_offset for member in members):
             raise zipfile.BadZipFile("it ends with the index of another archive, which is one of its files")
-        # With the other methods, Python does not limit the decompressed size of one piece.
+        # With other compression methods, Python does not limit the decompressed size of one piece.
         if any(member.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for member in members):
             raise DumpError("the zip archive is not compressed with deflate: unpack it first")
         yield archive

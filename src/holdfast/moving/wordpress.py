@@ -105,7 +105,7 @@ class OldSite:
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """A site's old addresses (``host[:port]``, the one in use first), and its folders on the old servers."""
+    """A site's old addresses as ``host[:port]``, with the current one first, and its folders on the old servers."""
 
     hosts: tuple[str, ...]
     folders: tuple[str, ...]
@@ -128,14 +128,14 @@ class MoveOptions:
     mail: Mapping[str, str] = field(default_factory=dict)
     is_rehearsal: bool = False
 
-    def with_defaults(self, former: "MoveOptions") -> "MoveOptions":
-        """Return these options, with unset values taken from ``former``."""
+    def with_defaults(self, previous_options: "MoveOptions") -> "MoveOptions":
+        """Return these options, with unset values taken from ``previous_options``."""
         return MoveOptions(
-            self.servers or former.servers,
-            self.host or former.host,
-            self.acme or former.acme,
-            self.mail or former.mail,
-            self.is_rehearsal or former.is_rehearsal,
+            self.servers or previous_options.servers,
+            self.host or previous_options.host,
+            self.acme or previous_options.acme,
+            self.mail or previous_options.mail,
+            self.is_rehearsal or previous_options.is_rehearsal,
         )
 
 
@@ -267,7 +267,7 @@ class DumpRewriter:
     """
 
     def __init__(self, site: OldSite, origin: Origin, host: str) -> None:
-        self._relocated, self._posts = (
+        self._relocate, self._posts_table = (
             Relocation(origin.hosts, host, origin.folders, LIVE_RELEASE),
             f"{site.table_prefix}posts",
         )
@@ -275,7 +275,7 @@ class DumpRewriter:
 
     def __call__(self, table: str, text: bytes, fits: FitsColumn) -> bytes:
         """Return the text to load: rewritten, or unchanged if the result would be corrupt or would not fit."""
-        new_text = text if table == self._posts and _GUID.fullmatch(text) else self._relocated(text)
+        new_text = text if table == self._posts_table and _GUID.fullmatch(text) else self._relocate(text)
         if new_text != text:
             new_text = new_text if new_text and fits(new_text) else None
             (self.changed_counts if new_text else self.skipped_counts)[table] += 1
@@ -301,7 +301,7 @@ def render_cluster_file(name: str, site: OldSite, options: MoveOptions) -> str:
         domains=_list_domains(host),
         folders=map(_quote, site.data_folders),
         engine=MYSQL.engine,
-        # A fourth copy would let no more servers die than three do.
+        # The data is kept on three servers, because four copies tolerate no more failures than three.
         on_three=f", hosts: [{', '.join(names[:MIN_SERVERS])}]" if len(names) > MIN_SERVERS else "",
     )
 

@@ -111,8 +111,8 @@ def release_argument(spec: Spec, layer: str) -> str:
 def store_release(file: Path, spec: Spec, source: Source) -> None:
     """Store a source directory as the planned release. Raises RunError if it has changed since the plan was made.
 
-    A release that needs a build cannot be made from the source files here, so this only checks that it exists
-    already.
+    If the release is the result of a build, `build_missing_artifacts` has stored it, and this only checks that it
+    exists.
     """
     _require_unchanged_source(file, spec, source)
     source_part, recipe = split_release_name(source.digest)[0], recipe_of(file, spec, source)

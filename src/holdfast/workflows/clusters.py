@@ -111,7 +111,7 @@ def site_in_charge(cluster: Cluster) -> str:
 
 
 def without_standby(cluster: Cluster) -> Cluster:
-    """Return a cluster that leaves out the hosts of its standby site, if it has one. Raises RunError."""
+    """Return a copy of a cluster that does not contact the hosts of its standby site, if any. Raises RunError."""
     site = site_in_charge(cluster)
     standby_hosts = {host.name for host in cluster.design.spec.hosts if host.site != site}
     return replace(cluster, excluded_hosts=cluster.excluded_hosts | standby_hosts) if standby_hosts else cluster
@@ -158,7 +158,7 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
     folder, server = file.resolve().parent, spec.host(host)
     address = Address(host, server.address, spec.ssh.port, spec.ssh.user, None, folder / FOLDER / HOST_KEYS)
     if is_lab(file):
-        # Only the lab's own key is offered. While the lab is off, its addresses may lead to real servers.
+        # Only the lab's own key is offered, because the lab's addresses may lead to real servers while it is off.
         name = server.public if uses_public_addresses(folder) else ""
         return replace(address, key_file=folder / FOLDER / LAB_KEY_FILE, in_lab=True, ssh_name=name)
     return replace(

@@ -114,7 +114,7 @@ class _ApplicationMaintenance:
         raise RunError("a version without the application became healthy: its health check proves nothing")
 
     async def apply(self, on_start: ChangeCallback) -> str:
-        """Change a file of the application on every host by hand, then apply the same design."""
+        """Cause drift in a file of the application on every host, and repair it with an apply."""
         await self._require_applied()
         connect = cluster_of(self.file, self.design).connect
         for host, path in self.unit_files().items():
@@ -185,11 +185,11 @@ async def _make_complete_plan(cluster: Cluster) -> Plan:
 def _with_start_callback(cluster: Cluster, on_start: ChangeCallback) -> Cluster:
     """Return a copy of the cluster that calls ``on_start`` on every event, to signal that the change has begun."""
 
-    def tell(event: Event) -> None:
+    def on_event(event: Event) -> None:
         on_start()
         cluster.on_event(event)
 
-    return replace(cluster, on_event=tell)
+    return replace(cluster, on_event=on_event)
 
 
 async def _switch_over(file: Path, design: Design, component: str, on_start: ChangeCallback) -> None:

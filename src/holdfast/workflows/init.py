@@ -10,14 +10,16 @@ from pathlib import Path
 from holdfast.design import planning
 from holdfast.design.errors import SpecError
 from holdfast.design.load import cluster_text
-from holdfast.design.planning import first_file as first
 from holdfast.design.planning.answers import Answers, SecondPlace
 from holdfast.design.planning.first_file import (
     DEFAULT_ANSWERS,
     MIN_SERVERS,
     TOKEN_FILE,
     Servers,
+    add_stamp,
+    app_folders,
     first_file,
+    is_unedited,
     lab_servers,
     spec_of,
 )
@@ -46,7 +48,7 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
     if servers are given for a file that must not be overwritten.
     """
     was_applied = (file.parent / ".holdfast/vault.json").exists()
-    is_user_file = file.exists() and (was_applied or not first.is_unedited(cluster_text(file)))
+    is_user_file = file.exists() and (was_applied or not is_unedited(cluster_text(file)))
     if (is_user_file and given_servers) or (file.exists() and not answers):
         raise KnownError(f"{file} already exists and was not changed. Next: holdfast check")
     if not answers:
@@ -91,8 +93,8 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
         spec = spec_of(text)
     if spec.edge.announce and not (file.parent / TOKEN_FILE).exists():
         raise UsageError(f"save the provider's API token as {file.parent / TOKEN_FILE}, and repeat this command")
-    file.write_text(first.add_stamp(text), encoding="utf-8")
-    folders = {file.parent / name: app for name, app in first.app_folders(answers).items()}
+    file.write_text(add_stamp(text), encoding="utf-8")
+    folders = {file.parent / name: app for name, app in app_folders(answers).items()}
     say(f"wrote {file}, for the code in {format_list([f'{path}/' for path in folders])}.")
     for folder, app in folders.items():
         if not folder.exists():

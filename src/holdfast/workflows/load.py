@@ -71,7 +71,7 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
             await client.close()
 
     interrupt_message = "the load test has stopped; check the cluster with holdfast status"
-    # A fixed rate may run alongside other commands; a search for the limit needs the cluster to itself.
+    # A test at a fixed rate may run alongside other commands. A search for the limit needs the cluster to itself.
     run_context = (
         record_run(file, "load", design.digest)
         if rate_per_s

@@ -49,7 +49,7 @@ def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replac
     If the site is already open to visitors, its data is imported again only with ``replace_data``.
     """
     site = _read_old_site(folder, file)
-    # A draft design for reading the dump: nothing is written until the dump has been checked.
+    # Reading the dump needs a design. It is only a draft, because no file is written until the dump has been checked.
     draft_design = make_design(spec_of(wordpress.render_cluster_file(cluster_name(file), site, MoveOptions())))
     dump_import = read_dump(dump, find_database(draft_design, LAYER))
     origin = wordpress.find_origin(site, InputFile(dump), dump_import.database.dumps)
@@ -95,7 +95,7 @@ def _app_options(design: Design) -> dict[str, Any]:
 
 
 def _read_old_site(folder: Path, file: Path) -> OldSite:
-    """Read the old site's folder. Raises KnownError if the move would write into it, or overwrite foreign files."""
+    """Read the old site's folder. Raises KnownError if the move would write into it, or overwrite other files."""
     source = file.parent / SOURCE
     if file.resolve().is_relative_to(folder.resolve()) or folder.resolve().is_relative_to(source.resolve()):
         raise UsageError(f"{folder} must stay as it is, and the move writes {file} and {source}/: run it elsewhere")

@@ -58,9 +58,11 @@ def patch_hosts(cluster: Cluster, options: PatchOptions, check_only: bool, yes: 
     ignored_apps = tuple(
         resolve_application(file, cluster.design.spec, name, "--despite") for name in options.ignored_apps
     )
-    vuln_lists = VulnerabilityLists() if rollback else asyncio.run(load_newest_lists(file, options.lists_folder))
-    for name, reason in vuln_lists.errors.items():
-        date_note = f" since {vuln_lists.dates[name]:%Y-%m-%d}" if name in vuln_lists.dates else ""
+    vulnerability_lists = (
+        VulnerabilityLists() if rollback else asyncio.run(load_newest_lists(file, options.lists_folder))
+    )
+    for name, reason in vulnerability_lists.errors.items():
+        date_note = f" since {vulnerability_lists.dates[name]:%Y-%m-%d}" if name in vulnerability_lists.dates else ""
         say(f"no data on exploited or remote vulnerabilities{date_note} ({reason})")
     patch_order = PatchOrder(
         datetime.now(UTC).isoformat(timespec="seconds"),
@@ -68,7 +70,9 @@ def patch_hosts(cluster: Cluster, options: PatchOptions, check_only: bool, yes: 
         timeout_s=options.timeout_s,
         ignored_applications=ignored_apps,
     )
-    steps = asyncio.run(_plan_patches(cluster, patch_order, options.package_names, options.all_updates, vuln_lists))
+    steps = asyncio.run(
+        _plan_patches(cluster, patch_order, options.package_names, options.all_updates, vulnerability_lists)
+    )
     for step in steps:
         show(step_lines(step))
     if not steps:
@@ -141,7 +145,7 @@ async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
     """Wait for hosts that are being patched already. Raises RunError if one fails, unless ``rollback`` is set."""
     secret_names = cluster.vault.secret_names()
 
-    def tell(event: Event) -> None:
+    def report_event(event: Event) -> None:
         cluster.on_event(replace(event, text=redact_secrets(event.text, secret_names)))
 
     # Do not take the cluster's lock here, because a scheduled patch run would wait for it.
@@ -149,7 +153,9 @@ async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
         hosts = await patching.find_patching_hosts(fleet)
         if hosts:
             say(f"patching is under way on {', '.join(hosts)}: following it first")
-        failures = await asyncio.gather(*(patching.follow(fleet, host, cluster.connect, tell) for host in hosts))
+        failures = await asyncio.gather(
+            *(patching.follow(fleet, host, cluster.connect, report_event) for host in hosts)
+        )
     if any(failures) and not rollback:
         raise RunError(redact_secrets("\n".join(filter(None, failures)), secret_names))
 
@@ -157,9 +163,9 @@ async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
 def _warn_of_exposure(host: str, pending: PendingUpdates, exposure: Mapping[str, Any]) -> None:
     for kind, label in (("exploited", "known to be exploited"), ("remote", "reachable over the network")):
         if sources := [
-            f"{source} ({format_list(exposed[kind], limit=3)})"
-            for source, exposed in exposure.items()
-            if exposed[kind]
+            f"{source} ({format_list(names_by_kind[kind], limit=3)})"
+            for source, names_by_kind in exposure.items()
+            if names_by_kind[kind]
         ]:
             say(clean(f"{host}: {label}: {', '.join(sources)}"))
     if pending.held_packages:

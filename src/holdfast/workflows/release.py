@@ -162,7 +162,7 @@ async def _describe_migration_stall(cluster: Cluster, layer: str) -> str:
 
 def _refuse_unrelated_changes(cluster: Cluster, layer: str, plan: Plan) -> None:
     app_component = cluster.design.member_name_for(layer)
-    # Changes that interrupt nothing are allowed: a new worker needs its firewall rule.
+    # Other members may have changes that interrupt nothing. For example, a new worker needs a firewall rule.
     interrupted_members = (change.member for change in plan.changes if change.is_intrusive)
     other_members = sorted({member.name for member in interrupted_members if member.component != app_component})
     if other_members:

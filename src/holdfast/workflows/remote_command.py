@@ -16,7 +16,8 @@ from holdfast.views.terminal import show_plain, strip_control_chars
 from holdfast.wire.base import Wire, WireError, single_chunk
 from holdfast.workflows.clusters import closing_wire
 
-# Arguments: a marker, then the command. Prints the merged stdout and stderr, then the marker with the exit code.
+# This script takes a marker and a command as its arguments. It prints the command's stdout and stderr, and then a
+# line with the marker and the command's exit code.
 EXIT_CODE_SCRIPT = 'mark=$1; shift; "$@" 2>&1; printf "\\n%s%s\\n" "$mark" "$?"'
 ArgvWrapper = Callable[[tuple[str, ...]], tuple[str, ...]]
 

@@ -96,19 +96,20 @@ def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
         part_args = (f"--{name}={value}" for name, value in (("database", database), ("table", table)) if value)
         command = shlex.join((*command_args, *part_args))
         part_names = (database, table) if table else (database,)
-        # Restoring a table leaves the database's release unchanged. A whole restored database may need another one.
-        match_steps = () if table else release_steps(cluster, engine, None, keep_release)
-        _restore_part(cluster, engine, command, targets[-1], part_names, readings, match_steps, yes)
+        # The application keeps its release when a table is restored. When a whole database is restored, the
+        # application may have to go back to the release that matches the data.
+        release_match_steps = () if table else release_steps(cluster, engine, None, keep_release)
+        _restore_part(cluster, engine, command, targets[-1], part_names, readings, release_match_steps, yes)
         return
     has_leader = any(
         readings[member].role in design.components[engine].leading.roles for member in design.members_of(engine)
     )
     if has_leader and not (options.without_undo or targets[0].restore_started_at):
         refuse_irreversible(repositories)
-    match_steps = release_steps(cluster, engine, targets[-1].at, keep_release)
+    release_match_steps = release_steps(cluster, engine, targets[-1].at, keep_release)
     targets = tuple(replace(target, without_undo=options.without_undo) for target in targets)
     target, operation = plan_restore(
-        design, engine, shlex.join(command_args), targets, readings, cluster.excluded_hosts, match_steps
+        design, engine, shlex.join(command_args), targets, readings, cluster.excluded_hosts, release_match_steps
     )
     if guarantees := design.components[engine].rules.guarantees:
         engine_guarantees = guarantees(design.spec, design.context_of(engine).layer)
@@ -141,7 +142,7 @@ def _find_repositories(
     refuse_target_outside_backups(
         moment, folder_repos, f"\nthat is in the folder {folder}: check what you gave to --from"
     )
-    # Unlike this site's repositories, these do not reach up to the present.
+    # Unlike this site's repositories, those in another site's folder do not reach up to the present.
     newest = max(repo.newest for repo in folder_repos if repo.newest)
     if moment != LATEST and datetime.fromisoformat(moment) > newest:
         raise RunError(
@@ -156,8 +157,10 @@ def _restore_files(cluster: Cluster, options: RestoreOptions, tasks: tuple[Task,
         raise UsageError(f"{layer} has files: use --to, --latest or --undo, and --missing if only some are gone")
     command = ("restore", "--layer", layer, *options.target_args, *(("--missing",) if options.missing_only else ()))
     target_time = None if moment in (LATEST, UNDO) else datetime.fromisoformat(moment)
-    match_steps = release_steps(cluster, cluster.design.member_name_for(layer), target_time, options.keep_release)
-    show_and_perform(cluster, Operation(shlex.join(command), (*tasks, *match_steps)), yes)
+    release_match_steps = release_steps(
+        cluster, cluster.design.member_name_for(layer), target_time, options.keep_release
+    )
+    show_and_perform(cluster, Operation(shlex.join(command), (*tasks, *release_match_steps)), yes)
     if options.missing_only:
         say("each host has listed any files it restored. A backup lacks files deleted before it was taken:")
         say("if files are still missing, use --to with a time when they existed")
@@ -185,13 +188,13 @@ def _restore_part(
     target: RecoveryTarget,
     part: tuple[str, ...],
     readings: Mapping[Member, Reading],
-    match_steps: tuple[MatchRelease, ...],
+    release_match_steps: tuple[MatchRelease, ...],
     yes: bool,
 ) -> None:
     refuse_unfinished_restore(target)
     task = plan_partial_restore(cluster.design, engine, target, part, datetime.now(UTC), readings)
     say(f"recovery target: {describe_recovery_target(target)}")
-    show_and_perform(cluster, Operation(command, (task, *match_steps)), yes)
+    show_and_perform(cluster, Operation(command, (task, *release_match_steps)), yes)
 
 
 def refuse_unfinished_restore(target: RecoveryTarget) -> None:

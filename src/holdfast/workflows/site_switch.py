@@ -28,8 +28,8 @@ def switch_site(cluster: Cluster, new_site: str, other_site_lost: bool, yes: boo
     if layout and layout.removed_site:
         raise RunError(f"site {layout.removed_site} was removed: take it out of {file}, and finish holdfast apply")
     if layout and (layout.unsettled or layout.outdated) and not other_site_lost:
-        # A site would not wait for the last commits of a member that is missing from its configuration,
-        # and would wait forever for a member that has left.
+        # In a planned switch, the new site waits for the last commits of the members in its configuration. If that
+        # configuration is outdated, the site would miss a new member, or wait forever for one that has left.
         raise RunError(
             "a change of hosts is not finished on all hosts: run holdfast apply first; nothing was changed"
         )

@@ -112,7 +112,7 @@ def remove_staging(file: Path, app: str, yes: bool) -> None:
     with on_interrupt(f"run holdfast {command} again to continue"):
         # Stop the copy first: an apply removes its firewall rules long before it stops its units.
         asyncio.run(_run_on_all_hosts(cluster, command, tasks.halt_command(layer)))
-        # There is no mail relay to ask if the copy's host is gone, or was never set up.
+        # This fails if the copy's host is gone or was never set up, but then there is no mail to drop either.
         with suppress(RunError):
             asyncio.run(_drop_mail(cluster_of(file, make_design(spec)), StagingNames(layer).layer))
         perform(cluster, Operation(command, (plan,)), yes=True)

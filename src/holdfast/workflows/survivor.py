@@ -28,7 +28,7 @@ from holdfast.workflows.clusters import cluster_of, open_cluster
 
 
 def continue_from_survivor(survivor: str, file: Path, timeout_s: float, yes: bool) -> None:
-    """Give up all other hosts, and leave a cluster of one server. A second run continues an interrupted one."""
+    """Give up all other hosts, and make ``survivor`` a cluster of one server. An interrupted run can be repeated."""
     cluster, command = open_cluster(file, timeout_s), format_command(survivor)
     layout = _read_valid_layout(cluster, survivor)
     if len(layout.hosts) > 1:

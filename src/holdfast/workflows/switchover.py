@@ -32,9 +32,10 @@ def switch_over(cluster: Cluster, layer: str, target_host: str, yes: bool) -> No
 
 
 async def plan_switchover(cluster: Cluster, members: tuple[Member, ...], target_host: str) -> Operation:
-    """Return the operation that remains to be done. If an interrupted switchover is still running, wait for it.
+    """Return the switchover that remains to be done.
 
-    Raises RunError, LockedError, UnreachableError.
+    If an interrupted switchover is still running, this waits for it and returns an operation without steps. Raises
+    RunError, LockedError, UnreachableError.
     """
     design, component = cluster.design, members[0].component
     readings = await cluster.observe(members)
