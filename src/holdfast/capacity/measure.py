@@ -36,9 +36,9 @@ StatusReader = Callable[[], Awaitable[Status]]
 class Capacity:
     """The result of one capacity test.
 
-    - ``without``: the host that was out of service, or "" if all hosts served.
-    - ``per_s``: the highest number of requests per second that was served in time.
-    - ``limit``: the bottleneck that prevented a higher rate.
+    - ``stopped_host``: the host that was out of service, or "" if all hosts served.
+    - ``rate_per_s``: the highest number of requests per second that was served in time.
+    - ``bottleneck``: the bottleneck that prevented a higher rate.
     - ``request_ms``: the processor time of one request, summed over all hosts.
     """
 
@@ -67,16 +67,13 @@ class CapacityTest:
         """Close all connections."""
         await asyncio.gather(*(wire.close() for wire in self._wires.values()), return_exceptions=True)
 
-    async def find_capacity(self) -> Capacity:
-        """Raise the rate until visitors wait too long, then narrow down the limit."""
-        return await self._find("", INITIAL_RATE_PER_S)
-
     async def find_capacity_without(self, host: str, first_per_s: float) -> Capacity:
         """Find the capacity with the services of ``host`` stopped. Then restart them and wait for the recovery."""
         async with self._out_of_service(host):
-            return await self._find(host, first_per_s)
+            return await self.find_capacity(host, first_per_s)
 
-    async def _find(self, stopped_host: str, first_per_s: float) -> Capacity:
+    async def find_capacity(self, stopped_host: str = "", first_per_s: float = INITIAL_RATE_PER_S) -> Capacity:
+        """Raise the rate from ``first_per_s`` until visitors wait too long, then narrow down the limit."""
         steps: list[RateStep] = []
         lowest_overload: tuple[RateStep, tuple[HostUsage, ...]] | None = None
         request_ms = 0.0
@@ -95,16 +92,16 @@ class CapacityTest:
         )
 
     async def _run_step(self, rate_per_s: float, stopped_host: str) -> tuple[RateStep, tuple[HostUsage, ...]]:
-        finished, hosts = asyncio.Event(), [host for host in self._wires if host != stopped_host]
-        measurements = asyncio.gather(*(self._measure_usage(host, finished) for host in hosts))
-        step, usages = await asyncio.gather(self._visitors.run_step(rate_per_s, finished), measurements)
+        finished_event, hosts = asyncio.Event(), [host for host in self._wires if host != stopped_host]
+        measurements = asyncio.gather(*(self._measure_usage(host, finished_event) for host in hosts))
+        step, usages = await asyncio.gather(self._visitors.run_step(rate_per_s, finished_event), measurements)
         return step, tuple(usages)
 
-    async def _measure_usage(self, host: str, finished: asyncio.Event) -> HostUsage:
-        """Measure a host's usage until ``finished`` is set."""
+    async def _measure_usage(self, host: str, finished_event: asyncio.Event) -> HostUsage:
+        """Measure a host's usage until ``finished_event`` is set."""
         wire, samples = self._wires[host], list[tuple[Activity, ...]]()
         before = await agent.ask(wire, "usage", {})
-        while not finished.is_set():
+        while not finished_event.is_set():
             samples.append(await self._sample_activities(host, wire))
         return usage_between(host, before, await agent.ask(wire, "usage", {}), average_activities(samples))
 
@@ -124,10 +121,8 @@ class CapacityTest:
 
     @asynccontextmanager
     async def _out_of_service(self, host: str) -> AsyncIterator[None]:
-        injector, injection = (
-            Injector(self._environment.connect),
-            stop_services_injection(self._environment.design, host),
-        )
+        injector = Injector(self._environment.connect)
+        injection = stop_services_injection(self._environment.design, host)
         self._environment.say(f"taking {host} out of service")
         try:
             # The name is unique, because a killed test may have left its own (harmless) undo timer on the host.

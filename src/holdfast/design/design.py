@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, fields, is_dataclass, replace
 from enum import Enum
-from functools import cached_property
+from functools import cache, cached_property
 from hashlib import sha256
 from types import MappingProxyType
 from typing import Any, TypeVar, TypeVarTuple
@@ -38,6 +38,7 @@ from holdfast.model.parts import (
 )
 from holdfast.model.rotation import new_value_name, old_value_name
 from holdfast.model.spec import Problem, Spec
+from holdfast.model.stored_keys import find_stored_key
 from holdfast.model.terms import Terms
 
 T = TypeVar("T")
@@ -48,8 +49,8 @@ Args = TypeVarTuple("Args")
 class Design:
     """The members, bindings, flows, start order and parts of a cluster. It contacts no server and holds no secret.
 
-    - ``components``: the component for each name of members. Members are named after their component, or after
-      their layer if that has a custom name.
+    - ``components``: maps the name in `Member.component` to the component. That name is the component's own, or the
+      layer's if the user gave the layer a custom name.
     - ``stages``: those names in groups, in the order in which the groups start.
     - ``registry``: all available components, whether they are used or not.
     """
@@ -91,7 +92,7 @@ class Design:
         }
 
     def at(self, site: str) -> "Design":
-        """Return the part of the design that runs at one site. For the site "", return the whole design."""
+        """Return the part of the design that runs at one site, or the whole design if ``site`` is empty."""
         if not site:
             return self
         contexts = {member: context for member, context in self.contexts.items() if context.host.site == site}
@@ -111,6 +112,10 @@ class Design:
             parts={member: self.parts[member] for member in contexts},
         )
 
+    def at_main_site(self) -> "Design":
+        """Return the design without its standby site."""
+        return self.at(self.spec.sites[0].name) if self.spec.sites else self
+
     def members_on(self, host: str) -> tuple[Member, ...]:
         """Return the members of a host in the order they start."""
         order = {name: index for index, stage in enumerate(self.stages) for name in stage}
@@ -121,8 +126,15 @@ class Design:
         """Return the members of a component, sorted by host."""
         return tuple(member for member in self.members if member.component == component)
 
+    def context_of(self, component: str) -> Context:
+        """Return the context of a component's first member, for facts that are the same for all its members."""
+        return self.contexts[self.members_of(component)[0]]
+
     def member_name_for(self, layer: str) -> str:
-        """Return the name of the members that serve a layer, or the first layer of a kind; "" if there is none."""
+        """Return the name that the members of a layer have in `Member.component`; "" if there is no such layer.
+
+        ``layer`` may also be a kind, which stands for the first layer of that kind.
+        """
         match = self.spec.layers.get(layer) or next(iter(self.spec.of_kind(layer)), None)
         return bind.member_name_of(match) if match else ""
 
@@ -152,37 +164,38 @@ class Design:
         )
         return tuple(copy for copies in copy_groups for copy in copies)
 
+    def _parts_of_type(self, part_type: type[T]) -> list[T]:
+        return [part for parts in self.parts.values() for part in parts if isinstance(part, part_type)]
+
     def packages(self) -> tuple[str, ...]:
         """Return the names of the Debian packages that any machine needs for the design, sorted."""
-        packages = (part for parts in self.parts.values() for part in parts if isinstance(part, Package))
-        return tuple(sorted({package.name for package in packages if not package.physical_only}))
+        return tuple(sorted({package.name for package in self._parts_of_type(Package) if not package.physical_only}))
 
     def package_only_commands(self) -> tuple[tuple[str, ...], ...]:
         """Return the commands of steps that need nothing but Debian's packages, each once, sorted."""
-        steps = {
-            part
-            for parts in self.parts.values()
-            for part in parts
-            if isinstance(part, Step) and part.needs_only_packages
-        }
+        steps = {step for step in self._parts_of_type(Step) if step.needs_only_packages}
         return tuple(sorted(step.argv for step in steps))
 
     def secrets(self) -> tuple[Secret, ...]:
         """Return every generated password that the design names, each once."""
-        secrets = {part for parts in self.parts.values() for part in parts if isinstance(part, Secret)}
-        return tuple(sorted(secrets, key=lambda part: part.name))
+        return tuple(sorted(set(self._parts_of_type(Secret)), key=lambda part: part.name))
 
     def key_pairs(self) -> tuple[KeyPair, ...]:
         """Return the key pairs that hosts generate themselves."""
-        return tuple(part for parts in self.parts.values() for part in parts if isinstance(part, KeyPair))
+        return tuple(self._parts_of_type(KeyPair))
 
     def certificates(self) -> tuple[Certificate, ...]:
         """Return every certificate of the cluster's own CAs, each once."""
-        certificates = {part for parts in self.parts.values() for part in parts if isinstance(part, Certificate)}
-        return tuple(sorted(certificates, key=lambda part: part.name))
+        return tuple(sorted(set(self._parts_of_type(Certificate)), key=lambda part: part.name))
 
 
 _JSON_SCALARS = {str, int, float, bool, type(None)}
+
+
+@cache
+def _json_keys(record_class: Any) -> dict[str, str]:
+    """Return the JSON key of each field of a dataclass, by the field's name."""
+    return {field.name: find_stored_key(record_class, field.name) for field in fields(record_class)}
 
 
 def to_json_data(value: Any) -> Any:
@@ -193,7 +206,7 @@ def to_json_data(value: Any) -> Any:
     if isinstance(value, Enum):
         return value.name.lower()
     if is_dataclass(value) and not isinstance(value, type):
-        data = {field.name: to_json_data(getattr(value, field.name)) for field in fields(value)}
+        data = {key: to_json_data(getattr(value, name)) for name, key in _json_keys(type(value)).items()}
         return {"kind": getattr(value, "JSON_KIND", type(value).__name__.lower())} | data
     if isinstance(value, Mapping):
         return {str(key): to_json_data(item) for key, item in sorted(value.items())}
@@ -202,9 +215,9 @@ def to_json_data(value: Any) -> Any:
 
 def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -> Design:
     """Design a cluster. Raises BindError if needs and offers do not match, ValueError for a broken component."""
-    available = registry() if components is None else components
-    sites = [(site_spec, bind.place_components(site_spec, available)) for site_spec in spec.by_site]
-    instances = bind.merge_instances(placed for _, placed in sites)
+    all_components = registry() if components is None else components
+    sites = [(site_spec, bind.place_components(site_spec, all_components)) for site_spec in spec.by_site]
+    instances = bind.merge_instances(site_instances for _, site_instances in sites)
     declarations = dict(sorted(item for site in sites for item in bind.declare_members(*site).items()))
     site_by_host = {host.name: site for site in sites for host in site[0].hosts}
     bindings = bind.bind_needs(spec, instances, declarations)
@@ -217,8 +230,8 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
             spec=site_spec,
             host=spec.host(member.host),
             member=member,
-            layer=placed[member.component].layer,
-            peers=tuple(map(spec.host, placed[member.component].hosts)),
+            layer=site_instances[member.component].layer,
+            peers=tuple(map(spec.host, site_instances[member.component].hosts)),
             bindings=tuple(by_client.get(member, ())),
             accounts=tuple(sorted(set(accounts.get(member, ())))),
             flows=tuple(flow for flow in flows if flow.target == member.host),
@@ -226,7 +239,7 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
             identities=bind.host_identities(declarations, member.host),
         )
         for member in declarations
-        for site_spec, placed in (site_by_host[member.host],)
+        for site_spec, site_instances in (site_by_host[member.host],)
     }
     stages = bind.start_stages(instances, bindings)
     parts = _build_parts(instances, contexts, stages)
@@ -241,7 +254,7 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
         stages=stages,
         contexts=MappingProxyType(contexts),
         parts=MappingProxyType(parts),
-        registry=available,
+        registry=all_components,
     )
 
 
@@ -250,12 +263,13 @@ def _build_parts(
 ) -> dict[Member, tuple[Part, ...]]:
     """Return the parts of every member, including those that monitor the other members on its host."""
     parts = {member: instances[member.component].component.build(context) for member, context in contexts.items()}
-    neighbours: dict[str, list[Neighbour]] = {}
-    for instance in (instances[name] for stage in stages for name in stage):
-        for member in (Member(instance.name, host) for host in instance.hosts):
-            neighbours.setdefault(member.host, []).append(
-                _make_neighbour(instance.component, contexts[member], parts[member])
-            )
+    members_in_start_order = (
+        Member(name, host) for stage in stages for name in stage for host in instances[name].hosts
+    )
+    neighbours = group_by_key(
+        (member.host, _make_neighbour(instances[member.component].component, contexts[member], parts[member]))
+        for member in members_in_start_order
+    )
     for member, context in contexts.items():
         if monitor := instances[member.component].component.monitoring.monitor_neighbours:
             parts[member] += monitor(context, tuple(neighbours[member.host]))
@@ -279,34 +293,36 @@ def _make_neighbour(engine: Component, context: Context, parts: tuple[Part, ...]
 
 
 def _refuse_unknown_values(parts: Mapping[Member, tuple[Part, ...]]) -> None:
-    declared = {"pki/ca.crt", PICTURE, RUNBOOK, OWN_NAMES, LAB_KEY, GENERATION}
+    declared_values = {"pki/ca.crt", PICTURE, RUNBOOK, OWN_NAMES, LAB_KEY, GENERATION}
     for part in (part for member_parts in parts.values() for part in member_parts):
         if isinstance(part, Secret):
-            declared |= {part.name, old_value_name(part.name), new_value_name(part.name)}
+            declared_values |= {part.name, old_value_name(part.name), new_value_name(part.name)}
         elif isinstance(part, KeyPair):
-            declared.add(part.name)
+            declared_values.add(part.name)
         elif isinstance(part, Certificate):
-            declared |= {f"{part.name}.crt", f"{part.name}.key", f"{part.authority}.crt"}
+            declared_values |= {f"{part.name}.crt", f"{part.name}.key", f"{part.authority}.crt"}
     for member, member_parts in parts.items():
         for part in member_parts:
-            if isinstance(part, File) and (missing := values_in(part.content) - declared):
+            if isinstance(part, File) and (missing := values_in(part.content) - declared_values):
                 raise ValueError(f"{part.path} of {member.name} refers to undeclared values: {sorted(missing)}")
 
 
 def find_engine_problems(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Problem, ...]:
-    """Return the faults that the engines' own rules find in a spec."""
-    available = registry() if components is None else components
-    placed = (
-        (site, instance) for site in spec.by_site for instance in bind.place_components(site, available).values()
+    """Return the errors that the engines' own rules find in a spec."""
+    all_components = registry() if components is None else components
+    return tuple(
+        problem
+        for site in spec.by_site
+        for instance in bind.place_components(site, all_components).values()
+        for problem in instance.component.rules.check(site, instance.layer)
     )
-    return tuple(fault for site, instance in placed for fault in instance.component.rules.check(site, instance.layer))
 
 
 def weaknesses(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Finding, ...]:
     """Return the general and engine-specific weaknesses of a valid spec. Engines check only the first site."""
-    available = registry() if components is None else components
-    general, spec = general_weaknesses(spec, available), spec.by_site[0]
-    instances = bind.place_components(spec, available)
+    all_components = registry() if components is None else components
+    general, spec = general_weaknesses(spec, all_components), spec.by_site[0]
+    instances = bind.place_components(spec, all_components)
     engine_findings = (
         finding
         for instance in instances.values()

@@ -1,16 +1,19 @@
-"""Errors in a cluster file, with their positions: one line for each fault."""
+"""Errors in a cluster file, with their positions: one line for each error."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import Any
 
+from holdfast.host import records
 from holdfast.model.errors import KnownError
+from holdfast.model.stored_keys import stored_keys
 
 
+@stored_keys(message="text")
 @dataclass(frozen=True, slots=True)
 class LocatedError:
-    """A fault with its position in a file; ``line`` and ``column`` count from 1."""
+    """An error with its position in a file; ``line`` and ``column`` count from 1."""
 
     file: str
     line: int
@@ -23,7 +26,7 @@ class LocatedError:
 
 
 class SpecError(KnownError):
-    """A cluster file that cannot be used; ``problems`` are all its faults, from top to bottom."""
+    """A cluster file that cannot be used; ``problems`` are all its errors, from top to bottom."""
 
     def __init__(self, problems: Iterable[LocatedError]) -> None:
         self.problems = tuple(
@@ -32,17 +35,8 @@ class SpecError(KnownError):
         super().__init__("\n".join(map(str, self.problems)))
 
     def faults(self) -> list[dict[str, Any]]:
-        """Return every fault of the file with its position, as JSON data."""
-        return [
-            {
-                "file": problem.file,
-                "line": problem.line,
-                "column": problem.column,
-                "text": problem.message,
-                "hint": problem.hint,
-            }
-            for problem in self.problems
-        ]
+        """Return every error of the file with its position, as JSON data."""
+        return [records.dump(problem) for problem in self.problems]
 
 
 class SourceError(KnownError):

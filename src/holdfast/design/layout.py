@@ -1,8 +1,7 @@
 """Layout: what runs where. It is saved between applies, because the cluster file has only the desired state."""
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field, replace
-from typing import Any
+from dataclasses import dataclass, field, replace
 
 from holdfast.design.design import Design
 from holdfast.model.history import Transfer
@@ -16,18 +15,19 @@ Locations = Mapping[str, tuple[str, ...]]
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The hosts of a cluster, and what runs on them. The field names are the keys of ``layout.json``.
+    """The hosts of a cluster, and what runs on them. This is the content of ``layout.json``.
 
     - ``layers`` and ``members``: the hosts of each layer, and of each component.
     - ``copies``: for each replicated component, the hosts that have a copy of its data.
-    - ``archives``: for each component with a `History`, the hosts and off-site storages that hold it.
-    - ``unsettled``: members that an unfinished apply was adding or removing. Nothing may rely on them.
+    - ``archives``: for each component with a `History`, the hosts and off-site storages that hold that history.
+    - ``unsettled_members``: members that an unfinished apply was adding or removing. Nothing may rely on them.
     - ``transfers``: transfers whose target has its first copy and may be in use, but has not caught up.
-    - ``standby``: the name of the second site, from the moment that its addition begins. ``archives`` and
+    - ``standby_site``: the name of the second site, from the moment that its addition begins. ``archives`` and
       ``site_number`` then belong to the first site, ``standby_archives`` and ``standby_number`` to the second.
     - ``removed_site``: a removed site, until an apply has turned the remaining one into an ordinary cluster.
-    - ``outdated``: hosts that were left out of a change of hosts, and of every apply since.
-    - ``last_folder``: the highest site number that a standby or survivor has ever used for an off-site folder.
+    - ``outdated_hosts``: hosts that were left out of a change of hosts, and of every apply since.
+    - ``highest_folder_number``: the highest site number that a standby or survivor has ever used for its off-site
+      backups.
     - ``survivor``: the only host that is left, while its members are being detached from the others.
     """
 
@@ -54,7 +54,7 @@ class Layout:
         return {host.site for host in self.hosts} - {""}
 
     def at(self, site: str) -> "Layout":
-        """Return one site as a cluster of its own. For the site "", return the whole layout."""
+        """Return the layout of one site as a cluster of its own, or the whole layout if ``site`` is empty."""
         if not site:
             return self
         other_hosts, is_standby = {host.name for host in self.hosts if host.site != site}, site == self.standby
@@ -90,42 +90,11 @@ class Layout:
         """Return the members that the other layout lacks, and those that lose their copy of the data in it."""
         return frozenset(
             Member(component, host)
-            for placed, other_placed in ((self.members, other.members), (self.copies, other.copies))
-            for component, hosts in placed.items()
+            for locations, other_locations in ((self.members, other.members), (self.copies, other.copies))
+            for component, hosts in locations.items()
             for host in hosts
-            if host not in other_placed.get(component, ())
+            if host not in other_locations.get(component, ())
         )
-
-    def as_json(self) -> dict[str, Any]:
-        """Return the layout as plain data."""
-        return asdict(self) | {"unsettled": [asdict(member) for member in sorted(self.unsettled)]}
-
-
-def layout_from_json(data: Mapping[str, Any]) -> Layout:
-    """Build a layout from its plain data. Raises KeyError, TypeError or AttributeError if the data is malformed."""
-
-    def read_locations(key: str) -> Locations:
-        return {name: tuple(names) for name, names in data[key].items()}
-
-    return Layout(
-        hosts=tuple(Host(**item) for item in data["hosts"]),
-        layers=read_locations("layers"),
-        members=read_locations("members"),
-        copies=read_locations("copies"),
-        archives=read_locations("archives"),
-        unsettled=frozenset(Member(**item) for item in data["unsettled"]),
-        wireguard=data["wireguard"],
-        transfers=tuple(Transfer(**item) for item in data["transfers"]),
-        site_number=data["site_number"],
-        standby=data["standby"],
-        standby_archives=read_locations("standby_archives"),
-        removed_site=data["removed_site"],
-        outdated=tuple(data["outdated"]),
-        standby_number=data["standby_number"],
-        last_folder=data["last_folder"],
-        # Holdfast 1.0.0 did not write this key.
-        survivor=data.get("survivor", ""),
-    )
 
 
 def layout_of(design: Design) -> Layout:
@@ -151,7 +120,7 @@ def _archive_locations(design: Design) -> Locations:
     return {
         name: locations
         for name, engine in design.components.items()
-        if (locations := engine.membership.archives(design.spec, design.contexts[design.members_of(name)[0]].layer))
+        if (locations := engine.membership.archives(design.spec, design.context_of(name).layer))
     }
 
 

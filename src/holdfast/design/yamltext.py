@@ -65,7 +65,6 @@ _PARSER_MESSAGES = (
     ("expected the node content", "a value is missing here", ""),
     ("cannot start any token", "this character cannot begin a value", "put the value in quotes"),
     ("unknown escape character", "an unknown escape in double quotes", "use single quotes"),
-    ("undefined alias", "this alias has no anchor before it", ""),
 )
 
 
@@ -91,6 +90,10 @@ class Mark:
     line: int = 1
     column: int = 1
 
+    def to_error(self, file: str, message: str, hint: str = "") -> LocatedError:
+        """Return an error at this position in ``file``."""
+        return LocatedError(file, self.line, self.column, message, hint)
+
 
 @dataclass(frozen=True, slots=True)
 class Entry:
@@ -112,10 +115,10 @@ class Node:
 class _FatalSyntaxError(Exception):
     """A syntax error after which parsing cannot continue."""
 
-    def __init__(self, at: Mark, message: str, hint: str = "", misread: bool = False) -> None:
+    def __init__(self, at: Mark, message: str, hint: str = "", follows_misread_line: bool = False) -> None:
         self.at, self.message, self.hint = at, message, hint
         # Whether the parser probably misinterpreted an earlier line.
-        self.misread = misread
+        self.follows_misread_line = follows_misread_line
         super().__init__(message)
 
 
@@ -129,10 +132,9 @@ def read(text: str, file: str) -> tuple[Node | None, tuple[LocatedError, ...]]:
         tab_errors = _tab_errors(text, file)
         if any(tab_error.line == error.at.line for tab_error in tab_errors):
             return None, tab_errors
-        if cause := _find_root_cause(text, error):
-            return None, (_error_at(file, *cause),)
-        return None, (_error_at(file, error.at, error.message, error.hint),)
-    return root, tuple(_error_at(file, at, message, hint) for at, message, hint in builder.faults)
+        at, message, hint = _find_root_cause(text, error) or (error.at, error.message, error.hint)
+        return None, (at.to_error(file, message, hint),)
+    return root, tuple(at.to_error(file, message, hint) for at, message, hint in builder.errors)
 
 
 def to_plain_data(node: Node) -> Any:
@@ -151,9 +153,8 @@ def locate(root: Node, path: Path, on_key: bool = False) -> Mark:
         entry = child(node, step)
         if entry is None:
             break
-        node, mark = entry.node, _entry_mark(entry)
-        if on_key:
-            mark = entry.at
+        node = entry.node
+        mark = entry.at if on_key or isinstance(node.value, dict | tuple | None) else node.at
     return mark
 
 
@@ -173,14 +174,6 @@ def paths(node: Node, prefix: Path = ()) -> Iterator[Path]:
             if entry.node.value is not None:
                 yield (*prefix, key)
             yield from paths(entry.node, (*prefix, key))
-
-
-def _entry_mark(entry: Entry) -> Mark:
-    return entry.at if isinstance(entry.node.value, dict | tuple | None) else entry.node.at
-
-
-def _error_at(file: str, at: Mark, message: str, hint: str = "") -> LocatedError:
-    return LocatedError(file, at.line, at.column, message, hint)
 
 
 def _from_parser_mark(parser_mark: Any) -> Mark:
@@ -207,7 +200,7 @@ def _tab_errors(text: str, file: str) -> tuple[LocatedError, ...]:
     matches = ((number, _TAB.match(line)) for number, line in enumerate(text.splitlines(), start=1))
     marks = [Mark(number, tab.end()) for number, tab in matches if tab]
     return tuple(
-        _error_at(file, at, f"line {at.line} is indented by a tab", "YAML allows spaces only: use two spaces")
+        at.to_error(file, f"line {at.line} is indented by a tab", "YAML allows spaces only: use two spaces")
         for at in marks
     )
 
@@ -230,7 +223,7 @@ def _find_root_cause(text: str, error: _FatalSyntaxError) -> tuple[Mark, str, st
         if match := _KEY_WITHOUT_SPACE.match(lines[number - 1]):
             return (Mark(number, match.end()), *_NO_SPACE)
     previous_line = lines[content_lines[-1] - 1] if content_lines else ""
-    if error.misread and previous_line and not _ENTRY.search(previous_line):
+    if error.follows_misread_line and previous_line and not _ENTRY.search(previous_line):
         mark = Mark(content_lines[-1], len(previous_line) - len(previous_line.lstrip()) + 1)
         return mark, "this line is not 'key: value'", "put a colon and a space after each key"
     return None
@@ -261,17 +254,13 @@ def _parse_events(text: str) -> Iterator[Any]:
             at = _from_parser_mark(event.start_mark)
             yield event
     except ReaderError as error:
-        message = f"the character U+{_code_point(error):04X} is not allowed in YAML"
+        message = f"the character U+{ord(text[error.position]):04X} is not allowed in YAML"
         raise _FatalSyntaxError(_mark_at_offset(text, error.position), message, "remove it") from error
     except MarkedYAMLError as error:
         raise _translate_parser_error(error) from error
     except Exception as error:
         # Hostile input (bad escapes, odd directives) makes the parser raise arbitrary exceptions.
         raise _FatalSyntaxError(at, "not valid YAML: the parser cannot read what follows") from error
-
-
-def _code_point(error: ReaderError) -> int:
-    return error.character if isinstance(error.character, int) else ord(error.character[:1] or "\0")
 
 
 def _translate_parser_error(error: MarkedYAMLError) -> _FatalSyntaxError:
@@ -295,7 +284,7 @@ class _Builder:
     """Builds nodes from the parser's events, limiting depth and size so that no input can exhaust the machine."""
 
     def __init__(self, text: str) -> None:
-        self.faults: list[tuple[Mark, str, str]] = []
+        self.errors: list[tuple[Mark, str, str]] = []
         self._events = _parse_events(text)
         self._anchors: dict[str, Node] = {}
         self._nodes = 0
@@ -326,7 +315,7 @@ class _Builder:
 
     def _build_value(self, event: Any, at: Mark, depth: int) -> Node:
         if event.tag:
-            self.faults.append((at, f"the YAML tag {quote_input(str(event.tag))} is not supported", "remove it"))
+            self.errors.append((at, f"the YAML tag {quote_input(str(event.tag))} is not supported", "remove it"))
         if isinstance(event, MappingStartEvent):
             return self._mapping(at, depth)
         if isinstance(event, SequenceStartEvent):
@@ -337,7 +326,7 @@ class _Builder:
     def _scalar(self, event: ScalarEvent, at: Mark) -> Node:
         text = _join_surrogates(event.value)
         if match := _FORBIDDEN.search(text):
-            self.faults.append((at, f"the character U+{ord(match[0]):04X} is not allowed in a value", "remove it"))
+            self.errors.append((at, f"the character U+{ord(match[0]):04X} is not allowed in a value", "remove it"))
             return Node(at, "")
         return Node(at, parse_scalar(text) if event.style is None else text)
 
@@ -360,13 +349,13 @@ class _Builder:
         node = self._node(next(self._events), depth + 1)
         if name == "<<" and event.style is None:
             hint = "give each value an anchor (&all) and an alias (*all)"
-            self.faults.append((at, "YAML 1.2 has no merge keys (<<)", hint))
+            self.errors.append((at, "YAML 1.2 has no merge keys (<<)", hint))
         if node.value is None and event.style is None and (match := _KEY_WITHOUT_SPACE.match(name)):
-            self.faults.append((Mark(at.line, at.column + match.end() - 1), *_NO_SPACE))
+            self.errors.append((Mark(at.line, at.column + match.end() - 1), *_NO_SPACE))
             name, node = name[: match.end() - 1], Node(at, parse_scalar(name[match.end() :]))
         if name in entries:
             first = entries[name].at.line
-            self.faults.append(
+            self.errors.append(
                 (at, f"duplicate key {quote_input(name)}, first given in line {first}", "keep one of them")
             )
         entries.setdefault(name, Entry(at, node))
@@ -375,13 +364,13 @@ class _Builder:
         return takewhile(lambda event: not isinstance(event, end), self._events)
 
     def _alias(self, event: AliasEvent, at: Mark) -> Node:
-        anchored = self._anchors.get(event.anchor)
-        if anchored is None:
+        anchored_node = self._anchors.get(event.anchor)
+        if anchored_node is None:
             written = quote_input(f"*{event.anchor}")
             hint = f"a wildcard needs quotes: write {written}" if event.anchor.startswith(".") else ""
             raise _FatalSyntaxError(at, f"the alias {written} refers to no complete, earlier anchor", hint)
-        self._count_nodes(at, anchored.size)
-        return replace(anchored, at=at)
+        self._count_nodes(at, anchored_node.size)
+        return replace(anchored_node, at=at)
 
     def _count_nodes(self, at: Mark, node_count: int) -> None:
         self._nodes += node_count

@@ -1,7 +1,8 @@
 """Open the cluster of a cluster file: its design, its state folder, and the connections to its hosts."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import cache
 from ipaddress import IPv4Address
@@ -110,7 +111,7 @@ def site_in_charge(cluster: Cluster) -> str:
 
 
 def without_standby(cluster: Cluster) -> Cluster:
-    """Return a cluster that leaves out the hosts of its standby site, if it has one. Raises RunError."""
+    """Return a copy of a cluster that does not contact the hosts of its standby site, if any. Raises RunError."""
     site = site_in_charge(cluster)
     standby_hosts = {host.name for host in cluster.design.spec.hosts if host.site != site}
     return replace(cluster, excluded_hosts=cluster.excluded_hosts | standby_hosts) if standby_hosts else cluster
@@ -127,6 +128,15 @@ async def connect(address: Address) -> Wire:
     from holdfast.wire import ssh
 
     return await ssh.connect(address)
+
+
+@asynccontextmanager
+async def closing_wire(wire: Wire) -> AsyncIterator[Wire]:
+    """Yield a connection, and close it when the block ends."""
+    try:
+        yield wire
+    finally:
+        await wire.close()
 
 
 def state_folder(file: Path) -> Path:
@@ -148,7 +158,7 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
     folder, server = file.resolve().parent, spec.host(host)
     address = Address(host, server.address, spec.ssh.port, spec.ssh.user, None, folder / FOLDER / HOST_KEYS)
     if is_lab(file):
-        # Only the lab's own key is offered. While the lab is off, its addresses may lead to real servers.
+        # Only the lab's own key is offered, because the lab's addresses may lead to real servers while it is off.
         name = server.public if uses_public_addresses(folder) else ""
         return replace(address, key_file=folder / FOLDER / LAB_KEY_FILE, in_lab=True, ssh_name=name)
     return replace(

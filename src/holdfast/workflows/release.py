@@ -151,19 +151,18 @@ def _purge_cache(cluster: Cluster, layer: str) -> None:
 async def _describe_migration_stall(cluster: Cluster, layer: str) -> str:
     """Describe how long an application's migration would block all writes; "" if its database blocks none."""
     design = cluster.design
-    for binding in design.contexts[design.members_of(design.member_name_for(layer))[0]].bindings_of(SqlTerms)[:1]:
+    for binding in design.context_of(design.member_name_for(layer)).bindings_of(SqlTerms)[:1]:
         if make_probe := design.components[binding.server.component].diagnostics.migration_stall:
             probe = make_probe(binding.need.account)
             async with cluster.connected() as fleet:
-                return probe.read(
-                    await fleet.wires[binding.host.name].run(probe.argv, timeout_s=probe.timeout_s)
-                ).reason
+                output = await fleet.wires[binding.host.name].run(probe.argv, timeout_s=probe.timeout_s)
+            return probe.read(output).reason
     return ""
 
 
 def _refuse_unrelated_changes(cluster: Cluster, layer: str, plan: Plan) -> None:
     app_component = cluster.design.member_name_for(layer)
-    # Changes that interrupt nothing are allowed: a new worker needs its firewall rule.
+    # Other members may have changes that interrupt nothing. For example, a new worker needs a firewall rule.
     interrupted_members = (change.member for change in plan.changes if change.is_intrusive)
     other_members = sorted({member.name for member in interrupted_members if member.component != app_component})
     if other_members:

@@ -9,9 +9,8 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.gate import members_in_roles
 from holdfast.runner.lock import locked
 from holdfast.runner.operation import Operation, make_switchover_operation, switchover_command
-from holdfast.views.changes import step_lines
-from holdfast.views.terminal import say, show
-from holdfast.workflows.changes import perform
+from holdfast.views.terminal import say
+from holdfast.workflows.changes import show_and_perform
 from holdfast.workflows.clusters import site_in_charge
 
 
@@ -26,18 +25,17 @@ def switch_over(cluster: Cluster, layer: str, target_host: str, yes: bool) -> No
         site_prefix = site and f"at {site}, which is in charge, "
         raise RunError(f"{site_prefix}{component} does not run on {target_host}; it runs on {', '.join(hosts)}")
     operation = asyncio.run(plan_switchover(cluster, members, target_host))
-    for step in operation.steps:
-        show(step_lines(step))
     if operation.steps:
-        perform(cluster, operation, yes)
+        show_and_perform(cluster, operation, yes)
     leaders = members_in_roles(asyncio.run(cluster.observe(members)), design.components[component].leading.roles)
     say(f"{', '.join(member.name for member in leaders) or 'nobody'} leads now. Next: holdfast status")
 
 
 async def plan_switchover(cluster: Cluster, members: tuple[Member, ...], target_host: str) -> Operation:
-    """Return the operation that remains to be done. If an interrupted switchover is still running, wait for it.
+    """Return the switchover that remains to be done.
 
-    Raises RunError, LockedError, UnreachableError.
+    If an interrupted switchover is still running, this waits for it and returns an operation without steps. Raises
+    RunError, LockedError, UnreachableError.
     """
     design, component = cluster.design, members[0].component
     readings = await cluster.observe(members)

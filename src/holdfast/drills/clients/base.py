@@ -17,7 +17,7 @@ Clock = Callable[[], float]
 SendRequest = Callable[[int, float], Awaitable[None]]
 # The name of the schema and the key prefix under which loads create their data in the cluster.
 DRILL_NAMESPACE = "holdfast_drill"
-# How long requests may take to end after their connections were aborted; they need about one round trip.
+# How long requests may take to end after their connections were aborted. Normally that takes one round trip.
 STOP_GRACE_S = 5.0
 
 
@@ -140,13 +140,8 @@ class Load:
     @property
     def histories(self) -> Mapping[str, History]:
         """All requests that have ended, by path. A path names a type of request, such as ``sql write``."""
-        # Copy first: lab tests read this from another thread while paths are being added.
+        # The dictionary is copied first, because lab tests read it from another thread while paths are being added.
         return {path: tuple(requests) for path, requests in list(self._requests.items())}
-
-    @property
-    def skipped_requests(self) -> int:
-        """The number of requests that were skipped because every session of their host was busy."""
-        return 0
 
     @property
     def final_keys(self) -> Mapping[str, frozenset[str] | None]:
@@ -200,10 +195,9 @@ def outcome_of(error: Exception) -> Outcome:
     """Classify a write that raised an error: FAIL if it certainly had no effect, else INDETERMINATE."""
     if isinstance(error, NotSentError | NotCommittedError):
         return Outcome.FAIL
-    no_effect_states = NO_EFFECT_SQLSTATES | NO_EFFECT_CACHE_ERRORS
-    return (
-        Outcome.FAIL if isinstance(error, RefusedError) and error.state in no_effect_states else Outcome.INDETERMINATE
-    )
+    if isinstance(error, RefusedError) and error.state in NO_EFFECT_SQLSTATES | NO_EFFECT_CACHE_ERRORS:
+        return Outcome.FAIL
+    return Outcome.INDETERMINATE
 
 
 REQUEST_ERRORS = (NotSentError, RefusedError, UnansweredError, NotCommittedError, InDoubtError)
