@@ -13,7 +13,7 @@ from holdfast.model.quoting import shell_argv
 
 InjectionFactory = Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]
 # systemd logs an exit a moment after it happens; older entries belong to another drill.
-_RECENT = "--since=-20s"
+_RECENT_JOURNAL = ("journalctl", "--quiet", "--no-pager", "--output=cat", "--since=-20s")
 _PRINT_PROCESS_STATES = """
 group=$(systemctl show --property=ControlGroup --value "$1")
 main=$(systemctl show --property=MainPID --value "$1")
@@ -83,18 +83,29 @@ def restart_unit(host: str, unit: str) -> Injection:
 
 def hang_unit(host: str, unit: str, *, whom: str = "all") -> Injection:
     """Freeze a unit's processes with SIGSTOP; their ports and connections stay open."""
+
+    def read(output: Output) -> str:
+        states = [state for state in output.stdout.split() if state != "Z"]
+        are_all_stopped = set(states) == {"T"} and not output.exit_code
+        return f"{len(states)} processes of {unit} are stopped (state T)" if are_all_stopped else ""
+
     inject = ("systemctl", "kill", f"--kill-whom={whom}", "--signal=SIGSTOP", unit)
-    evidence = Evidence(shell_argv(_PRINT_PROCESS_STATES, unit, whom), _expect_all_stopped(unit))
+    evidence = Evidence(shell_argv(_PRINT_PROCESS_STATES, unit, whom), read)
     return Injection(host, (inject,), (shell_argv(_CONTINUE, unit, whom),), (evidence,))
 
 
 def keep_down(host: str, unit: str) -> Injection:
     """Kill a unit and keep it from starting again until it is healed."""
+
+    def read(output: Output) -> str:
+        state = output.stdout.strip()
+        return f"{unit} is {state}" if state in ("inactive", "failed") and not output.exit_code else ""
+
     kill = ("systemctl", "kill", "--kill-whom=all", "--signal=SIGKILL", unit)
     # No --no-block: a unit that systemd was just restarting must be stopped when the command returns.
     stop = ("systemctl", "stop", unit)
     start = ("systemctl", "start", "--no-block", unit)
-    evidence = Evidence(("systemctl", "show", "--property=ActiveState", "--value", unit), _expect_down(unit))
+    evidence = Evidence(("systemctl", "show", "--property=ActiveState", "--value", unit), read)
     return Injection(host, (kill, stop), (start,), (evidence,))
 
 
@@ -153,7 +164,13 @@ def expire_certificate(
 
     ``client_args`` are the address at which the certificate is served, followed by options for ``openssl s_client``.
     """
-    evidence = Evidence(shell_argv(_CHECK_SERVED_CERTIFICATE, *client_args), _expect_expired(client_args[0]))
+
+    def read(output: Output) -> str:
+        _, separator, date = output.stdout.partition("notAfter=")
+        is_expired = bool(separator) and output.exit_code == 1
+        return f"{client_args[0]} shows a certificate that expired on {date.splitlines()[0]}" if is_expired else ""
+
+    evidence = Evidence(shell_argv(_CHECK_SERVED_CERTIFICATE, *client_args), read)
     return swap_file(host, path, (shell_argv(_EXPIRE, path, key), *reload_commands), reload_commands, evidence)
 
 
@@ -198,35 +215,13 @@ def expect_output(marker: str, description: str) -> Callable[[Output], str]:
     return lambda output: description if output.exit_code == 0 and marker in output.stdout else ""
 
 
+def recent_journal_command(unit: str) -> Argv:
+    """Return the command that prints what a unit has logged since the current fault was injected."""
+    return (*_RECENT_JOURNAL, f"--unit={unit}")
+
+
 def _journal_evidence(unit: str, marker: str, description: str) -> Evidence:
-    argv = ("journalctl", "--quiet", "--no-pager", "--output=cat", _RECENT, "_PID=1", f"UNIT={unit}")
-    return Evidence(argv, expect_output(marker, description))
-
-
-def _expect_all_stopped(unit: str) -> Callable[[Output], str]:
-    def read(output: Output) -> str:
-        states = [state for state in output.stdout.split() if state != "Z"]
-        stopped = bool(states) and all(state == "T" for state in states)
-        return f"{len(states)} processes of {unit} are stopped (state T)" if stopped and not output.exit_code else ""
-
-    return read
-
-
-def _expect_down(unit: str) -> Callable[[Output], str]:
-    def read(output: Output) -> str:
-        state = output.stdout.strip()
-        return f"{unit} is {state}" if state in ("inactive", "failed") and not output.exit_code else ""
-
-    return read
-
-
-def _expect_expired(address: str) -> Callable[[Output], str]:
-    def read(output: Output) -> str:
-        _, separator, date = output.stdout.partition("notAfter=")
-        expired = bool(separator) and output.exit_code == 1
-        return f"{address} shows a certificate that expired on {date.splitlines()[0]}" if expired else ""
-
-    return read
+    return Evidence((*_RECENT_JOURNAL, "_PID=1", f"UNIT={unit}"), expect_output(marker, description))
 
 
 def on_each_host(hosts: Container[str], make_injection: Callable[[str], Injection]) -> InjectionFactory:

@@ -4,46 +4,38 @@ import json
 
 from holdfast.components.etcd.build import CLIENT_PORT, TLS, UNIT, data_folder
 from holdfast.components.etcd.probes import TLS_OPTIONS, curl_options
-from holdfast.components.injections import expect_output, expire_certificate, on_each_member
+from holdfast.components.injections import expect_output, expire_certificate, on_each_member, recent_journal_command
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Output
 from holdfast.model.quoting import python_argv, shell_argv
 
-# Raise the alarm as a member does when its quota is used up. All members refuse writes until it is disarmed.
-_RAISE_ALARM_SCRIPT = """
-import json, ssl, sys, urllib.request
-url, tls = sys.argv[1:]
-context = ssl.create_default_context(cafile=f"{tls}/ca.crt")
-context.load_cert_chain(f"{tls}/host.crt", f"{tls}/host.key")
-def ask(path, body):
-    request = urllib.request.Request(url + path, json.dumps(body).encode(), {"Content-Type": "application/json"})
-    with urllib.request.urlopen(request, timeout=5, context=context) as answer:
-        return json.load(answer)
-member = ask("/v3/maintenance/status", {})["header"]["member_id"]
-ask("/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": member})
-"""
-# Ask the current leader to transfer the leadership to the local member, and wait until that has happened.
-_TAKE_LEADERSHIP_SCRIPT = """
+# The start of both scripts below, whose arguments are the member's URL and the folder of its certificates.
+_CLIENT_SCRIPT = """
 import json, ssl, sys, time, urllib.request
 url, tls = sys.argv[1:]
 context = ssl.create_default_context(cafile=f"{tls}/ca.crt")
 context.load_cert_chain(f"{tls}/host.crt", f"{tls}/host.key")
-def ask(url, path, body):
+def post(url, path, body):
     request = urllib.request.Request(url + path, json.dumps(body).encode(), {"Content-Type": "application/json"})
-    with urllib.request.urlopen(request, timeout=5, context=context) as answer:
-        return json.load(answer)
-def status():
-    reply = ask(url, "/v3/maintenance/status", {})
-    return reply["header"]["member_id"], reply.get("leader", "0")
+    with urllib.request.urlopen(request, timeout=5, context=context) as response:
+        return json.load(response)
+local_id = post(url, "/v3/maintenance/status", {})["header"]["member_id"]
+"""
+# Raise the alarm as a member does when its quota is used up. All members refuse writes until it is disarmed.
+_RAISE_ALARM_SCRIPT = """
+post(url, "/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": local_id})
+"""
+# Ask the current leader to transfer the leadership to the local member, and wait until that has happened.
+_TAKE_LEADERSHIP_SCRIPT = """
 deadline = time.monotonic() + 10
 while time.monotonic() < deadline:
-    local_id, leader = status()
+    leader = post(url, "/v3/maintenance/status", {}).get("leader")
     if local_id == leader:
         sys.exit(0)
-    for member in ask(url, "/v3/cluster/member/list", {})["members"]:
+    for member in post(url, "/v3/cluster/member/list", {})["members"]:
         if member["ID"] == leader:
-            ask(member["clientURLs"][0], "/v3/maintenance/transfer-leadership", {"targetID": local_id})
+            post(member["clientURLs"][0], "/v3/maintenance/transfer-leadership", {"targetID": local_id})
     time.sleep(0.1)
 sys.exit("the dcs leader did not switch over within 10 s")
 """
@@ -104,20 +96,15 @@ def _inject_nospace(context: Context) -> Injection:
     evidence = Evidence(
         (*alarm_argv, "list"), expect_output("NOSPACE", "the alarm NOSPACE is raised: the store refuses writes")
     )
-    return Injection(
-        context.host.name, (python_argv(_RAISE_ALARM_SCRIPT, url, TLS),), ((*alarm_argv, "disarm"),), (evidence,)
-    )
+    inject = python_argv(_CLIENT_SCRIPT + _RAISE_ALARM_SCRIPT, url, TLS)
+    return Injection(context.host.name, (inject,), ((*alarm_argv, "disarm"),), (evidence,))
 
 
 def _inject_leadership(context: Context) -> Injection:
     url = f"https://{context.host.address}:{CLIENT_PORT}"
     status_argv = ("curl", *curl_options(), "--max-time", "2", "-d", "{}", f"{url}/v3/maintenance/status")
-    return Injection(
-        context.host.name,
-        (python_argv(_TAKE_LEADERSHIP_SCRIPT, url, TLS),),
-        (),
-        (Evidence(status_argv, read_leadership_evidence),),
-    )
+    inject = python_argv(_CLIENT_SCRIPT + _TAKE_LEADERSHIP_SCRIPT, url, TLS)
+    return Injection(context.host.name, (inject,), (), (Evidence(status_argv, read_leadership_evidence),))
 
 
 def read_leadership_evidence(output: Output) -> str:
@@ -128,10 +115,7 @@ def read_leadership_evidence(output: Output) -> str:
 
 
 def _inject_damage(context: Context) -> Injection:
-    evidence = Evidence(
-        ("journalctl", "--quiet", "--no-pager", "--output=cat", "--since=-20s", f"--unit={UNIT}"),
-        read_damage_evidence,
-    )
+    evidence = Evidence(recent_journal_command(UNIT), read_damage_evidence)
     return Injection(
         context.host.name, (shell_argv(_DAMAGE_STORE_SCRIPT, UNIT, data_folder(context)),), (), (evidence,)
     )

@@ -6,6 +6,7 @@ from holdfast.components.injections import (
     hang_unit,
     kill_unit,
     on_each_member,
+    recent_journal_command,
     reload_unit,
     run_transient_unit,
     swap_file,
@@ -209,16 +210,13 @@ def _fails_over_early(by_host: dict[str, Context]) -> bool:
 def _postmaster_kill(context: Context) -> Injection:
     inject = shell_argv(_SIGNAL_POSTMASTER, "KILL", own_names(context).data, "1")
     # Its children notice the loss, and Patroni logs it.
-    return Injection(context.host.name, (inject,), (), (Evidence(_journal_command(context), read_crash),))
+    return Injection(
+        context.host.name, (inject,), (), (Evidence(recent_journal_command(own_names(context).unit), read_crash),)
+    )
 
 
 def _psql_command(context: Context, text: str) -> tuple[str, ...]:
     return (*_PSQL, "-d", own_names(context).conninfo(), "-c", " ".join(text.split()))
-
-
-def _journal_command(context: Context) -> tuple[str, ...]:
-    unit = own_names(context).unit
-    return ("journalctl", "--quiet", "--no-pager", "--output=cat", "--since=-20s", f"--unit={unit}")
 
 
 def read_crash(output: Output) -> str:
@@ -231,23 +229,19 @@ def read_crash(output: Output) -> str:
 def _backend_kill(context: Context) -> Injection:
     inject = shell_argv(_KILL_BACKEND, *_psql_command(context, _OLDEST_BACKEND))
     evidence = Evidence(
-        _journal_command(context), expect_output("was terminated by signal 9", "a session was terminated by signal 9")
+        recent_journal_command(own_names(context).unit),
+        expect_output("was terminated by signal 9", "a session was terminated by signal 9"),
     )
     return Injection(context.host.name, (inject,), (), (evidence,))
 
 
 def _postmaster_hang(context: Context) -> Injection:
     data = own_names(context).data
-    evidence = Evidence(shell_argv(_SHOW_PROCESS_STATE, data), _read_stopped)
-    inject, heal = (
-        shell_argv(_SIGNAL_POSTMASTER, "STOP", data, "1"),
-        shell_argv(_SIGNAL_POSTMASTER, "CONT", data, "0"),
-    )
+    read_stopped = expect_output("T (stopped)", "the postmaster is stopped (state T)")
+    evidence = Evidence(shell_argv(_SHOW_PROCESS_STATE, data), read_stopped)
+    inject = shell_argv(_SIGNAL_POSTMASTER, "STOP", data, "1")
+    heal = shell_argv(_SIGNAL_POSTMASTER, "CONT", data, "0")
     return Injection(context.host.name, (inject,), (heal,), (evidence,))
-
-
-def _read_stopped(output: Output) -> str:
-    return "the postmaster is stopped (state T)" if output.exit_code == 0 and output.stdout.startswith("T") else ""
 
 
 def _session_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
@@ -360,7 +354,7 @@ def read_rewind(output: Output) -> str:
 def _delete_data(context: Context) -> Injection:
     # Patroni rebuilds the member by itself: there is nothing to heal.
     evidence = Evidence(
-        _journal_command(context),
+        recent_journal_command(own_names(context).unit),
         expect_output("bootstrap from leader", "Patroni found no data, and rebuilds the member"),
     )
     return Injection(context.host.name, (("rm", "-rf", own_names(context).data),), (), (evidence,))
