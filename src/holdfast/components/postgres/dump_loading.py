@@ -81,15 +81,14 @@ def read_contents(chunks: Iterable[bytes]) -> DumpContents:
 
 def list_tables(_database: str) -> SqlScript[tuple[str, ...]]:
     """Return the database's tables and views."""
-    rows = yield _query(_TABLES)
-    return tuple(str(row[0]) for row in _rows_or_empty(rows))
+    return _fetch_names(_TABLES)
 
 
 def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, int | None]]:
     """Return the number of rows in each table, without those of its child tables; None if the server refuses."""
     counts: dict[str, int | None] = {}
     # A dump omits the rows of an extension's table that the extension itself created.
-    config_tables = _rows_or_empty((yield _query(CONFIG_TABLES_QUERY)))
+    config_tables = yield from _fetch_rows(CONFIG_TABLES_QUERY)
     conditions = {table: row_filter for table, row_filter, *_ in config_tables}
     read_only_tables = _read_only_tables(config_tables, database)
     for table in (name for name in tables if name not in read_only_tables):
@@ -129,8 +128,8 @@ def load_dump(chunks: Iterable[bytes], database: str, replace: bool) -> SqlScrip
     yield _query(f"DROP SCHEMA IF EXISTS {_HOLDFAST_SCHEMA} CASCADE")
     dropped_extensions = (yield from _drop_extensions()) if replace else ()
     former_schemas = (yield from _set_schemas_aside()) if replace else ()
-    extension_schemas: dict[str, str] = dict(_rows_or_empty((yield _query(EXTENSION_SCHEMAS_QUERY))))
-    read_only_tables = _read_only_tables(_rows_or_empty((yield _query(CONFIG_TABLES_QUERY))), database)
+    extension_schemas: dict[str, str] = dict((yield from _fetch_rows(EXTENSION_SCHEMAS_QUERY)))
+    read_only_tables = _read_only_tables((yield from _fetch_rows(CONFIG_TABLES_QUERY)), database)
     try:
         for statement in batch_inserts(_skip_tables(read_only_tables, DumpTranslator().translate(chunks))):
             if not is_optional_statement(statement.text):
@@ -202,7 +201,7 @@ def _drop_extensions() -> SqlScript[tuple[str, ...]]:
 
     Returns their names. Sessions that use them are blocked until the load ends.
     """
-    extensions = tuple(str(row[0]) for row in _rows_or_empty((yield _query(REPLACEABLE_EXTENSIONS_QUERY))))
+    extensions = yield from _fetch_names(REPLACEABLE_EXTENSIONS_QUERY)
     for extension in extensions:
         yield _query(f"DROP EXTENSION IF EXISTS {_quote_identifier(extension)} CASCADE")
     return extensions
@@ -212,12 +211,12 @@ def _set_schemas_aside() -> SqlScript[tuple[str, ...]]:
     """Rename all schemas and return their former names, which other sessions see until the commit."""
     # The schema of a remaining extension must keep its name, so it is emptied instead. Sessions that use it are
     # blocked until the load ends.
-    for (statement,) in _rows_or_empty((yield _query(CLEAR_SCHEMAS_QUERY))):
+    for (statement,) in (yield from _fetch_rows(CLEAR_SCHEMAS_QUERY)):
         yield _query(statement)
-    for table, row_filter, is_writable, is_table in _rows_or_empty((yield _query(CONFIG_TABLES_QUERY))):
+    for table, row_filter, is_writable, is_table in (yield from _fetch_rows(CONFIG_TABLES_QUERY)):
         if is_writable and is_table:
             yield _query(f"DELETE FROM {table} {row_filter}")  # noqa: S608
-    schemas = tuple(str(row[0]) for row in _rows_or_empty((yield _query(_SCHEMAS))))
+    schemas = yield from _fetch_names(_SCHEMAS)
     for schema in schemas:
         yield _query(
             f"ALTER SCHEMA {_quote_identifier(schema)} RENAME TO {_quote_identifier(schema + _FORMER_SUFFIX)}"
@@ -233,8 +232,13 @@ def _read_only_tables(config_tables: Rows, database: str) -> set[str]:
     return tables | CRON_OBJECTS if database.endswith(TRIAL_SUFFIX) else tables
 
 
-def _rows_or_empty(answer: Rows | Refusal) -> Rows:
+def _fetch_rows(text: str) -> SqlScript[Rows]:
+    answer = yield _query(text)
     return () if isinstance(answer, Refusal) else answer
+
+
+def _fetch_names(text: str) -> SqlScript[tuple[str, ...]]:
+    return tuple(str(row[0]) for row in (yield from _fetch_rows(text)))
 
 
 def _query(text: str) -> Query:
@@ -242,7 +246,7 @@ def _query(text: str) -> Query:
 
 
 def _quote_identifier(text: str) -> str:
-    return '"' + re.sub('"', '""', text) + '"'
+    return '"' + text.replace('"', '""') + '"'
 
 
 DUMPS = Dumps(

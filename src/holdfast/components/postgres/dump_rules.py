@@ -1,7 +1,7 @@
 """Decide which statements of a PostgreSQL dump to load, as a role that owns its database and has no other rights."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from itertools import chain
 
 from holdfast.components.postgres.dump_archive import MAGIC, archive_to_text
@@ -69,10 +69,14 @@ def leading_keywords(text: bytes) -> str:
     return " ".join(keywords)
 
 
+def _find_entry(keywords: str, entries: Container[str]) -> str:
+    """Return the entry that equals a statement's `leading_keywords`, or else its first keyword; "" for none."""
+    return next((entry for entry in (keywords, keywords.partition(" ")[0]) if entry in entries), "")
+
+
 def is_optional_statement(text: bytes) -> bool:
     """Return whether a load may continue if this statement fails."""
-    keywords = leading_keywords(text)
-    return keywords in OPTIONAL_STATEMENTS or keywords.partition(" ")[0] in OPTIONAL_STATEMENTS
+    return _find_entry(leading_keywords(text), OPTIONAL_STATEMENTS) != ""
 
 
 class DumpTranslator:
@@ -117,16 +121,10 @@ class DumpTranslator:
         if match := _UNLOGGED.match(text):
             self.contents.record_change("changed to logged, as a switchover would empty it", _decode(match[1]))
             return self._translate_statement(Statement(b"CREATE " + text[match.end() :], statement.line))
-        if (
-            _STATISTICS.match(text)
-            or keywords in _SKIPPED_SILENTLY
-            or keywords.partition(" ")[0] in _TRANSACTION_CONTROL
-        ):
+        if _STATISTICS.match(text) or keywords in _SKIPPED_SILENTLY or _find_entry(keywords, _TRANSACTION_CONTROL):
             return None
-        if keywords in _SKIPPED_WITH_NOTE or keywords.partition(" ")[0] in _SKIPPED_WITH_NOTE:
-            self.contents.record_change(
-                "left out", _SKIPPED_WITH_NOTE.get(keywords) or _SKIPPED_WITH_NOTE[keywords.partition(" ")[0]]
-            )
+        if entry := _find_entry(keywords, _SKIPPED_WITH_NOTE):
+            self.contents.record_change("left out", _SKIPPED_WITH_NOTE[entry])
             return None
         if keywords.startswith("ALTER") and (owner := _OWNER.search(text)):
             self.contents.record_change("now owned by the application instead of", _decode(owner[1]).strip('"'))

@@ -39,20 +39,13 @@ class Extension:
 @cache
 def catalogue() -> Mapping[str, Extension]:
     """Return every extension by the name that CREATE EXTENSION takes."""
-    lines = map(str.split, read_table(__package__, "extension_catalogue"))
-    entries = {
-        name: (package, creator == "owner", tuple(dependencies)) for name, package, creator, *dependencies in lines
-    }
+    rows = [line.split() for line in read_table(__package__, "extension_catalogue")]
+    superuser_extensions = {name for name, _, creator, *_ in rows if creator != "owner"}
     # If an extension requires one that only the superuser can create, the superuser creates both: its script may have
     # to own the other extension's types.
     return {
-        name: Extension(
-            name,
-            package,
-            owner_can_create and all(entries[dependency][1] for dependency in dependencies),
-            dependencies,
-        )
-        for name, (package, owner_can_create, dependencies) in entries.items()
+        name: Extension(name, package, superuser_extensions.isdisjoint((name, *dependencies)), tuple(dependencies))
+        for name, package, _, *dependencies in rows
     }
 
 

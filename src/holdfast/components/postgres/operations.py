@@ -179,17 +179,12 @@ def _pending_until_restored(members: list[Member], old_timeline: int) -> Pending
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         member_readings = {member: readings[member] for member in members}
-        rebuilding_members = [member for member, reading in member_readings.items() if reading.is_full_copy]
-        restored_members = [
-            member
-            for member, reading in member_readings.items()
-            if reading.role and _timeline(reading) > old_timeline
-        ]
+        if not _has_restored_leader(member_readings, old_timeline):
+            return list(members)
         return [
             member
-            for member in members
-            if not _has_restored_leader(member_readings, old_timeline)
-            or member not in (*rebuilding_members, *restored_members)
+            for member, reading in member_readings.items()
+            if not reading.is_full_copy and not (reading.role and _timeline(reading) > old_timeline)
         ]
 
     return pending

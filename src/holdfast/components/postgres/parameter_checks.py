@@ -69,15 +69,8 @@ def _parse_entry(name: str, kind: str, context: str, rest: str = "") -> Paramete
     if kind not in ("integer", "real"):
         return Parameter(name, kind, context)
     minimum, maximum, unit = (*rest.split(), "")[:3]
-    return Parameter(
-        name,
-        kind,
-        context,
-        (),
-        max(float(minimum), _PATRONI_MINIMUMS.get(name, float(minimum))),
-        float(maximum),
-        unit,
-    )
+    effective_minimum = max(float(minimum), _PATRONI_MINIMUMS.get(name, -math.inf))
+    return Parameter(name, kind, context, (), effective_minimum, float(maximum), unit)
 
 
 def needs_restart(name: str) -> bool:

@@ -23,33 +23,23 @@ LEASE_FAILOVER_S = 26.0
 EARLY_FAILOVER_S, EARLY_FAILOVER_MIN_HOSTS = 3.0, 3
 SHARED_BUFFERS = "256MB"
 
-# The parameters that this component or Patroni sets, each with the reason and a hint for the user.
-_ADDRESSES = ("members and routers use it to connect", "remove it")
-_FILES = ("Patroni manages this file", "remove it")
-_CERTIFICATES = ("the cluster's own certificates are used", "remove it")
-_DURABILITY = ("no commit may be lost in a failover", "set durability under promises instead")
-_CRASH = ("without it a power cut corrupts the database", "remove it")
-_REPLICATION = ("Patroni manages replication", "remove it")
+# The parameters that this component or Patroni sets, as patterns, each with the reason.
 _MANAGED = {
-    "cluster_name": _ADDRESSES,
-    "config_file": _FILES,
-    "data_directory": _FILES,
-    "external_pid_file": _FILES,
-    "fsync": _CRASH,
-    "full_page_writes": _CRASH,
-    "hba_file": _FILES,
-    "hot_standby": ("replicas must answer queries", "remove it"),
-    "ident_file": _FILES,
-    "listen_addresses": _ADDRESSES,
-    "password_encryption": ("applications log in with SCRAM only", "remove it"),
-    "port": _ADDRESSES,
-    "primary_conninfo": _REPLICATION,
-    "primary_slot_name": _REPLICATION,
-    "synchronous_commit": _DURABILITY,
-    "synchronous_standby_names": (_REPLICATION[0], "the number of replicas to wait for is sync_replicas"),
-    "unix_socket_directories": _ADDRESSES,
-    "wal_level": ("replicas need the value replica, and logical replication is not supported", "remove it"),
-    "wal_log_hints": ("a former leader needs it to follow the new one", "remove it"),
+    "cluster_name|listen_addresses|port|unix_socket_directories": "members and routers use it to connect",
+    "(config|external_pid|hba|ident)_file|data_directory": "Patroni manages this file",
+    "fsync|full_page_writes": "without it a power cut corrupts the database",
+    "hot_standby": "replicas must answer queries",
+    "password_encryption": "applications log in with SCRAM only",
+    "primary_conninfo|primary_slot_name|synchronous_standby_names": "Patroni manages replication",
+    "ssl.*": "the cluster's own certificates are used",
+    "synchronous_commit": "no commit may be lost in a failover",
+    "wal_level": "replicas need the value replica, and logical replication is not supported",
+    "wal_log_hints": "a former leader needs it to follow the new one",
+}
+# What the user can set instead of a managed parameter.
+_ALTERNATIVES = {
+    "synchronous_commit": "set durability under promises instead",
+    "synchronous_standby_names": "the number of replicas to wait for is sync_replicas",
 }
 # Patroni accepts these only for a server that is created from a backup.
 _RECOVERY = re.compile("recovery_(end_command|min_apply_delay|target.*)|restore_command|archive_cleanup_command")
@@ -197,8 +187,12 @@ def _check_managed(name: str) -> ParameterProblem | None:
     lower_name = name.lower()
     if _RECOVERY.fullmatch(lower_name):
         return ParameterProblem(f"{name} applies only to a server that is restored from a backup", "remove it")
-    reason, hint = _CERTIFICATES if lower_name.startswith("ssl") else _MANAGED.get(lower_name, ("", ""))
-    return ParameterProblem(f"{name} is set by Holdfast: {reason}", hint) if reason else None
+    for pattern, reason in _MANAGED.items():
+        if re.fullmatch(pattern, lower_name):
+            return ParameterProblem(
+                f"{name} is set by Holdfast: {reason}", _ALTERNATIVES.get(lower_name, "remove it")
+            )
+    return None
 
 
 def _check_harmful(name: str, value: Scalar) -> ParameterProblem | None:

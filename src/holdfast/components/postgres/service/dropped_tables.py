@@ -16,7 +16,8 @@ from tempfile import TemporaryDirectory
 from holdfast.host import commands
 from holdfast.host.waiting import FOREVER
 
-SEGMENT = re.compile(r"[0-9A-F]{24}")
+from .wal import SEGMENT, parse_lsn
+
 COMMIT = re.compile(r"tx: +(\d+), lsn: (\S+), prev (\S+), desc: COMMIT (\S+ \S+) UTC(;.*)")
 ROW_CHANGE = re.compile(r"desc: (DELETE|INSERT)\b.*? off: (\d+),.* rel (\d+)/(\d+)/(\d+) blk (\d+)")
 DROPPED_OBJECTS = re.compile(r"; dropped stats: ([\d/ ]+)")
@@ -66,7 +67,7 @@ def find_last_drop(data: Path, waldump: str, table_names: TableNameLookup) -> Dr
             line for line in dump("--rmgr=Transaction") if "; rels:" in line or "; dropped stats:" in line
         ]
         for commit in filter(None, map(COMMIT.search, reversed(candidate_lines))):
-            if lsn_number(commit[2]) < end_lsn and (description := describe_loss(data, commit, dump, table_names)):
+            if parse_lsn(commit[2]) < end_lsn and (description := describe_loss(data, commit, dump, table_names)):
                 return Drop(description, commit[4], commit[3])
     return None
 
@@ -82,19 +83,13 @@ def list_timeline_spans(folder: Path) -> list[tuple[str, str, float]]:
     current = segments[-1][:8]
     history = folder / f"{current}.history"
     lines = [line.split() for line in history.read_text().splitlines() if line.strip()] if history.exists() else []
-    ends = {current: float("inf")} | {f"{int(fields[0]):08X}": lsn_number(fields[1]) for fields in reversed(lines)}
+    ends = {current: float("inf")} | {f"{int(fields[0]):08X}": parse_lsn(fields[1]) for fields in reversed(lines)}
     by_timeline = {timeline: [name for name in segments if name.startswith(timeline)] for timeline in ends}
     return [
         (by_timeline[timeline][0], by_timeline[timeline][-1], end)
         for timeline, end in ends.items()
         if by_timeline[timeline]
     ]
-
-
-def lsn_number(text: str) -> int:
-    """Return an LSN as a number."""
-    high, low = text.split("/")
-    return int(high, 16) << 32 | int(low, 16)
 
 
 def stream_output_lines(argv: tuple[str, ...]) -> Iterator[str]:

@@ -116,19 +116,13 @@ def try_store_config(api: PatroniApi, new_config: Config) -> bool:
     """Store the configuration; return False while Patroni's API is unreachable or the dcs fails (HTTP 5xx)."""
     try:
         current_config = api.request("/config")
-        if new_config != omit_keys(current_config, PAUSE_KEY, STANDBY_KEY, FORMER_KEY):
+        stored_config = omit_keys(current_config, PAUSE_KEY, STANDBY_KEY, FORMER_KEY)
+        if new_config != stored_config:
             # Only a configuration that a server runs with is a safe rollback target.
             is_in_use = is_running(api) and has_no_pending_restart(api)
-            former_config = (
-                omit_keys(current_config, PAUSE_KEY, STANDBY_KEY, FORMER_KEY)
-                if is_in_use
-                else current_config.get(FORMER_KEY)
-            )
-            api.request(
-                "/config",
-                "PUT",
-                add_runtime_keys(new_config, current_config) | ({FORMER_KEY: former_config} if former_config else {}),
-            )
+            former_config = stored_config if is_in_use else current_config.get(FORMER_KEY)
+            rollback_keys = {FORMER_KEY: former_config} if former_config else {}
+            api.request("/config", "PUT", add_runtime_keys(new_config, current_config) | rollback_keys)
     except OSError as error:
         if isinstance(error, urllib.error.HTTPError) and error.code < 500:
             raise
@@ -224,15 +218,9 @@ def roll_back(api: PatroniApi) -> Config | None:
 
 def read_start_errors(facts: MemberFacts, started_at: float) -> str:
     """Return the fatal errors that PostgreSQL has logged since a Unix time."""
-    argv = [
-        "journalctl",
-        "--quiet",
-        "--no-pager",
-        "--output=cat",
-        f"--unit={facts.unit}",
-        f"--since=@{started_at:.0f}",
-    ]
-    return extract_fatal_errors(commands.run(argv, 20).stdout)
+    selection = (f"--unit={facts.unit}", f"--since=@{started_at:.0f}")
+    journal = commands.run(("journalctl", "--quiet", "--no-pager", "--output=cat", *selection), 20).stdout
+    return extract_fatal_errors(journal)
 
 
 def main(facts_path: str, verb: str, *files: str) -> None:

@@ -1,7 +1,6 @@
 """Write the heartbeat from which a standby site computes its lag, and build a member's report to the other site."""
 
 import json
-import re
 from contextlib import suppress
 from pathlib import Path
 
@@ -12,13 +11,13 @@ from .facts import MemberFacts
 from .lineage import SAVED_HEARTBEATS
 from .sessions import psql
 from .standby import History
+from .wal import SEGMENT, segment_start_lsn
 
 SLOT = "other_site"
 # A report describes the history of at most this many timelines, the newest ones.
 MAX_TIMELINES = 64
 # The statements have their own timeout; this one covers a server that hangs.
 TIMEOUT_S = 30.0
-SEGMENT = re.compile("[0-9A-F]{24}")
 # Only a replication connection can ask for the timeline that a standby replays.
 QUERIES = r"""
 SET statement_timeout = '2s'; SET synchronous_commit = local; SET search_path = '';
@@ -46,11 +45,6 @@ SELECT json_build_object(
     'authors', json_object_agg(timeline, host))
 FROM (SELECT * FROM public.holdfast_heartbeat ORDER BY timeline DESC LIMIT :timelines) AS newest;
 """
-
-
-def segment_start_lsn(segment: str, facts: MemberFacts) -> int:
-    """Return the LSN at which a WAL segment begins."""
-    return (int(segment[8:16], 16) << 32) + int(segment[16:], 16) * facts.segment_mb * 2**20
 
 
 def save_heartbeats(path: Path, heartbeats: list[object]) -> None:

@@ -192,12 +192,10 @@ def find_database_with_table(copy_data: Path, table: str) -> str:
 
 def find_qualified_name(data: Path, database: str, table: str) -> str:
     """Return a table's qualified name, quoted for SQL; "" if the table does not exist."""
-    return resolve_table_name(
-        table, [(schema, name, qualified_name) for schema, name, qualified_name in query_rows(data, database, TABLES)]
-    )
+    return resolve_table_name(table, query_rows(data, database, TABLES))
 
 
-def resolve_table_name(text: str, tables: Sequence[tuple[str, str, str]]) -> str:
+def resolve_table_name(text: str, tables: Sequence[Sequence[str]]) -> str:
     """Resolve a table name that a user typed; return its quoted, qualified name, or "" if nothing matches.
 
     The name is tried literally, then as an SQL identifier, each with or without a schema.

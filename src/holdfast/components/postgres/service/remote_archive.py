@@ -5,15 +5,14 @@ So no host needs a key to the other site's backups, with which it could delete t
 """
 
 import base64
-import sys
 from pathlib import Path
 
 from holdfast.host.errors import HostError
 
 from .facts import MemberFacts
-from .heartbeat import segment_start_lsn
 from .roles import build_login
 from .sessions import COMMAND_TIMEOUT_S, member_sql, psql
+from .wal import find_segments, segment_start_lsn
 
 # The timeout for one segment, which may come from a distant repository, wait behind the requests of other members,
 # and cross a slow link.
@@ -49,20 +48,10 @@ def install_segment_function(facts: MemberFacts, restore_command: str) -> None:
 
 
 def has_complete_segment(facts: MemberFacts, name: str) -> bool:
-    """Return whether this member has a whole segment, because it has begun the next one of the same timeline.
-
-    A recycled segment has a new name already, but the old LSN in its first page header (``xlp_pageaddr``).
-    """
-    start, segment_bytes = segment_start_lsn(name, facts), facts.segment_mb * 2**20
-    for lsn in (start, start + segment_bytes):
-        path = Path(facts.data, "pg_wal", f"{name[:8]}{lsn >> 32:08X}{lsn % 2**32 // segment_bytes:08X}")
-        try:
-            with path.open("rb") as file:
-                if int.from_bytes(file.read(16)[8:], sys.byteorder) != lsn:
-                    return False
-        except FileNotFoundError:
-            return False
-    return True
+    """Return whether this member has a whole segment, because it has begun the next one of the same timeline."""
+    start_lsn = segment_start_lsn(name, facts)
+    next_start_lsn = start_lsn + facts.segment_mb * 2**20
+    return all(find_segments(facts, lsn, timeline_pattern=name[:8]) for lsn in (start_lsn, next_start_lsn))
 
 
 def fetch(facts: MemberFacts, address: str, name: str, path: Path) -> None:

@@ -15,6 +15,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
+from operator import attrgetter
 from pathlib import Path
 from types import FrameType
 
@@ -69,15 +70,8 @@ def hold(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
     if is_accepted(dcs, record):
         return
     pending_record = dcs.pending_restore()
-    if not pending_record or (
-        pending_record.target_args,
-        pending_record.former_leader,
-        pending_record.former_timeline,
-    ) != (
-        record.target_args,
-        record.former_leader,
-        record.former_timeline,
-    ):
+    identity_of = attrgetter("target_args", "former_leader", "former_timeline")
+    if not pending_record or identity_of(pending_record) != identity_of(record):
         dcs.change({RESTORE: record.as_text()})
     hold_file = Path(facts.hold_file)
     hold_file.unlink(missing_ok=True)

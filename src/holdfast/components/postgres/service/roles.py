@@ -171,11 +171,8 @@ def has_limit(role: Role, catalogue: Catalogue) -> bool:
 def list_obsolete_stand_in_owners(roles: Sequence[Role], catalogue: Catalogue) -> list[str]:
     """Return the roles whose stand-in exists but is no longer configured."""
     configured_names = {role.name for role in roles}
-    return sorted(
-        role_name
-        for role_name in configured_names
-        if role_name + STAND_IN_SUFFIX in catalogue.verifiers.keys() - configured_names
-    )
+    obsolete_names = catalogue.verifiers.keys() - configured_names
+    return sorted(name for name in configured_names if name + STAND_IN_SUFFIX in obsolete_names)
 
 
 def is_up_to_date(roles: Sequence[Role], catalogue: Catalogue) -> bool:

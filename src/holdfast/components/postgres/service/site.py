@@ -26,12 +26,13 @@ from . import remote_archive, standby
 from .dcs import CONFIG, LEADER, Dcs
 from .dynamic_config import STANDBY_KEY, Config, omit_keys, read_config_files
 from .facts import MemberFacts, read_facts
-from .heartbeat import SEGMENT, SLOT, beat_and_report, segment_start_lsn
+from .heartbeat import SLOT, beat_and_report
 from .patroni_api import LOOP_RUN_S, WAKE_UP, PatroniApi
 from .rebuild import quarantine_data
 from .roles import build_login
 from .sessions import COMMAND_TIMEOUT_S, member_sql, run
 from .switchover import FAST_STOP_TIMEOUT_S
+from .wal import SEGMENT, segment_start_lsn
 
 # The ``standby_cluster`` that fences this site: it neither accepts writes nor follows any server. It never reads this
 # site's archive, which may have another history.

@@ -7,6 +7,8 @@ from holdfast.host import records
 from holdfast.model.site_state import Report, Term
 from holdfast.model.stored_keys import stored_keys
 
+from .wal import parse_lsn
+
 Reports = Mapping[str, Report]
 # A member that catches up from the archive is rebuilt after this long without progress. A new segment takes up to
 # 30 s to reach the archive (archive_timeout).
@@ -102,8 +104,7 @@ def has_diverged(own_report: Report, other_report: Report) -> bool:
     while other_timeline > timeline and str(other_timeline) in forks:
         parent, fork = forks[str(other_timeline)]
         if int(parent) == timeline:
-            high, low = fork.split("/")
-            return lsn > (int(high, 16) << 32) + int(low, 16)
+            return lsn > parse_lsn(fork)
         other_timeline = min(int(parent), other_timeline - 1)
     return other_timeline < timeline
 

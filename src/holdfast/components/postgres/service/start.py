@@ -173,10 +173,7 @@ def main(facts_path: str, variable: str, *endpoints: str) -> None:
     responsive_endpoint = find_responsive_endpoint(endpoints, peers.client_tls_context(f"{facts.tls}/dcs"))
     if responsive_endpoint is None:
         sys.exit(f"no dcs member answers: {', '.join(endpoints)}")
-    ordered_endpoints = [
-        responsive_endpoint,
-        *(endpoint for endpoint in endpoints if endpoint != responsive_endpoint),
-    ]
+    ordered_endpoints = list(dict.fromkeys((responsive_endpoint, *endpoints)))
     dcs = Dcs(replace(facts, dcs_endpoints=ordered_endpoints))
     hold(facts, dcs, deadline)
     former_data.settle_former_data(Path(facts.data), dcs)

@@ -7,7 +7,6 @@ Both verbs work on the data files: after a boot without a quorum, Patroni does n
 """
 
 import re
-import struct
 import sys
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,9 +20,8 @@ from .facts import MemberFacts, read_facts
 from .postmaster import remove_stale_pid_file
 from .recovery import FETCH_TIMEOUT_S, Recovery
 from .sessions import SUPERUSER
-from .wal import ControlData, dump_wal, read_control
+from .wal import SEGMENT, ControlData, dump_wal, is_written, read_control
 
-SEGMENT = re.compile("[0-9A-F]{24}")
 COMMIT = re.compile(r"^rmgr: Transaction .*? desc: COMMIT (\S+ \S+ UTC)", re.MULTILINE)
 
 
@@ -56,15 +54,8 @@ def list_written_segments(facts: MemberFacts) -> list[Path]:
 
     Raises HostError if there is none.
     """
-    segments = []
-    for path in Path(facts.data, "pg_wal").iterdir():
-        if SEGMENT.fullmatch(path.name):
-            start = (int(path.name[8:16], 16) << 32) + int(path.name[16:], 16) * facts.segment_mb * 2**20
-            with path.open("rb") as file:
-                # In a recycled segment, the address in the first page header (xlp_pageaddr) does not match the file's
-                # name.
-                if file.read(16)[8:] == struct.pack("=Q", start):
-                    segments.append(path)
+    paths = Path(facts.data, "pg_wal").iterdir()
+    segments = [path for path in paths if SEGMENT.fullmatch(path.name) and is_written(path, facts)]
     if not segments:
         raise HostError(f"{facts.data} has no WAL")
     return sorted(segments, reverse=True)

@@ -14,6 +14,7 @@ from .sessions import run
 
 C_LOCALE_ENV = {"LC_ALL": "C", "TZ": "UTC"}
 CONTROL_BYTES = 8192
+SEGMENT = re.compile("[0-9A-F]{24}")
 # The process title of the startup process, which replays WAL. During a conflict with a query, the title ends in "
 # waiting" and does not match.
 STARTUP_TITLE = re.compile(r"postgres: \S+: startup (?:recovering|waiting for) [0-9A-F]{8}([0-9A-F]{16})")
@@ -63,15 +64,24 @@ def read_control(facts: MemberFacts) -> ControlData | None:
     )
 
 
-def find_segments(facts: MemberFacts, lsn: int) -> list[Path]:
-    """Return the segment files of all timelines that contain an LSN.
+def segment_start_lsn(segment: str, facts: MemberFacts) -> int:
+    """Return the LSN at which a WAL segment begins."""
+    return (int(segment[8:16], 16) << 32) + int(segment[16:], 16) * facts.segment_mb * 2**20
 
-    Recycled files are left out: the address in their first page header does not match their name.
+
+def is_written(segment: Path, facts: MemberFacts) -> bool:
+    """Return whether WAL was written to a segment file under its current name. Raises OSError.
+
+    A recycled file has a new name already, but its first page header still has the old LSN (``xlp_pageaddr``).
     """
-    size_bytes = facts.segment_mb * 2**20
-    paths = Path(facts.data, "pg_wal").glob(f"????????{lsn >> 32:08X}{lsn % 2**32 // size_bytes:08X}")
-    address = (lsn - lsn % size_bytes).to_bytes(8, sys.byteorder)
-    return [path for path in paths if path.read_bytes()[8:16] == address]
+    with segment.open("rb") as file:
+        return file.read(16)[8:] == segment_start_lsn(segment.name, facts).to_bytes(8, sys.byteorder)
+
+
+def find_segments(facts: MemberFacts, lsn: int, timeline_pattern: str = "????????") -> list[Path]:
+    """Return the written segment files that contain an LSN, by default those of all timelines. Raises OSError."""
+    pattern = f"{timeline_pattern}{lsn >> 32:08X}{lsn % 2**32 // (facts.segment_mb * 2**20):08X}"
+    return [path for path in Path(facts.data, "pg_wal").glob(pattern) if is_written(path, facts)]
 
 
 def dump_wal(facts: MemberFacts, segment: Path, *options: str) -> str:
