@@ -261,7 +261,7 @@ def test_a_transaction_compares_revisions_and_hangs_on_its_lease() -> None:
 
 
 def test_metrics_are_what_prometheus_reads() -> None:
-    assert format_metrics([("fence", "gauge", "A fence.", 1.0)]) == (
+    assert format_metrics([("fence", "A fence.", 1.0)]) == (
         "# HELP holdfast_watch_fence A fence.\n# TYPE holdfast_watch_fence gauge\nholdfast_watch_fence 1\n"
     )
 

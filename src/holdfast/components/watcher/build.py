@@ -122,13 +122,9 @@ def _certificates(names: WatcherNames, host: str) -> Iterable[File]:
     for peer, purpose, ca_certificate in (("store", "dcs", "pki/ca/dcs.crt"), ("database", "sql", "pki/ca.crt")):
         # A reload only adds trusted CAs. Removing one takes a restart.
         yield _restarting_file(names, f"{names.tls}/{peer}-ca.crt", value_mark(ca_certificate))
-        yield _certificate(names, f"{peer}.crt", f"pki/{purpose}/{host}.crt")
-        yield _certificate(names, f"{peer}.key", f"pki/{purpose}/{host}.key", mode=0o600)
-
-
-def _certificate(names: WatcherNames, name: str, secret_name: str, mode: int = 0o644) -> File:
-    path, text = f"{names.tls}/{name}", value_mark(secret_name)
-    return File(path, text, mode=mode, unit=names.unit, effect=Effect.RELOAD, sensitive=mode == 0o600)
+        path, certificate = f"{names.tls}/{peer}", f"pki/{purpose}/{host}"
+        yield File(f"{path}.crt", value_mark(f"{certificate}.crt"), unit=names.unit, effect=Effect.RELOAD)
+        yield File.private(f"{path}.key", value_mark(f"{certificate}.key"), "root", names.unit, Effect.RELOAD)
 
 
 def _restarting_file(names: WatcherNames, path: str, content: str) -> File:

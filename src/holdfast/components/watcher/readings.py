@@ -47,11 +47,9 @@ def _describe_problem(status: dict[str, Any], now: float) -> str:
 
 def _describe_recent_kill(status: dict[str, Any], now: float) -> str:
     last_kill = status.get("killed")
-    return (
-        f"at {last_kill['since']}: {last_kill['why']}"
-        if last_kill and now - last_kill["at"] < REPORT_KILL_FOR_S
-        else ""
-    )
+    if last_kill and now - last_kill["at"] < REPORT_KILL_FOR_S:
+        return f"at {last_kill['since']}: {last_kill['why']}"
+    return ""
 
 
 def _describe_fence(fence: dict[str, Any], reason: str) -> str:

@@ -4,11 +4,12 @@ import os
 import select
 import ssl
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host import commands
 from holdfast.host.peers import PEER_ERRORS, request_json
-from holdfast.host.waiting import FOREVER, holds_within, polls
+from holdfast.host.waiting import FOREVER, holds_within, polls, retry_call
 
 from .local import API_TIMEOUT_S, ApiConnection, LocalDatabase
 
@@ -57,15 +58,9 @@ def boost_priority(pid: int, proc: Path = Path("/proc")) -> None:
     The priority is set in /proc/PID/autogroup, which a kernel without autogroups lacks. The kernel accepts only one
     change per 0.1 s, so a refused write is retried.
     """
-    for _ in polls(BOOST_TIMEOUT_S, PID_POLL_S):
-        try:
-            (proc / str(pid) / "autogroup").write_text(f"{BOOST_NICE}\n")
-        except BlockingIOError:
-            continue
-        except OSError:
-            return
-        else:
-            return
+    autogroup = proc / str(pid) / "autogroup"
+    with suppress(OSError):
+        retry_call(lambda: autogroup.write_text(f"{BOOST_NICE}\n"), (BlockingIOError,), BOOST_TIMEOUT_S, PID_POLL_S)
 
 
 def _read_pid(pid_file: Path) -> int:

@@ -13,10 +13,8 @@ Json = dict[str, Any]
 
 def snapshot_request(prefix: str, watcher_prefix: str) -> Json:
     """Return the request that reads all relevant keys at one revision."""
-    keys = ({"key": f"{prefix}leader"}, {"key": f"{prefix}sync"}, {"key": f"{prefix}config"})
-    folders = (f"{prefix}members/", watcher_prefix)
-    ranges = [{"key": encode_base64(key["key"])} for key in keys]
-    ranges += [_prefix_range(folder) for folder in folders]
+    ranges = [{"key": encode_base64(prefix + name)} for name in ("leader", "sync", "config")]
+    ranges += [_prefix_range(f"{prefix}members/"), _prefix_range(watcher_prefix)]
     return {"compare": [], "success": [{"request_range": key_range} for key_range in ranges]}
 
 
@@ -34,7 +32,8 @@ def watch_request(watcher_prefix: str, prefix: str) -> tuple[Json, ...]:
 
 def parse_snapshot(txn_response: Json, prefix: str, watcher_prefix: str) -> Snapshot:
     """Parse the response to `snapshot_request`. Raises KeyError or ValueError if it is malformed."""
-    leader, sync, config, members, watcher_pairs = (_pairs(response) for response in txn_response["responses"])
+    ranges = (response["response_range"].get("kvs", []) for response in txn_response["responses"])
+    leader, sync, config, members, watcher_pairs = ranges
     pairs_by_name = {decode_base64(pair["key"]).removeprefix(watcher_prefix): pair for pair in watcher_pairs}
     return Snapshot(
         leader=next((LeaderKey(decode_base64(pair["value"]), int(pair["mod_revision"])) for pair in leader), None),
@@ -45,11 +44,6 @@ def parse_snapshot(txn_response: Json, prefix: str, watcher_prefix: str) -> Snap
         promises=_parse_records(pairs_by_name, PROMISES),
         is_paused=any(_parse_object(pair).get("pause") is True for pair in config),
     )
-
-
-def _pairs(response: Json) -> list[Json]:
-    pairs: list[Json] = response["response_range"].get("kvs", [])
-    return pairs
 
 
 def _parse_object(pair: Json) -> Json:
@@ -110,9 +104,10 @@ def txn_request(txn: Txn, prefix: str, watcher_prefix: str, lease: str = "") -> 
     }
 
 
-def format_metrics(values: Iterable[tuple[str, str, str, float]]) -> str:
-    """Format (name, kind, help, value) tuples in Prometheus' text format."""
-    return "".join(
-        f"# HELP holdfast_watch_{name} {text}\n# TYPE holdfast_watch_{name} {kind}\nholdfast_watch_{name} {value:g}\n"
-        for name, kind, text, value in values
-    )
+def format_metrics(metrics: Iterable[tuple[str, str, float]]) -> str:
+    """Format (name, help, value) tuples in Prometheus' text format. A name that ends in _total is a counter."""
+    text = ""
+    for name, help_text, value in metrics:
+        metric, kind = f"holdfast_watch_{name}", "counter" if name.endswith("_total") else "gauge"
+        text += f"# HELP {metric} {help_text}\n# TYPE {metric} {kind}\n{metric} {value:g}\n"
+    return text

@@ -42,11 +42,9 @@ def load() -> tuple[Fence, float] | None:
     raises it again.
     """
     saved_fence = records.read_or(SavedFence, FENCE_FILE, None)
-    return (
-        (Fence(saved_fence.target, saved_fence.leader_revision, saved_fence.promise_revision), saved_fence.raised_at)
-        if saved_fence
-        else None
-    )
+    if saved_fence is None:
+        return None
+    return Fence(saved_fence.target, saved_fence.leader_revision, saved_fence.promise_revision), saved_fence.raised_at
 
 
 def save(fence: Fence, raised_at: float) -> None:
@@ -111,13 +109,8 @@ def find_processes(keyword: str) -> tuple[int, ...]:
     """Return the pids whose process title contains ``keyword``. Database processes show their job in the title."""
     pids = []
     for folder in Path("/proc").iterdir():
-        if folder.name.isdigit() and keyword.encode() in _read_title(folder):
-            pids.append(int(folder.name))
+        # The process may have exited since it was listed.
+        with suppress(OSError):
+            if folder.name.isdigit() and keyword.encode() in (folder / "cmdline").read_bytes():
+                pids.append(int(folder.name))
     return tuple(pid for pid in pids if pid != os.getpid())
-
-
-def _read_title(folder: Path) -> bytes:
-    try:
-        return (folder / "cmdline").read_bytes()
-    except OSError:
-        return b""

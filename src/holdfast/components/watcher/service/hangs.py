@@ -132,12 +132,8 @@ def guard_logins(local: LocalDatabase) -> None:
         if failures == 0:
             record_success(local, "login")
         elif failures >= MAX_LOGIN_FAILURES and local.pid == pid:
-            kill_database(
-                local,
-                pid,
-                "login",
-                f"has served none of {MAX_LOGIN_FAILURES} logins within {LOGIN_TIMEOUT_S:g} s each",
-            )
+            symptom = f"has served none of {MAX_LOGIN_FAILURES} logins within {LOGIN_TIMEOUT_S:g} s each"
+            kill_database(local, pid, "login", symptom)
 
 
 def completes_login(local: LocalDatabase) -> bool:
@@ -167,17 +163,14 @@ def kill_database(local: LocalDatabase, pid: int, check: str, symptom: str) -> b
         if previous_message != local.failing_checks[check][1]:
             local.log(local.failing_checks[check][1])
         return False
-    reason = f"the database (process {pid}) {symptom}: killing it, so that {_expected_outcome(local.role)}"
+    outcome = "a replica takes over" if local.role.is_leader else "it is restarted"
+    reason = f"the database (process {pid}) {symptom}: killing it, so that {outcome}"
     # Record it first: if this service dies halfway, the next process must not kill again at once.
     _record_kill(reason)
     local.kill_count += 1
     local.log(reason)
     local.log(killing.kill_with_children(pid, Path(local.settings.database.pid_file)))
     return True
-
-
-def _expected_outcome(role: DatabaseRole) -> str:
-    return "a replica takes over" if role.is_leader else "it is restarted"
 
 
 def _record_kill(reason: str) -> None:
@@ -213,18 +206,15 @@ def _can_write() -> bool:
 
 def hang_status(local: LocalDatabase) -> dict[str, Any]:
     """Return the status fields for a current hang and for the last kill."""
-    hang, previous_kill = next(iter(local.failing_checks.copy().values()), None), read_last_kill()
-    return {
-        "hang": {"since": _format_time(hang[0]), "why": hang[1]} if hang else None,
-        "killed": {
-            "at": previous_kill.killed_at,
-            "since": _format_time(previous_kill.killed_at),
-            "why": previous_kill.reason,
-        }
-        if previous_kill
-        else None,
-    }
+    status: dict[str, Any] = {"hang": None, "killed": None}
+    if hang := next(iter(local.failing_checks.copy().values()), None):
+        failing_since, message = hang
+        status["hang"] = {"since": format_time(failing_since), "why": message}
+    if last_kill := read_last_kill():
+        status["killed"] = {**records.dump(last_kill), "since": format_time(last_kill.killed_at)}
+    return status
 
 
-def _format_time(unix_time: float) -> str:
+def format_time(unix_time: float) -> str:
+    """Return a time as the status file shows it."""
     return datetime.fromtimestamp(unix_time, UTC).isoformat(timespec="seconds")

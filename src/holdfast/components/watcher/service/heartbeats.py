@@ -6,6 +6,7 @@ import socket
 import ssl
 import threading
 import time
+from contextlib import suppress
 
 from holdfast.host import peers
 
@@ -151,33 +152,25 @@ def _bind_socket(kind: socket.SocketKind, heartbeats: Heartbeats) -> socket.sock
 def _send(datagrams: socket.socket, heartbeats: Heartbeats) -> None:
     text = heartbeats.build_datagram().encode()
     for address in heartbeats.peers.values():
-        try:
+        # Without a route, or with a full buffer, the peer just sees a lost datagram.
+        with suppress(OSError):
             datagrams.sendto(text, (address, heartbeats.port))
-        except OSError:
-            # No route, or a full buffer: to the peer this is just a lost datagram.
-            continue
 
 
 def _receive(datagrams: socket.socket, names: dict[str, str], heartbeats: Heartbeats, is_late: bool) -> None:
     """Receive one datagram or, after a pause of this host, all queued ones, since they are all late."""
-    try:
+    with suppress(OSError):
         while True:
             text, (address, _) = datagrams.recvfrom(4096)
             if address in names:
                 heartbeats.record_datagram(names[address], text.decode("ascii", "replace"), is_late)
             if not is_late:
                 return
-    except OSError:
-        return
 
 
 def _answer_check(listener: socket.socket, is_isolated: bool) -> None:
-    try:
-        connection, _ = listener.accept()
-        with connection:
-            connection.send(b"alone\n" if is_isolated else b"alive\n")
-    except OSError:
-        return
+    with suppress(OSError), listener.accept()[0] as connection:
+        connection.send(b"alone\n" if is_isolated else b"alive\n")
 
 
 def check_silent_peers(heartbeats: Heartbeats) -> None:

@@ -41,22 +41,11 @@ def decide(this_host: HostIdentity, view: Snapshot, fence: Fence | None, observa
     if fence:
         return _decide_with_fence(this_host, view, fence, observations)
     if (promise := view.promises.get(this_host.name, MISSING_KEY)).leader_name:
-        if promise.leader_name not in this_host.hosts:
-            return _retract_or_unfence(
-                this_host,
-                Fence(promise.leader_name, promise.leader_revision),
-                promise,
-                f"{promise.leader_name} has left the database",
-                (),
-            )
+        target, revision = promise.leader_name, promise.leader_revision
+        if target not in this_host.hosts:
+            return _retract_or_unfence(this_host, Fence(target, revision), promise, f"{target} has left the database")
         # A promise without a fence means that the fence's state file was lost. The promise must still be kept.
-        return Decision(
-            "fence",
-            f"a promise to fence {promise.leader_name} stands without a fence",
-            None,
-            promise.leader_name,
-            promise.leader_revision,
-        )
+        return Decision("fence", f"a promise to fence {target} stands without a fence", None, target, revision)
     if view.leader is None:
         return Decision("rest", "there is no leader: the database runs its own election")
     if view.leader.name == this_host.name:
@@ -93,8 +82,7 @@ def _resign(this_host: HostIdentity, view: Snapshot, reason: str) -> Decision:
     answer = view.answers.get(this_host.name, MISSING_KEY)
     if answer.revision <= 0:
         return Decision("rest", f"the leader here {reason}: it is to be deposed")
-    key = f"our:{ANSWERS}{this_host.name}"
-    return Decision("resign", reason, Txn((Compare(key, answer.revision),), (), (key,)))
+    return Decision("resign", reason, _delete_key(f"our:{ANSWERS}{this_host.name}", answer.revision))
 
 
 def _is_stuck(this_host: HostIdentity, view: Snapshot, doubts: dict[str, WatcherKey]) -> bool:
@@ -116,12 +104,8 @@ def _decide_as_replica(this_host: HostIdentity, view: Snapshot, observations: Ob
     has_doubted = doubt.leader_name == leader.name and doubt.leader_revision == leader.revision
     if leader.name not in observations.silent_hosts:
         if doubt.leader_name:
-            key = f"our:{DOUBTS}{this_host.name}"
-            return Decision(
-                "withdraw",
-                f"{doubt.leader_name} is reachable again",
-                Txn((Compare(key, doubt.revision),), (), (key,)),
-            )
+            txn = _delete_key(f"our:{DOUBTS}{this_host.name}", doubt.revision)
+            return Decision("withdraw", f"{doubt.leader_name} is reachable again", txn)
         return Decision("rest", f"{leader.name} leads and is reachable")
     if reason := _reason_to_await_lease(this_host, view):
         return Decision("rest", reason)
@@ -202,7 +186,7 @@ def _decide_with_fence(this_host: HostIdentity, view: Snapshot, fence: Fence, ob
     if leader is None:
         return Decision("rest", f"the fence against {fence.target} stands: nobody leads yet")
     if reason := _reason_to_unfence(this_host, view, fence):
-        return _retract_or_unfence(this_host, fence, promise, reason, ())
+        return _retract_or_unfence(this_host, fence, promise, reason)
     return Decision("rest", f"the fence against {fence.target} stands until it is back as a replica of {leader.name}")
 
 
@@ -211,23 +195,18 @@ def _decide_before_deposing(
 ) -> Decision:
     leader_guard = Compare("db:leader", fence.leader_revision)
     if fence.target not in observations.silent_hosts:
-        return _retract_or_unfence(this_host, fence, promise, f"{fence.target} is reachable again", (leader_guard,))
+        return _retract_or_unfence(this_host, fence, promise, f"{fence.target} is reachable again", leader_guard)
     if observations.is_fence_expired:
         return _retract_or_unfence(
-            this_host, fence, promise, f"{fence.target} could not be deposed in time", (leader_guard,)
+            this_host, fence, promise, f"{fence.target} could not be deposed in time", leader_guard
         )
     if reason := _reason_to_await_lease(this_host, view) or _reason_to_wait(this_host, view, observations):
         return Decision("rest", reason)
     if (promise.leader_name, promise.leader_revision) == (fence.target, fence.leader_revision):
         return _depose(this_host, view)
     if not observations.is_fence_verified:
-        return Decision(
-            "fence",
-            f"the fence against {fence.target} is not verified yet",
-            None,
-            fence.target,
-            fence.leader_revision,
-        )
+        reason = f"the fence against {fence.target} is not verified yet"
+        return Decision("fence", reason, None, fence.target, fence.leader_revision)
     key = f"our:{PROMISES}{this_host.name}"
     promise_json = _encode_record(fence.target, fence.leader_revision)
     txn = Txn((leader_guard, Compare(key, promise.revision)), ((key, promise_json),))
@@ -305,7 +284,7 @@ def _reason_to_unfence(this_host: HostIdentity, view: Snapshot, fence: Fence) ->
 
 
 def _retract_or_unfence(
-    this_host: HostIdentity, fence: Fence, promise: WatcherKey, reason: str, guards: tuple[Compare, ...]
+    this_host: HostIdentity, fence: Fence, promise: WatcherKey, reason: str, *guards: Compare
 ) -> Decision:
     """Retract the promise, then lift the fence. Retracting also makes any in-flight promise request fail."""
     # If the key still has the revision at which a promise was requested, that request may yet arrive. The test is for
@@ -315,6 +294,11 @@ def _retract_or_unfence(
         txn = Txn((*guards, Compare(key, promise.revision)), ((key, _encode_record("", 0)),))
         return Decision("retract", f"{reason}: retracting the promise", txn)
     return Decision("unfence", f"{reason}: lifting the fence", None, fence.target, fence.leader_revision)
+
+
+def _delete_key(key: str, revision: int) -> Txn:
+    """Return the transaction that deletes a key, provided that it still has this revision."""
+    return Txn((Compare(key, revision),), deletes=(key,))
 
 
 def _encode_record(leader_name: str, leader_revision: int) -> str:

@@ -85,6 +85,6 @@ class WatcherSettings(NamedTuple):
     database: DatabaseSettings
 
 
-def table_name(purpose: str, service: str = STATE_DIR.name) -> str:
+def table_name(purpose: str) -> str:
     """Return the name of an nftables table. The unit file removes the table by the same name."""
-    return f"holdfast_{purpose}{service.removeprefix(DEFAULT_SERVICE).replace('-', '_')}"
+    return f"holdfast_{purpose}{STATE_DIR.name.removeprefix(DEFAULT_SERVICE).replace('-', '_')}"

@@ -5,7 +5,6 @@ import threading
 import time
 from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.host import files
@@ -15,7 +14,7 @@ from holdfast.host.errors import HostError
 from . import fencing
 from .dcs import Dcs
 from .dcs_json import format_metrics
-from .hangs import hang_status, kill_database, record_success
+from .hangs import format_time, hang_status, kill_database, record_success
 from .heartbeats import DOUBT_S, GONE_S, SUSPECT_S, Heartbeats
 from .local import LocalDatabase
 from .protocol import decide, determine_role
@@ -218,12 +217,7 @@ class Watcher:
 
     def _unfence(self, decision: Decision) -> None:
         fencing.lift()
-        if (
-            self.fence
-            and time.time() - self.fenced_since > FENCE_TIMEOUT_S
-            and self.view.leader
-            and self.view.leader.name == decision.target
-        ):
+        if self._is_fence_expired() and self.view.leader and self.view.leader.name == decision.target:
             self.backoff_until = time.monotonic() + BACKOFF_S
         self.fence, self.is_fence_verified, self.heartbeats.fenced_peer = None, False, ""
         self.log(decision.reason)
@@ -274,7 +268,7 @@ class Watcher:
             "fence": {
                 "against": fence.target,
                 "under": fence.leader_revision,
-                "since": datetime.fromtimestamp(self.fenced_since, UTC).isoformat(timespec="seconds"),
+                "since": format_time(self.fenced_since),
                 "owner": f"holdfast-watch on {self.this_host.name}",
                 "limit_s": FENCE_TIMEOUT_S,
                 "used": not (self.view.leader and self.view.leader.revision == fence.leader_revision),
@@ -283,36 +277,18 @@ class Watcher:
             else None,
         }
 
-    def _metrics(self) -> list[tuple[str, str, str, float]]:
-        action_counters = [
-            (f"{name}s_total", "counter", f"Number of {name} actions by this host.", count)
-            for name, count in self.action_counts.items()
-        ]
-        local = self.local
+    def _metrics(self) -> list[tuple[str, str, float]]:
+        local, heartbeats = self.local, self.heartbeats
+        counts = self.action_counts.items()
         return [
-            *action_counters,
-            ("fence", "gauge", "1 while this host fences an old leader.", float(self.fence is not None)),
-            ("silent_peers", "gauge", "Peers that give no sign of life.", len(self.heartbeats.silent_peers(DOUBT_S))),
-            (
-                "self_fenced",
-                "gauge",
-                "1 while clients of this host's database must wait.",
-                float(self.heartbeats.is_isolated),
-            ),
-            (
-                "self_fences_total",
-                "counter",
-                "Times clients of this host's database had to wait.",
-                self.self_fencing.block_count,
-            ),
-            ("stops_total", "counter", "Times this service itself was paused.", self.heartbeats.pause_count),
-            ("process_deaths_total", "counter", "Observed exits of the database's process.", local.death_count),
-            ("kills_total", "counter", "Databases killed: hung, or out of reach.", local.kill_count),
-            ("store_leader_moves_total", "counter", "Times the dcs's leader was moved away.", local.dcs_leader_moves),
-            (
-                "manager_turns_total",
-                "counter",
-                "Times the manager was redirected to its local dcs.",
-                local.manager_redirects,
-            ),
+            *((f"{action}s_total", f"Number of {action} actions by this host.", count) for action, count in counts),
+            ("fence", "1 while this host fences an old leader.", float(self.fence is not None)),
+            ("silent_peers", "Peers that give no sign of life.", len(heartbeats.silent_peers(DOUBT_S))),
+            ("self_fenced", "1 while clients of this host's database must wait.", float(heartbeats.is_isolated)),
+            ("self_fences_total", "Times that the database's clients had to wait.", self.self_fencing.block_count),
+            ("stops_total", "Times this service itself was paused.", heartbeats.pause_count),
+            ("process_deaths_total", "Observed exits of the database's process.", local.death_count),
+            ("kills_total", "Databases killed: hung, or out of reach.", local.kill_count),
+            ("store_leader_moves_total", "Times the dcs's leader was moved away.", local.dcs_leader_moves),
+            ("manager_turns_total", "Times the manager was redirected to its local dcs.", local.manager_redirects),
         ]
