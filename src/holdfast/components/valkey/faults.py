@@ -19,7 +19,8 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     sentinel = names_of(contexts[0].layer).sentinel if contexts else ""
 
     def majority_down(_targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-        return tuple(keep_down(host, sentinel) for host in _sentinel_majority(contexts))
+        voters = sentinel_hosts(contexts[0].spec, contexts[0].layer) if contexts else ()
+        return tuple(keep_down(host, sentinel) for host in voters[: len(voters) // 2 + 1])
 
     return (
         Fault(
@@ -41,8 +42,3 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             hold_s=10.0,
         ),
     )
-
-
-def _sentinel_majority(contexts: tuple[Context, ...]) -> tuple[str, ...]:
-    voters = sentinel_hosts(contexts[0].spec, contexts[0].layer) if contexts else ()
-    return voters[: len(voters) // 2 + 1]

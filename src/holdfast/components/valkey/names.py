@@ -68,37 +68,30 @@ class CacheNames:
 
 def names_of(layer: Layer) -> CacheNames:
     """Return the names of a cache layer."""
-    name = layer.name
-    if name in ("", layer.kind):
+    if layer.name in ("", layer.kind):
         return DEFAULT_NAMES
     port = FIRST_PORT + 2 * layer.name_hash(PORT_PAIRS)
+    return _derive_names(layer.name, port, sentinel_port=port + 1)
+
+
+def _derive_names(name: str, port: int, sentinel_port: int) -> CacheNames:
+    """Return the names of the cache with a custom ``name``, or those of the default cache if that is ""."""
+    # Instances of Debian's template units allow several servers on one host.
+    suffix, instance, subfolder = (f"-{name}", f"@{name}", f"/{name}") if name else ("", "", "")
     return CacheNames(
-        group=name,
+        group=name or "cache",
         port=port,
-        sentinel_port=port + 1,
-        # Instances of Debian's template units, which allow several servers on one host.
-        server=f"valkey-server@{name}.service",
-        sentinel=f"valkey-sentinel@{name}.service",
-        folder=f"/etc/valkey/{name}",
-        state=f"/var/lib/valkey-{name}",
-        settings_file=f"/etc/holdfast/cache-{name}.json",
-        probe_password=f"/etc/holdfast/cache-{name}-probe.env",
-        library=f"{LIBRARY}/cache-{name}",
-        secret_prefix=f"cache-{name}",
+        sentinel_port=sentinel_port,
+        server=f"valkey-server{instance}.service",
+        sentinel=f"valkey-sentinel{instance}.service",
+        folder=f"/etc/valkey{subfolder}",
+        state=f"/var/lib/valkey{suffix}",
+        settings_file=f"/etc/holdfast/cache{suffix}.json",
+        probe_password=f"/etc/holdfast/cache{suffix}-probe.env",
+        library=f"{LIBRARY}/cache{suffix}" if name else LIBRARY,
+        secret_prefix=f"cache{suffix}",
     )
 
 
 # The names of the layer that is simply called "cache".
-DEFAULT_NAMES = CacheNames(
-    group="cache",
-    port=6379,
-    sentinel_port=26379,
-    server="valkey-server.service",
-    sentinel="valkey-sentinel.service",
-    folder="/etc/valkey",
-    state="/var/lib/valkey",
-    settings_file="/etc/holdfast/cache.json",
-    probe_password="/etc/holdfast/cache-probe.env",  # noqa: S106 (its file)
-    library=LIBRARY,
-    secret_prefix="cache",  # noqa: S106 (part of a name)
-)
+DEFAULT_NAMES = _derive_names("", port=6379, sentinel_port=26379)

@@ -4,7 +4,7 @@ import grp
 import pwd
 import re
 import sys
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -112,6 +112,11 @@ class Cache:
             raise HostError(f"{address}:{port}: {answer or result.stderr.strip()}")
         return answer
 
+    @property
+    def other_servers(self) -> list[str]:
+        """The addresses of the servers on the other hosts."""
+        return [address for address in self.settings.servers if address != self.settings.local_address]
+
     def info(self, address: str) -> dict[str, str]:
         """Return the INFO fields of a server as a dictionary; an empty one when it does not answer."""
         try:
@@ -148,39 +153,37 @@ class Cache:
         """Return the primary with the highest known epoch, and a description of the evidence."""
         settings = self.settings
         other_sentinels = [address for address in settings.sentinels if address != settings.local_address]
-        live_answers = [
-            leadership for leadership in query_all(self.sentinel_leadership, other_sentinels) if leadership
-        ]
-        candidates = [
-            leadership
-            for leadership in (*live_answers, self.saved_leadership())
-            if leadership and leadership.primary in settings.servers
-        ]
-        if candidates:
-            newest = max(candidates)
-            return (
-                newest,
-                f"epoch {newest.epoch}, from {len(live_answers)} other sentinels and this host's saved state",
-            )
+        live_answers = query_all(self.sentinel_leadership, other_sentinels).values()
+        known_leaderships = filter(None, (*live_answers, self.saved_leadership()))
+        if candidates := [leadership for leadership in known_leaderships if leadership.primary in settings.servers]:
+            newest, sentinel_count = max(candidates), len(list(filter(None, live_answers)))
+            return newest, f"epoch {newest.epoch}, from {sentinel_count} other sentinels and this host's saved state"
         text = self.server_file.read_text(errors="replace") if self.server_file.exists() else ""
         replicaof_match = re.search(r"^replicaof (\S+) ", text, re.MULTILINE)
         if replicaof_match and replicaof_match.group(1) in settings.servers:
             return Leadership(0, replicaof_match.group(1)), "the last primary that this server followed"
         # A cache that had a single server has no sentinel yet, and that server need not be the first in the list.
-        server_infos = zip(settings.servers, query_all(self.info, settings.servers), strict=True)
-        if primaries := [address for address, answer in server_infos if answer.get("role") == "master"]:
-            return Leadership(0, primaries[0]), "it is already the primary"
+        if primary := self.find_running_primary(settings.servers):
+            return Leadership(0, primary), "it is already the primary"
         return Leadership(0, settings.servers[0]), "the first host, as no primary is known"
+
+    def find_running_primary(self, addresses: Sequence[str]) -> str:
+        """Return the first of these servers that reports the role of the primary; "" if none does."""
+        infos = query_all(self.info, addresses)
+        return next((address for address, info in infos.items() if info.get("role") == "master"), "")
 
     def write_file(self, path: Path, text: str) -> None:
         """Write a file atomically, accessible to the engine's user only."""
         files.replace(path, text, 0o600, pwd.getpwnam(USER).pw_uid, grp.getgrnam(USER).gr_gid)
 
 
-def query_all(function: Callable[[str], ResultT], addresses: Iterable[str]) -> list[ResultT]:
-    """Call ``function`` for all addresses in parallel, so that dead hosts cost only one timeout in total."""
+def query_all(function: Callable[[str], ResultT], addresses: Sequence[str]) -> dict[str, ResultT]:
+    """Call ``function`` for each address, and return the results by address.
+
+    The calls run in parallel, so that dead hosts cost only one timeout in total.
+    """
     with ThreadPoolExecutor(max_workers=8) as pool:
-        return list(pool.map(function, addresses))
+        return dict(zip(addresses, pool.map(function, addresses), strict=True))
 
 
 def read_cache(path: str) -> Cache:

@@ -53,16 +53,8 @@ def start(cache: Cache) -> None:
     if primary != settings.local_address or settings.servers == [settings.local_address]:
         # Quarantine damaged data only on a replica, which can copy it again, or on a single server. A primary with
         # replicas must not start empty, because they would be emptied too.
-        argv = (
-            settings.quarantine_program,
-            settings.server_unit,
-            USER,
-            settings.data_folder,
-            DAMAGE_PATTERN,
-            "",
-            "appendonlydir",
-        )
-        commands.run(argv, DATA_STALL, stdout=None, stderr=None)
+        arguments = (settings.server_unit, USER, settings.data_folder, DAMAGE_PATTERN, "", "appendonlydir")
+        commands.run((settings.quarantine_program, *arguments), DATA_STALL, stdout=None, stderr=None)
     lines = [f"include {settings.config_folder}/holdfast.conf", *read_saved_maxmemory(cache)]
     if primary != settings.local_address:
         lines.append(f"replicaof {primary} {settings.port}")
@@ -88,15 +80,14 @@ def require_empty_peers(cache: Cache) -> None:
 
     Raises HostError if another server has data or is the primary, or if half of all servers or more do not answer.
     """
-    peer_addresses = [address for address in cache.settings.servers if address != cache.settings.local_address]
-    silent_peers = peer_addresses
+    silent_peers = cache.other_servers
     for _ in polls(PEERS_TIMEOUT_S, interval_s=0.2):
-        answers = dict(zip(peer_addresses, query_all(cache.info, peer_addresses), strict=True))
+        answers = query_all(cache.info, cache.other_servers)
         for address, fields in answers.items():
             has_keys = fields.get("loading") == "1" or any(name.startswith("db") for name in fields)
             if has_keys or fields.get("role") == "master":
                 raise HostError(f"this server is empty and {address} is not: waiting for the sentinels to fail over")
-        silent_peers = [address for address in peer_addresses if not answers[address]]
+        silent_peers = [address for address in cache.other_servers if not answers[address]]
         if not silent_peers:
             return
     if 2 * len(silent_peers) >= len(cache.settings.servers):
@@ -118,24 +109,23 @@ def require_current_copy(cache: Cache) -> None:
     Its disk may have been reverted while all servers were off, when no sentinel could elect another primary. Raises
     HostError if a replica has later writes and no replica matches this server, or if no replica answers.
     """
-    peer_addresses = [address for address in cache.settings.servers if address != cache.settings.local_address]
     written_at = last_write_time(cache)
     # Of two servers, one must be able to start while the other is dead.
-    needs_answer = len(peer_addresses) > 1
+    needs_answer = len(cache.other_servers) > 1
     ahead_by_s: list[float] = []
     for _ in polls(PEERS_TIMEOUT_S if needs_answer else 0, interval_s=0.2):
-        answers = [fields for fields in query_all(cache.info, peer_addresses) if fields]
+        answers = [fields for fields in query_all(cache.info, cache.other_servers).values() if fields]
         if any(fields.get("role") == "master" for fields in answers):
             raise HostError("another server has been promoted meanwhile")
         ahead_by_s = [_seconds_ahead(fields, written_at) for fields in answers]
         if any(abs(difference_s) <= WRITE_TOLERANCE_S for difference_s in ahead_by_s):
             return
-        if len(answers) == len(peer_addresses):
+        if len(answers) == len(cache.other_servers):
             break
     if any(difference_s > 0 for difference_s in ahead_by_s):
         raise HostError("this server's data are older than a replica's: waiting for the sentinels to fail over")
     if needs_answer and not ahead_by_s:
-        raise HostError(f"{', '.join(peer_addresses)} may have newer data: start the cache there")
+        raise HostError(f"{', '.join(cache.other_servers)} may have newer data: start the cache there")
 
 
 def _seconds_ahead(replica: Mapping[str, str], written_at: int) -> float:
@@ -166,12 +156,9 @@ def await_copy(cache: Cache) -> None:
 
 def await_successor(cache: Cache, reason: str) -> tuple[str, str]:
     """Wait while the sentinels may be electing another primary. Return the primary to use, and the reason."""
-    peer_addresses = [address for address in cache.settings.servers if address != cache.settings.local_address]
     for _ in polls(ELECTION_TIMEOUT_S, interval_s=0.2):
-        answers = zip(peer_addresses, query_all(cache.info, peer_addresses), strict=True)
-        primaries = [address for address, answer in answers if answer.get("role") == "master"]
-        if primaries:
-            return primaries[0], "it is already the primary"
+        if primary := cache.find_running_primary(cache.other_servers):
+            return primary, "it is already the primary"
         if not is_being_replaced(cache):
             break
     return cache.settings.local_address, reason
@@ -179,8 +166,9 @@ def await_successor(cache: Cache, reason: str) -> tuple[str, str]:
 
 def is_being_replaced(cache: Cache) -> bool:
     """Return whether any sentinel considers the primary down or is failing it over."""
-    flags = [fields.get("flags", "") for fields in query_all(cache.sentinel_fields, cache.settings.sentinels)]
-    return any("down" in primary_flags or "failover" in primary_flags for primary_flags in flags)
+    answers = query_all(cache.sentinel_fields, cache.settings.sentinels).values()
+    flags = ",".join(fields.get("flags", "") for fields in answers)
+    return "down" in flags or "failover" in flags
 
 
 def reload(cache: Cache) -> None:

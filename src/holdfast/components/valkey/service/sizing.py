@@ -62,7 +62,7 @@ def resize(cache: Cache) -> None:
         return
     configure(cache, settings.local_address, "SET", TITLE_OPTION, f"{TITLE}{memory.total_mb()}")
     for _ in polls(FOREVER, POLL_S):
-        infos = dict(zip(settings.servers, query_all(cache.info, settings.servers), strict=True))
+        infos = query_all(cache.info, settings.servers)
         sizes_mb = {address: int(info["maxmemory"]) // MIB for address, info in infos.items() if "maxmemory" in info}
         totals_mb = {address: published_total_mb(cache, address) for address in sizes_mb}
         if all(totals_mb.get(address) for address in settings.servers):

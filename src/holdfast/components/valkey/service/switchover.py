@@ -2,6 +2,7 @@
 
 import re
 import sys
+from functools import partial
 
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import wait_until
@@ -26,12 +27,12 @@ def prefer_replica(cache: Cache, target: str) -> None:
     cache.ask(target, cache.settings.port, "operator", *command, timeout_s=ANSWER_TIMEOUT_S)
 
     def all_see_preference() -> bool:
-        return all(query_all(lambda sentinel: sees_preference(cache, sentinel, target), cache.settings.sentinels))
+        return all(query_all(partial(sees_preference, cache, target), cache.settings.sentinels).values())
 
     wait_until(f"all sentinels to see that {target} is preferred", all_see_preference, 15, POLL_S)
 
 
-def sees_preference(cache: Cache, sentinel: str, target: str) -> bool:
+def sees_preference(cache: Cache, target: str, sentinel: str) -> bool:
     """Return whether a sentinel has seen the new priority of ``target``. An unreachable one counts as True."""
     command = ("SENTINEL", "REPLICAS", cache.settings.group)
     try:
@@ -66,11 +67,8 @@ def switch_over(cache: Cache, target: str = "") -> None:
         cache.ask(target, port, "operator", "CONFIG", "SET", "replica-priority", "100", timeout_s=ANSWER_TIMEOUT_S)
 
     def sentinels_agree() -> bool:
-        return all(
-            leadership.primary != own_address
-            for leadership in query_all(cache.sentinel_leadership, cache.settings.sentinels)
-            if leadership
-        )
+        leaderships = query_all(cache.sentinel_leadership, cache.settings.sentinels).values()
+        return all(leadership.primary != own_address for leadership in leaderships if leadership)
 
     wait_until("all sentinels to agree on the new primary", sentinels_agree, 20, POLL_S)
     wait_until(
