@@ -17,8 +17,8 @@ from holdfast.components.keepalived.service.__main__ import (
     HolderState,
     is_edge_answering,
     is_local_address,
-    make_health_reporter,
     parse_holder_event,
+    report_edge_health,
     track_holder,
 )
 
@@ -114,12 +114,11 @@ def test_who_holds_is_written_down_at_first_and_with_every_word(tmp_path: Path) 
         written("1\n")
 
 
-def test_a_verdict_is_written_and_said_when_it_is_news(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_change_of_health_is_written_and_logged(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "front"
-    told = make_health_reporter(path, "well", "ill")
-    told(True)
-    assert (path.read_text(), capsys.readouterr().out) == ("0\n", "")
-    told(False)
-    assert (path.read_text(), capsys.readouterr().out) == ("1\n", "ill\n")
-    told(True)
-    assert (path.read_text(), capsys.readouterr().out) == ("0\n", "well\n")
+    report_edge_health(tmp_path, is_healthy=False)
+    assert path.read_text() == "1\n"
+    assert "does not answer" in capsys.readouterr().out
+    report_edge_health(tmp_path, is_healthy=True)
+    assert path.read_text() == "0\n"
+    assert "answers again" in capsys.readouterr().out

@@ -49,36 +49,25 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 
 def _block_adverts(context_by_host: dict[str, Context], targets: Targets) -> tuple[Injection, ...]:
-    return tuple(
-        _block_adverts_on(name, senders, name in targets.hosts)
-        for name in context_by_host
-        if (senders := _blocked_senders(context_by_host, targets, name))
-    )
-
-
-def _block_adverts_on(host: str, senders: tuple[str, ...], is_holder: bool) -> Injection:
-    rules = tuple(f"ip saddr {sender} ip protocol 112 counter drop" for sender in senders)
-    injection = drop_packets(host, "adverts", rules, ())
-    if not is_holder:
-        return injection
-    # Only the holder sends adverts, so its own filter may have nothing to drop.
-    evidence = tuple(replace(item, read=read_advert_filter) for item in injection.evidence)
-    return replace(injection, evidence=evidence)
+    injections = []
+    for host in context_by_host:
+        # A target drops the adverts of all other hosts, and any other host drops those of the targets.
+        is_target = host in targets.hosts
+        senders = (name for name in context_by_host if name != host and (is_target or name in targets.hosts))
+        addresses = (context_by_host[name].host.address for name in senders)
+        if rules := tuple(f"ip saddr {address} ip protocol 112 counter drop" for address in addresses):
+            injection = drop_packets(host, "adverts", rules, ())
+            if is_target:
+                # Only the holder sends adverts, so its own filter may have nothing to drop.
+                injection = replace(injection, evidence=(replace(injection.evidence[0], read=read_advert_filter),))
+            injections.append(injection)
+    return tuple(injections)
 
 
 def read_advert_filter(output: Output) -> str:
     """Report the dropped adverts. If there were none to drop, the existence of the rules is the evidence."""
     has_rules = output.exit_code == 0 and '"rule"' in output.stdout
     return read_dropped_packets(output) or ("no other host sends adverts" if has_rules else "")
-
-
-def _blocked_senders(context_by_host: dict[str, Context], targets: Targets, host: str) -> tuple[str, ...]:
-    """Return the addresses whose adverts ``host`` drops: all other hosts if it is a target, else the targets."""
-    return tuple(
-        context.host.address
-        for name, context in context_by_host.items()
-        if name != host and {name, host} & set(targets.hosts)
-    )
 
 
 def _block_announcements(context: Context) -> Injection:

@@ -24,6 +24,8 @@ from .peers import Peers, PeerSockets, open_advert_socket, poll_peers_forever
 # A killed server restarts within half a second, so two failed checks in a row indicate a longer failure.
 EDGE_CHECK_INTERVAL_S, EDGE_FALL, EDGE_RISE = 0.5, 2, 4
 EDGE_TIMEOUT_S = 1.0
+# The name of the file from which keepalived learns that the edge has failed.
+EDGE_FAILED_FILE = "front"
 # keepalived's state names. Its pipe also carries other events.
 HOLDER, OTHER_STATES = "MASTER", ("BACKUP", "FAULT", "STOP", "DELETED")
 ROUTES = Path("/proc/net/fib_trie")
@@ -110,16 +112,24 @@ def log_message(text: str) -> None:
     sys.stdout.flush()
 
 
-def check_forever(
-    check: Callable[[], bool], streak: HealthStreak, interval_s: float, report: Callable[[bool], None]
-) -> None:
-    """Run ``check`` forever; report the health state at the start and after every change."""
-    report(streak.is_healthy)
+def check_edge_forever(settings: VipWatchSettings) -> None:
+    """Check this host's edge at regular intervals, and report every change of its health."""
+    folder, streak = Path(settings.folder), HealthStreak(EDGE_FALL, EDGE_RISE)
+    write_flag(folder / EDGE_FAILED_FILE, False)
     while True:
         started_s = time.monotonic()
-        if streak.record(check()):
-            report(streak.is_healthy)
-        time.sleep(max(0.0, started_s + interval_s - time.monotonic()))
+        if streak.record(is_edge_answering(settings.port, settings.name, settings.path)):
+            report_edge_health(folder, streak.is_healthy)
+        time.sleep(max(0.0, started_s + EDGE_CHECK_INTERVAL_S - time.monotonic()))
+
+
+def report_edge_health(folder: Path, is_healthy: bool) -> None:
+    """Tell keepalived that this host's edge has failed or recovered, and log it."""
+    write_flag(folder / EDGE_FAILED_FILE, not is_healthy)
+    if is_healthy:
+        log_message("the edge of this host answers again")
+    else:
+        log_message(f"the edge of this host does not answer: {EDGE_FALL} requests in a row")
 
 
 class HolderState:
@@ -158,19 +168,6 @@ def track_holder(pipe: Path, holder_file: Path, holder_state: HolderState) -> No
                 write_flag(holder_file, held)
 
 
-def make_health_reporter(path: Path, recovery_message: str, failure_message: str) -> Callable[[bool], None]:
-    """Return a callback that writes the health state for keepalived (1: failed), and logs changes."""
-    past_reports: list[bool] = []
-
-    def report(healthy: bool) -> None:
-        write_flag(path, not healthy)
-        if past_reports or not healthy:
-            log_message(recovery_message if healthy else failure_message)
-        past_reports.append(healthy)
-
-    return report
-
-
 def report_yield(folder: Path, reason: str) -> None:
     """Tell keepalived whether this host must yield the address, and log it. It must if there is a ``reason``."""
     (folder / "why").write_text(f"{reason}\n" if reason else "")
@@ -205,16 +202,8 @@ def make_gateway(settings: VipWatchSettings) -> Gateway:
 
 def main(settings: VipWatchSettings) -> None:
     """Check the edge, query the other edge hosts and track the holder, forever."""
-    folder, port = Path(settings.folder), settings.port
-    report = make_health_reporter(
-        folder / "front",
-        "the edge of this host answers again",
-        f"the edge of this host does not answer: {EDGE_FALL} requests in a row",
-    )
-    check = partial(is_edge_answering, port, settings.name, settings.path)
-    start_vital_thread(
-        lambda: check_forever(check, HealthStreak(EDGE_FALL, EDGE_RISE), EDGE_CHECK_INTERVAL_S, report)
-    )
+    folder = Path(settings.folder)
+    start_vital_thread(lambda: check_edge_forever(settings))
     holder_file = folder / "holder"
     holder_state = HolderState(
         settings.vip, bool(settings.moved_within_s) and holder_file.exists() and holder_file.read_text() == "0\n"

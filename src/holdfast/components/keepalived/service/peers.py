@@ -66,13 +66,8 @@ class Peers:
         memory_s: float,
         gateway: Gateway,
     ) -> None:
-        self.own_name, self.peer_names, self.held_s, self.memory_s, self.gateway = (
-            own_name,
-            peer_names,
-            held_s,
-            memory_s,
-            gateway,
-        )
+        self.own_name, self.peer_names = own_name, peer_names
+        self.held_s, self.memory_s, self.gateway = held_s, memory_s, gateway
         self.situation, self.situation_since_s = Situation.HEARS, time.monotonic()
         # The times of the first and the latest advert, by holder.
         self.adverts: dict[str, tuple[float, float]] = {}
