@@ -101,54 +101,29 @@ def _fill_repository_disk(context: Context) -> Injection:
 
 
 def _hide_repository(context: Context) -> Injection:
-    evidence = Evidence(
-        ("stat", "--format=%F", REPOSITORY), expect_output("regular", f"{REPOSITORY} cannot be opened")
-    )
-    return Injection(
-        context.host.name,
-        (shell_argv(_HIDE_DIRECTORY, REPOSITORY),),
-        (shell_argv(_RESTORE_DIRECTORY, REPOSITORY),),
-        (evidence,),
-    )
+    read = expect_output("regular", f"{REPOSITORY} cannot be opened")
+    inject, heal = shell_argv(_HIDE_DIRECTORY, REPOSITORY), shell_argv(_RESTORE_DIRECTORY, REPOSITORY)
+    return Injection(context.host.name, (inject,), (heal,), (Evidence(("stat", "--format=%F", REPOSITORY), read),))
 
 
 def _set_wrong_password(context: Context) -> Injection:
     change_argv = ("sed", "-i", "s/^\\(repo[0-9]*-cipher-pass=\\).*/\\1wrong/", REPOSITORY_CONFIG)
-    evidence = Evidence(
-        _pgbackrest_argv(context, "info"),
-        expect_output("unable to load", "the backups cannot be decrypted with this password"),
-        15.0,
-    )
+    read = expect_output("unable to load", "the backups cannot be decrypted with this password")
+    evidence = Evidence(_pgbackrest_argv(context, "info"), read, timeout_s=15.0)
     return swap_file(context.host.name, REPOSITORY_CONFIG, (change_argv,), (), evidence)
 
 
 def _damage_backup(context: Context) -> Injection:
-    evidence = Evidence(
-        _pgbackrest_argv(context, "--output=text", "verify"),
-        expect_output("invalid", "verification finds the damage"),
-        60.0,
-    )
-    return Injection(
-        context.host.name,
-        (shell_argv(_DAMAGE_BACKUP, REPOSITORY),),
-        (shell_argv(_UNDO_DAMAGE, REPOSITORY),),
-        (evidence,),
-    )
+    read = expect_output("invalid", "verification finds the damage")
+    evidence = Evidence(_pgbackrest_argv(context, "--output=text", "verify"), read, timeout_s=60.0)
+    inject, heal = shell_argv(_DAMAGE_BACKUP, REPOSITORY), shell_argv(_UNDO_DAMAGE, REPOSITORY)
+    return Injection(context.host.name, (inject,), (heal,), (evidence,))
 
 
 def _pgbackrest_argv(context: Context, *arguments: str) -> Argv:
     """Return a pgbackrest command for this host's repository, run as the repository's owner."""
     database = context.bindings_of(WalTerms)[0]
-    owner = database.offer.terms.system_user
-    number = next(
-        repository.number
-        for repository in repositories(context.spec, context.layer)
-        if repository.host == context.host.name
-    )
-    base_argv = (
-        "pgbackrest",
-        f"--config={REPOSITORY_CONFIG}",
-        f"--stanza={database.server.component}",
-        f"--repo={number}",
-    )
-    return ("runuser", "-u", owner, "--", *base_argv, *arguments)
+    numbers = {repository.host: repository.number for repository in repositories(context.spec, context.layer)}
+    selection = (f"--stanza={database.server.component}", f"--repo={numbers[context.host.name]}")
+    as_owner = ("runuser", "-u", database.offer.terms.system_user, "--")
+    return (*as_owner, "pgbackrest", f"--config={REPOSITORY_CONFIG}", *selection, *arguments)

@@ -66,13 +66,6 @@ def _parse_backups(answer: dict[str, Any], location: str) -> BackupListing:
 
 
 def _parse_backup(answer: dict[str, Any]) -> Backup:
-    started_at, ended_at = answer["timestamp"]["start"], answer["timestamp"]["stop"]
-    stored_bytes = answer["info"]["repository"]["delta"]
-    return Backup(
-        answer["label"],
-        KINDS[answer["type"]],
-        from_unix_time(started_at),
-        from_unix_time(ended_at),
-        answer["info"]["size"],
-        stored_bytes,
-    )
+    started_at, ended_at = (from_unix_time(answer["timestamp"][key]) for key in ("start", "stop"))
+    size_bytes, stored_bytes = answer["info"]["size"], answer["info"]["repository"]["delta"]
+    return Backup(answer["label"], KINDS[answer["type"]], started_at, ended_at, size_bytes, stored_bytes)

@@ -33,18 +33,16 @@ def start_due(context: Context) -> tuple[str, ...] | None:
 
 def plan_restore_test(context: Context, requested_at: datetime) -> Task | None:
     """Return the task that runs a restore test on this host; None if the host has no database."""
-    return (
-        restore_test_task(context.member, (PROGRAM, "prove-now"), "the database", requested_at)
-        if local_databases(context)
-        else None
-    )
+    if not local_databases(context):
+        return None
+    return restore_test_task(context.member, (PROGRAM, "prove-now"), "the database", requested_at)
 
 
 def restore_part(
     context: Context, database: str, target: tuple[str, ...], part: tuple[str, ...], requested_at: datetime
 ) -> Task | None:
     """Return the task that restores one table or database; None if ``database`` does not run on this host."""
-    if not any(binding.server.component == database for binding in local_databases(context)):
+    if not _local_terms(context, database):
         return None
     argv = (PROGRAM, "give", database, *target, "--part", *part)
     return partial_restore_task(context.member, argv, part, database, f"given of {database}", requested_at)
@@ -54,10 +52,7 @@ def open_copy(
     context: Context, database: str, target: tuple[str, ...], requested_at: datetime
 ) -> InspectableCopy | None:
     """Return the task and client command of a restored copy; None if ``database`` does not run on this host."""
-    terms = next(
-        (binding.offer.terms for binding in local_databases(context) if binding.server.component == database), None
-    )
-    if terms is None:
+    if not (terms := _local_terms(context, database)):
         return None
     task = open_copy_task(
         context.member, (PROGRAM, "open", database, *target), database, f"copy of {database}", requested_at
@@ -68,5 +63,9 @@ def open_copy(
 
 def dump(context: Context, database: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
     """Return the command that dumps ``name`` from the backups; None if ``database`` does not run on this host."""
-    is_here = any(binding.server.component == database for binding in local_databases(context))
-    return (PROGRAM, "dump", database, *target, "--part", name) if is_here else None
+    return (PROGRAM, "dump", database, *target, "--part", name) if _local_terms(context, database) else None
+
+
+def _local_terms(context: Context, database: str) -> WalTerms | None:
+    bindings = local_databases(context)
+    return next((binding.offer.terms for binding in bindings if binding.server.component == database), None)

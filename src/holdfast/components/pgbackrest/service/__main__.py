@@ -66,14 +66,8 @@ def parse_arguments() -> argparse.Namespace:
         subparser.add_argument("target", nargs="+")
         subparser.add_argument("--timeline")
     partial_parser.add_argument("--part", nargs="+", required=True)
-    for subparser in (
-        restore_parser,
-        open_parser,
-        partial_parser,
-        subparsers.choices["list"],
-        subparsers.choices["timelines"],
-    ):
-        subparser.add_argument("--from", dest="folder", default="")
+    for verb in ("restore", "open", "give", "list", "timelines"):
+        subparsers.choices[verb].add_argument("--from", dest="folder", default="")
     for subparser in (restore_parser, open_parser, partial_parser):
         subparser.add_argument(
             "--lineage", default="", help="the lineage for the database's own program to check after recovery"

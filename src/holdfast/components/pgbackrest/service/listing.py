@@ -3,6 +3,7 @@
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
+from itertools import product
 from pathlib import Path
 from threading import Lock
 
@@ -65,11 +66,7 @@ class Listing:
 def list_repositories(thorough: bool = False, folder: str = "") -> list[Listing]:
     """List every repository, in parallel because an unreachable one is slow to fail."""
     config_path = config_for_site_folder(folder, DATABASE_CONFIG if DATABASE_CONFIG.exists() else REPOSITORY_CONFIG)
-    pairs = [
-        (stanza, repo_number)
-        for stanza in read_stanzas(config_path)
-        for repo_number in read_repo_numbers(config_path)
-    ]
+    pairs = list(product(read_stanzas(config_path), read_repo_numbers(config_path)))
     with ThreadPoolExecutor(max(len(pairs), 1)) as pool:
         return list(pool.map(lambda pair: list_repository(config_path, pair[0], pair[1], thorough), pairs))
 

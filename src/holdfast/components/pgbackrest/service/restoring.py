@@ -236,10 +236,8 @@ def system_id_of(stanza_info: Info) -> int | None:
 
 def archive_of(stanza_info: Info) -> Info | None:
     """Return the entry for the current database's WAL archive in a repository's `query_info`."""
-    return next(
-        (archive for archive in stanza_info["archive"] if archive["database"]["id"] == stanza_info["db"][-1]["id"]),
-        None,
-    )
+    archives = stanza_info["archive"]
+    return next((archive for archive in archives if archive["database"]["id"] == stanza_info["db"][-1]["id"]), None)
 
 
 def history_of(stanza: str, number: int, stanza_info: Info, timeline: int | None, path: Path) -> TimelineHistory:
@@ -295,17 +293,15 @@ def query_repositories(
     stanza: str, numbers: Sequence[int], path: Path = DATABASE_CONFIG
 ) -> tuple[dict[int, Info], list[str]]:
     """Return a database's `query_info` from each reachable repository, by number, and the errors of the others."""
-
-    def query(number: int) -> Info | str:
-        try:
-            return query_info(path, stanza, number)[0]
-        except HostError as error:
-            return f"{location_of(number)}: {error}"
-
     with ThreadPoolExecutor(len(numbers)) as pool:
-        answers = dict(zip(numbers, pool.map(query, numbers), strict=True))
-    infos = {number: answer for number, answer in answers.items() if not isinstance(answer, str)}
-    return infos, [answer for answer in answers.values() if isinstance(answer, str)]
+        futures = {number: pool.submit(query_info, path, stanza, number) for number in numbers}
+    infos, errors = {}, []
+    for number, future in futures.items():
+        try:
+            infos[number] = future.result()[0]
+        except HostError as error:
+            errors.append(f"{location_of(number)}: {error}")
+    return infos, errors
 
 
 def is_backed_up(data_dir: str, other_folder: str = "", *, require_all: bool = False) -> bool:
@@ -359,16 +355,10 @@ def timelines_in(data_dir: str, folder: str) -> list[int]:
     infos, errors = repositories_with_backups(stanza, path)
     if errors and not infos:
         raise HostError("; ".join(errors))
-    archive_folders = {
-        number: f"archive/{stanza}/{archive['id']}"
-        for number, stanza_info in infos.items()
-        if (archive := archive_of(stanza_info))
-    }
-    names = (
-        name
-        for number, archive_folder in archive_folders.items()
-        for name in list_folders(path, stanza, number, [archive_folder])
-    )
+    names: list[str] = []
+    for number, stanza_info in infos.items():
+        if archive := archive_of(stanza_info):
+            names += list_folders(path, stanza, number, [f"archive/{stanza}/{archive['id']}"])
     return sorted({int(name[:8], 16) for name in names if WAL_FOLDER.fullmatch(name)})
 
 
