@@ -305,7 +305,8 @@ def _web_configuration(context: Context) -> str:
 
 def _cache(context: Context, layer: Layer) -> Cache:
     bindings = tuple(binding for binding in context.bindings_of(CacheTerms) if binding.need.layer == layer.name)
-    checks = [_quote_check_exchange(*exchange) for binding in bindings[:1] for exchange in binding.offer.terms.checks]
+    exchanges = bindings[0].offer.terms.checks if bindings else ()
+    checks = [(_quote_for_haproxy(f"{request}\r\n"), _quote_for_haproxy(response)) for request, response in exchanges]
     suffix = "" if layer.name == layer.kind else f"-{layer.name}"
     return Cache(suffix, cache_port_of(layer), _servers(bindings), checks)
 
@@ -340,10 +341,6 @@ def sessions_per_host(max_sessions: int, host_count: int) -> int:
 
 def _servers(bindings: Iterable[Binding[Terms]]) -> list[Server]:
     return [Server(binding.host.name, binding.host.address, binding.offer.port) for binding in bindings]
-
-
-def _quote_check_exchange(send: str, expect: str) -> tuple[str, str]:
-    return _quote_for_haproxy(f"{send}\r\n"), _quote_for_haproxy(expect)
 
 
 def _quote_for_haproxy(text: str) -> str:

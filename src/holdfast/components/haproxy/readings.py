@@ -1,7 +1,6 @@
 """Turn the output of the router's probes into readings."""
 
 import csv
-import io
 from collections.abc import Collection, Sequence
 
 from holdfast.model.probes import Output, Reading, State
@@ -17,24 +16,21 @@ def read_haproxy(output: Output, multi_writer_backends: Collection[str] = ()) ->
     """
     if output.exit_code or not output.stdout.startswith("# pxname"):
         return Reading(State.DOWN, reason=output.no_answer_message)
-    backends = _parse_backends(output.stdout)
+    rows = list(csv.DictReader(output.stdout.removeprefix("# ").splitlines()))
+    backends = _parse_backends(rows)
     up_servers = {
         backend: sorted(name for name, is_up in servers.items() if is_up) for backend, servers in backends.items()
     }
-    servers_in_use = {
-        backend: servers[:1] if backend in multi_writer_backends else servers
-        for backend, servers in up_servers.items()
-    }
-    problems = "; ".join(
-        problem
-        for backend in up_servers
-        if (problem := _describe_problem(backend, servers_in_use[backend], len(backends[backend])))
-    )
+    problems = []
+    for backend, servers in up_servers.items():
+        servers_in_use = servers[:1] if backend in multi_writer_backends else servers
+        if problem := _describe_problem(backend, servers_in_use, len(backends[backend])):
+            problems.append(problem)
     facts = {_display_name(backend): ", ".join(servers) for backend, servers in up_servers.items()}
     # Not a fault of the balancer: the application's own probe reports the problem.
-    if unavailable_servers := _unavailable_web_servers(output.stdout):
+    if unavailable_servers := _unavailable_web_servers(rows):
         facts["out of use"] = unavailable_servers
-    return Reading(State.DEGRADED if problems else State.OK, reason=problems, facts=facts)
+    return Reading(State.DEGRADED if problems else State.OK, reason="; ".join(problems), facts=facts)
 
 
 def _display_name(backend: str) -> str:
@@ -43,15 +39,12 @@ def _display_name(backend: str) -> str:
     return layer if layer and kind == "cache_primary" else f"{layer} {_DISPLAY_NAMES[kind]}".strip()
 
 
-def _parse_backends(text: str) -> dict[str, dict[str, bool]]:
+def _parse_backends(rows: Sequence[dict[str, str]]) -> dict[str, dict[str, bool]]:
     """Return for each backend its servers, except backup servers, and whether each is up."""
     backends: dict[str, dict[str, bool]] = {}
-    for row in csv.DictReader(io.StringIO(text.removeprefix("# "))):
-        if (
-            row["pxname"].partition("-")[0] in _DISPLAY_NAMES
-            and row["svname"] not in ("FRONTEND", "BACKEND")
-            and row["bck"] == "0"
-        ):
+    for row in rows:
+        is_regular_server = row["svname"] not in ("FRONTEND", "BACKEND") and row["bck"] == "0"
+        if is_regular_server and row["pxname"].partition("-")[0] in _DISPLAY_NAMES:
             backends.setdefault(row["pxname"], {})[row["svname"]] = _is_up(row["status"])
     return backends
 
@@ -61,9 +54,8 @@ def _is_up(status: str) -> bool:
     return status.startswith(("UP", "no check"))
 
 
-def _unavailable_web_servers(text: str) -> str:
+def _unavailable_web_servers(rows: Sequence[dict[str, str]]) -> str:
     """Return the application servers that get no requests."""
-    rows = csv.DictReader(io.StringIO(text.removeprefix("# ")))
     return ", ".join(
         f"{row['pxname'].removeprefix('web_')} on {row['svname']}"
         for row in rows

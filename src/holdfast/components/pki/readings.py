@@ -24,23 +24,14 @@ def read_certificates(output: Output, authority: str, folder: str, unit: str) ->
     }
     limits = {path: WARN_AUTHORITY_DAYS if path == authority else CERTIFICATE_WARN_DAYS for path in days_left}
     path = min(days_left, key=lambda candidate: days_left[candidate] - limits[candidate])
+    facts = {"days_left": str(min(days_left.values()))}
+    if days_left[path] >= limits[path]:
+        return Reading(State.OK, facts=facts)
     name = path.removeprefix(f"{folder}/").removesuffix(".pem")
-    expiry_text = f"{name} expires in {days_left[path]} days" if days_left[path] >= 0 else f"{name} has expired"
-    remedy = "only apply renews it" if path == authority else _describe_renewal_failure(failure, unit)
-    separator = "; " if path == authority else ", and "
-    return Reading(
-        _expiry_state(days_left[path], limits[path]),
-        reason=f"{expiry_text}{separator}{remedy}" if days_left[path] < limits[path] else "",
-        facts={"days_left": str(min(days_left.values()))},
-    )
-
-
-def _expiry_state(days_left: int, limit: int) -> State:
-    if days_left < 0:
-        return State.DOWN
-    return State.DEGRADED if days_left < limit else State.OK
-
-
-def _describe_renewal_failure(failure: str, unit: str) -> str:
-    reason = f"could not renew it: {failure}" if failure else f"has not renewed it: see journalctl -u {unit}"
-    return f"the host {reason}; apply renews it as well"
+    reason = f"{name} expires in {days_left[path]} days" if days_left[path] >= 0 else f"{name} has expired"
+    if path == authority:
+        reason += "; only apply renews it"
+    else:
+        cause = f"could not renew it: {failure}" if failure else f"has not renewed it: see journalctl -u {unit}"
+        reason += f", and the host {cause}; apply renews it as well"
+    return Reading(State.DOWN if days_left[path] < 0 else State.DEGRADED, reason=reason, facts=facts)

@@ -20,31 +20,22 @@ SendRequest = Callable[[str, str, dict[str, Any]], Any]
 REQUEST_ERRORS = (*peers.PEER_ERRORS, KeyError)
 
 
-def find_successor(leader_id: str, other_urls: Sequence[str], send_request: SendRequest) -> tuple[str, str] | None:
-    """Return the URL and ID of the first voting member that follows this leader, or None."""
-    for url in other_urls:
-        try:
-            status = send_request(url, STATUS_PATH, {})
-            is_follower = status["leader"] == leader_id and not status.get("isLearner")
-            member_id = str(status["header"]["member_id"])
-        except REQUEST_ERRORS:
-            continue
-        if is_follower:
-            return url, member_id
-    return None
-
-
 def transfer_leadership(local_url: str, other_urls: Sequence[str], send_request: SendRequest) -> str:
     """Transfer the leadership if this member has it, and describe the outcome. Raises one of `REQUEST_ERRORS`."""
     status = send_request(local_url, STATUS_PATH, {})
     if status["leader"] != status["header"]["member_id"]:
         return "another member leads"
-    successor = find_successor(str(status["leader"]), other_urls, send_request)
-    if successor is None:
-        return "no other member can take over: an election will follow"
-    successor_url, successor_id = successor
-    send_request(local_url, TRANSFER_PATH, {"targetID": successor_id})
-    return f"leadership was transferred to {successor_url}"
+    for url in other_urls:
+        try:
+            other_status = send_request(url, STATUS_PATH, {})
+            is_voting_follower = other_status["leader"] == status["leader"] and not other_status.get("isLearner")
+            member_id = str(other_status["header"]["member_id"])
+        except REQUEST_ERRORS:
+            continue
+        if is_voting_follower:
+            send_request(local_url, TRANSFER_PATH, {"targetID": member_id})
+            return f"leadership was transferred to {url}"
+    return "no other member can take over: an election will follow"
 
 
 if __name__ == "__main__":

@@ -241,15 +241,8 @@ def follow() -> None:
     # No timeout, because a rotation may be interrupted indefinitely.
     for _ in waiting.polls(waiting.FOREVER, FOLLOW_INTERVAL_S):
         for key in addresses_by_new_key.keys() & _read_handshakes(settings).keys():
-            _wg_set(
-                settings,
-                "peer",
-                key,
-                "allowed-ips",
-                addresses_by_new_key.pop(key),
-                "persistent-keepalive",
-                str(KEEPALIVE_S),
-            )
+            address = addresses_by_new_key.pop(key)
+            _wg_set(settings, "peer", key, "allowed-ips", address, "persistent-keepalive", str(KEEPALIVE_S))
         if not addresses_by_new_key:
             return
 
