@@ -28,6 +28,7 @@ from holdfast.model.sql import WalTerms
 from holdfast.model.storage import BackupOptions, Repository, Sftp, offsite_folder_of, repositories
 from holdfast.model.templates import render
 from holdfast.model.terms import ArchiveTerms
+from holdfast.model.tls_files import tls_files
 
 PORT = 8432
 SERVER_UNIT, UPKEEP_UNIT, UPKEEP_TIMER = (
@@ -95,32 +96,14 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(LIBRARY),
         Directory(RUNTIME, owner=user, group=user, mode=0o700),
         File("/etc/tmpfiles.d/pgbackrest-tool.conf", f"d {RUNTIME} 0700 {user} {user} -\n"),
-        *_build_certificates(context.host.name, user),
+        # pgBackRest's server rereads these files on a reload, and its commands read them at each start.
+        *tls_files(TLS, context.host.name, "archive", owner=user, group=user, unit=SERVER_UNIT, modes=(0o600, 0o600)),
         *_build_configuration(context, databases, user),
         launcher_file("pgbackrest-tool", f"{PACKAGE} "),
         *program_parts(__package__, PACKAGE),
         *_build_units(context, user),
         *_build_restore_tests(context, databases, user),
     )
-
-
-def _build_certificates(host: str, user: str) -> Iterable[Part]:
-    # pgBackRest's server rereads these files on a reload, and its commands read them at each start.
-    for name, content in (
-        ("ca.crt", "pki/ca/archive.crt"),
-        ("host.crt", f"pki/archive/{host}.crt"),
-        ("host.key", f"pki/archive/{host}.key"),
-    ):
-        yield File(
-            f"{TLS}/{name}",
-            value_mark(content),
-            owner=user,
-            group=user,
-            mode=0o600,
-            unit=SERVER_UNIT,
-            effect=Effect.RELOAD,
-            sensitive=name == "host.key",
-        )
 
 
 def _build_configuration(context: Context, databases: tuple[Binding[WalTerms], ...], user: str) -> Iterable[Part]:

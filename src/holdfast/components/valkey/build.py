@@ -15,6 +15,7 @@ from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.task import Task, until_role_left
 from holdfast.model.templates import program_source, render
 from holdfast.model.terms import CacheTerms
+from holdfast.model.tls_files import tls_files
 
 USER = "valkey"
 CHECK_KEY = "holdfast:check"
@@ -206,20 +207,7 @@ def _private_file(path: str, template: str, unit: str, effect: Effect, **values:
 
 def _certificate_files(context: Context, folder: str, unit: str) -> tuple[Part, ...]:
     """Return a copy of the host's certificate for one unit, because a changed file can reload only one unit."""
-    name = f"pki/host/{context.host.name}"
-    contents = {"ca.crt": "pki/ca.crt", "host.crt": f"{name}.crt", "host.key": f"{name}.key"}
-    return tuple(
-        File(
-            f"{folder}/{file}",
-            value_mark(source),
-            group=USER,
-            mode=0o640,
-            unit=unit,
-            effect=Effect.RELOAD,
-            sensitive=file == "host.key",
-        )
-        for file, source in contents.items()
-    )
+    return tls_files(folder, context.host.name, "", owner="root", group=USER, unit=unit, modes=(0o640, 0o640))
 
 
 def data_folders(context: Context) -> tuple[str, ...]:
