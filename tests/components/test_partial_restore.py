@@ -32,7 +32,7 @@ def postgres_has(monkeypatch: pytest.MonkeyPatch, sent: list[str], *names: str) 
     def sql(data: Path, _database: str, text: str, *_: str, **values: str) -> str:
         if "to_regclass" in text:
             return "t" if values["name"] in names else "f"
-        if text.endswith(postgres.TABLES):
+        if text.endswith(postgres.TABLES_SQL):
             return "public,orders,public.orders"
         if data == LIVE and text and not text.startswith("\\pset"):
             sent.append(text)

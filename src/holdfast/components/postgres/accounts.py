@@ -20,20 +20,22 @@ def list_roles(context: Context) -> list[dict[str, object]]:
 
     While passwords are rotated, every role also has a stand-in: a second role that accepts the new password.
     """
-    secrets, owners = own_names(context).secret_prefix, list_accounts(context)
+    secret_prefix, owners = own_names(context).secret_prefix, list_accounts(context)
     has_several_applications = len(set(context.accounts)) > 1
-    limit = connection_limit(max_connections(PostgresOptions.of(context.layer))) if has_several_applications else -1
+    session_limit = (
+        connection_limit(max_connections(PostgresOptions.of(context.layer))) if has_several_applications else -1
+    )
     fields_by_role: dict[str, dict[str, object]] = {
         "replicator": {"attributes": "LOGIN REPLICATION"},
         "rewinder": {"attributes": "LOGIN"},
-        **{owner: {"attributes": "LOGIN", "connection_limit": limit} for owner in owners},
+        **{owner: {"attributes": "LOGIN", "connection_limit": session_limit} for owner in owners},
     }
     roles = []
     for name, fields in fields_by_role.items():
         database = {"database": name} if name in owners else {}
-        roles.append({"name": name, "password": value_mark(f"{secrets}/{name}"), **database, **fields})
+        roles.append({"name": name, "password": value_mark(f"{secret_prefix}/{name}"), **database, **fields})
         if context.spec.rotation.overlaps:
-            password = value_mark(new_value_name(f"{secrets}/{name}"))
+            password = value_mark(new_value_name(f"{secret_prefix}/{name}"))
             roles.append({"name": stand_in_role(name), "password": password, "acts_as": name, **fields})
     return roles
 

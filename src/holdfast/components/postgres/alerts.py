@@ -5,10 +5,10 @@ from holdfast.model.spec import Durability, Layer, Spec
 
 # For five minutes after its own restart, Prometheus keeps the last samples of a member that died meanwhile.
 # Multiplying by `up` turns those samples into 0.
-_ALIVE = "* on (job, host) up"
+_ONLY_IF_UP = "* on (job, host) up"
 WITHOUT_LEADER = Alert(
     "DatabaseWithoutLeader",
-    f"max by (job) (patroni_primary {_ALIVE}) == 0",
+    f"max by (job) (patroni_primary {_ONLY_IF_UP}) == 0",
     "{{ $labels.job }} has no leader: nobody can write",
     "holdfast status shows why no member is promoted",
     for_s=20,
@@ -16,7 +16,7 @@ WITHOUT_LEADER = Alert(
 )
 WITHOUT_STANDBY = Alert(
     "DatabaseWithoutStandby",
-    f"sum by (job) ((patroni_sync_standby + patroni_quorum_standby) {_ALIVE}) == 0",
+    f"sum by (job) ((patroni_sync_standby + patroni_quorum_standby) {_ONLY_IF_UP}) == 0",
     "no replica of {{ $labels.job }} is synchronous: losing one more server could lose commits",
     "bring back a host with a replica; holdfast status shows why it is not replicating",
     for_s=120,

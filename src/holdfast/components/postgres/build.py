@@ -1,4 +1,4 @@
-"""A database member's offers and needs, and its files, units and steps."""
+"""Declare the offers and needs of a database member, and build its files, units and steps."""
 
 import json
 from base64 import b64encode
@@ -116,38 +116,30 @@ def build(context: Context) -> tuple[Part, ...]:
 
 def _once_per_host(context: Context, *parts: Part) -> tuple[Part, ...]:
     """Return ``parts`` only for the first cluster on a host, so that the host gets them once."""
-    local_layers = [
-        (layer.name != layer.kind, layer.name)
-        for layer in context.spec.of_kind(context.layer.kind)
-        if layer.engine == context.layer.engine and context.host.name in layer.hosts
-    ]
-    return parts if context.layer.name == min(local_layers)[1] else ()
+    layers = context.spec.of_kind(context.layer.kind)
+    local_layers = (
+        layer for layer in layers if layer.engine == context.layer.engine and context.host.name in layer.hosts
+    )
+    # The layer that is named after its kind comes first, and the others follow in the order of their names.
+    first_layer = min(local_layers, key=lambda layer: (layer.name != layer.kind, layer.name))
+    return parts if context.layer.name == first_layer.name else ()
 
 
 def _verify_command(context: Context) -> tuple[str, ...]:
     names = own_names(context)
-    return (
-        names.script("check"),
-        "is-valid",
-        names.patroni_file,
-        api_url(context),
-        names.dynamic_file,
-        names.restart_file,
-    )
+    config_files = (names.dynamic_file, names.restart_file)
+    return (names.script("check"), "is-valid", names.patroni_file, api_url(context), *config_files)
 
 
 def _packages(context: Context) -> tuple[Package, ...]:
     names = own_names(context)
-    # Patroni only recommends its dcs client. Both are Python code, which the unit loads at startup.
+    # Debian's package of Patroni only recommends the dcs client. Both are Python code that the unit loads at startup,
+    # so an update of either restarts the unit.
     python_packages = (Package(name, names.unit) for name in ("patroni", _dcs_terms(context).client_package))
-    server = (f"postgresql-{names.version}", f"postgresql-client-{names.version}")
-    extensions = (
-        extension.package for extension in resolve_dependencies(PostgresOptions.of(context.layer).extensions)
-    )
-    return (
-        *python_packages,
-        *(Package(name) for name in dict.fromkeys((*server, *extensions, "python3", "curl", "jq"))),
-    )
+    extensions = resolve_dependencies(PostgresOptions.of(context.layer).extensions)
+    package_names = [f"postgresql-{names.version}", f"postgresql-client-{names.version}"]
+    package_names += [extension.package for extension in extensions]
+    return (*python_packages, *map(Package, dict.fromkeys((*package_names, "python3", "curl", "jq"))))
 
 
 def _rendered_file(path: str, template: str, *, early: bool = False, mode: int = 0o644, **values: object) -> File:
@@ -238,6 +230,10 @@ def _pre_promote_script(context: Context) -> File:
     The dcs gateway encodes keys and values in base64, so the script gets them in that form.
     """
     names = own_names(context)
+
+    def encode_key(name: str) -> str:
+        return b64encode(f"{NAMESPACE}{names.scope}/{name}".encode()).decode()
+
     return _rendered_file(
         names.script("leads"),
         "leads.sh.j2",
@@ -246,11 +242,8 @@ def _pre_promote_script(context: Context) -> File:
         dcs=_dcs_endpoints(context),
         gateway=_dcs_terms(context).gateway,
         in_charge=IN_CHARGE if context.spec.sites else "",
-        leader_key=b64encode(f"{NAMESPACE}{names.scope}/leader".encode()).decode(),
-        past_keys=[
-            b64encode(f"{NAMESPACE}{names.scope}/{key}".encode()).decode()
-            for key in ("status", "history", "restores")
-        ],
+        leader_key=encode_key("leader"),
+        past_keys=[encode_key(name) for name in ("status", "history", "restores")],
         has_peers=len(context.peers) > 1,
         own_name=b64encode(context.host.name.encode()).decode(),
     )
@@ -315,7 +308,7 @@ def _render_patroni_config(context: Context, shared_config: dict[str, Any]) -> s
         },
         initdb=INITDB,
         archive=_archive_terms(context),
-        first=shared_config | {"synchronous_mode": bool(shared_config["synchronous_mode"])},
+        bootstrap_config=shared_config | {"synchronous_mode": bool(shared_config["synchronous_mode"])},
         # While the passwords of the roles themselves change, members log in as their stand-ins.
         user=stand_in_role if context.spec.rotation is Phase.SWITCH else str,
         stand_in=stand_in_role,
@@ -351,7 +344,7 @@ def _dcs_endpoints(context: Context) -> tuple[str, ...]:
 
 
 def _client_addresses(context: Context) -> list[str]:
-    """Return the addresses applications connect from: hosts with a flow to the port, and this host itself."""
+    """Return the addresses of this host, and of all hosts that the firewall lets connect to the database."""
     port = own_names(context).port
     hosts = {flow.source for flow in context.flows if flow.port == port and flow.source}
     return sorted({context.host.address, *(context.spec.host(name).address for name in hosts)})
@@ -371,8 +364,7 @@ def _extension_parts(context: Context) -> tuple[Part, ...]:
         }
         for extension in resolve_dependencies(options.extensions)
     ]
-    file, tool = f"{names.config_dir}/extensions.json", names.program("extensions")
-    step = Step(
-        f"extensions{step_name_suffix(context)}", (*tool, "apply", file), (*tool, "check", file), timeout_s=900.0
-    )
+    file, program = f"{names.config_dir}/extensions.json", names.program("extensions")
+    step_name = f"extensions{step_name_suffix(context)}"
+    step = Step(step_name, (*program, "apply", file), (*program, "check", file), timeout_s=900.0)
     return (File(file, _to_json(extensions)), step) if extensions else ()

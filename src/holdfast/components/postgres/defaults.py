@@ -10,10 +10,10 @@ from holdfast.model.parts import escape_marks
 from holdfast.model.spec import Durability
 from holdfast.model.terms import ArchiveTerms
 
-# Patroni's minimum ttl is 20. With loop_wait 1, a killed postgres is detected within a second, and commits resume a
-# second after a promotion. With retry_timeout 5, the dcs can hold an election (1 to 2 s, twice that on a split vote)
-# without the leader stepping down. A leader that is cut off still stops writing loop_wait + retry_timeout = 6 s
-# after the cut, long before its key expires at 19 s and another member may lead.
+# The ttl is Patroni's minimum. With a loop_wait of 1 s, Patroni detects a killed server within a second, and commits
+# resume a second after a promotion. A retry_timeout of 5 s lets the dcs hold an election (1 to 2 s, or twice that on
+# a split vote) without the database's leader stepping down. A leader that is cut off stops writing after loop_wait +
+# retry_timeout = 6 s. Its key expires after 19 s at the earliest, and only then can another member lead.
 TTL_S, LOOP_WAIT_S, RETRY_TIMEOUT_S = 20, 1, 5
 
 # A new leader starts a new WAL segment (see templates/promoted.sh.j2), and its first commit waits until the rest of
@@ -47,15 +47,15 @@ _PARAMETERS: Mapping[str, str] = {
     "ssl_min_protocol_version": "TLSv1.2",
     "password_encryption": "scram-sha-256",
     "max_connections": "200",
-    # Dead peers: a client's host that vanished frees its session and locks within about 15 s.
+    # If a client's host vanishes, its sessions and their locks are freed within about 15 s.
     "tcp_keepalives_idle": "5",
     "tcp_keepalives_interval": "3",
     "tcp_keepalives_count": "3",
     "tcp_user_timeout": "10s",
     "client_connection_check_interval": "5s",
-    # Replication: a dead link is detected in 5 s instead of 60. A replica retries an unreachable leader after 1 s
-    # instead of 5, but no sooner: each retry starts a process (27 ms of CPU time) just when an election is running,
-    # which at 0.1 s takes a quarter of a core on every replica. A new leader is contacted at once in any case.
+    # A dead replication link is detected in 5 s instead of 60. A replica retries an unreachable leader after 1 s
+    # instead of 5. A shorter interval would slow elections down: each retry starts a process (27 ms of CPU time), so
+    # an interval of 0.1 s would take a quarter of a core. A new leader is contacted at once in any case.
     "wal_level": "replica",
     "hot_standby": "on",
     "wal_sender_timeout": "5s",
@@ -135,14 +135,14 @@ def dynamic_configuration(
 
 
 def _merge_parameters(
-    options: PostgresOptions, host_count: int, tls: str, archive: ArchiveTerms | None
+    options: PostgresOptions, host_count: int, tls_dir: str, archive: ArchiveTerms | None
 ) -> dict[str, str]:
     """Merge the user's parameters over the defaults. Names are lowercased, as they are case-insensitive."""
     per_host_limits = dict.fromkeys(PER_HOST_PARAMETERS, str(max(16, 2 * host_count)))
     user_parameters = {
         name.lower(): escape_marks(format_value(name, value)) for name, value in options.parameters.items()
     }
-    certificate = {"ssl_cert_file": f"{tls}/host.crt", "ssl_key_file": f"{tls}/host.key"}
+    certificate = {"ssl_cert_file": f"{tls_dir}/host.crt", "ssl_key_file": f"{tls_dir}/host.key"}
     # A partly filled segment is archived after 30 s, which bounds the data loss if all servers are lost.
     archive_parameters = (
         {"archive_mode": "on", "archive_command": archive.push, "archive_timeout": "30s"} if archive else {}
@@ -160,8 +160,8 @@ def _merge_parameters(
 
 def list_measured_parameters(options: PostgresOptions) -> list[str]:
     """Return the parameters that each member sizes from its disk and memory, except those set in the cluster file."""
-    configured = {name.lower() for name in options.parameters}
-    return [name for name in _SIZED_PER_MEMBER if name not in configured]
+    configured_names = {name.lower() for name in options.parameters}
+    return [name for name in _SIZED_PER_MEMBER if name not in configured_names]
 
 
 def max_connections(options: PostgresOptions) -> int:

@@ -11,18 +11,20 @@ _CREATE = re.compile(
 )
 _FILLED_RELATION = re.compile(rb"(?:COPY |INSERT INTO |SELECT pg_catalog\.setval\(')([^\s']+)")
 
-# pg_cron can exist in only one database, so a trial database lacks it. A real import skips its tables too.
+# pg_cron can exist in only one database, so a load into a trial database skips the extension and its tables.
 CRON_OBJECTS = {"pg_cron", "cron.job", "cron.jobid_seq", "cron.job_run_details", "cron.runid_seq"}
 # The name and schema of every extension.
-EXTENSION_SCHEMAS_QUERY = (
-    "SELECT extname, nspname FROM pg_extension JOIN pg_namespace AS place ON place.oid = extnamespace"
-)
+EXTENSION_SCHEMAS_QUERY = """
+SELECT extname, nspname FROM pg_extension JOIN pg_namespace ON pg_namespace.oid = extnamespace
+"""
 # The application's own extensions. Those that a superuser's extension requires are left out, because dropping them
 # would drop that extension too.
 REPLACEABLE_EXTENSIONS_QUERY = """
-SELECT extname FROM pg_extension AS own WHERE pg_has_role(extowner, 'USAGE') AND extname <> 'plpgsql' AND NOT EXISTS (
+SELECT extname FROM pg_extension AS candidate WHERE pg_has_role(extowner, 'USAGE') AND extname <> 'plpgsql'
+AND NOT EXISTS (
     SELECT FROM pg_depend JOIN pg_extension AS other ON classid = other.tableoid AND objid = other.oid
-    WHERE refclassid = own.tableoid AND refobjid = own.oid AND NOT pg_has_role(other.extowner, 'USAGE')) ORDER BY 1
+    WHERE refclassid = candidate.tableoid AND refobjid = candidate.oid AND NOT pg_has_role(other.extowner, 'USAGE'))
+ORDER BY 1
 """
 # The schemas that cannot be dropped without dropping an extension.
 EXTENSION_OWNED_SCHEMAS_QUERY = """
@@ -34,19 +36,21 @@ UNION SELECT objid FROM pg_depend WHERE classid = 'pg_namespace'::regclass AND d
 CLEAR_SCHEMAS_QUERY = f"""
 SELECT format('DROP %s IF EXISTS %s CASCADE', CASE WHEN classid = 'pg_proc'::regclass THEN 'routine'
     WHEN classid = 'pg_type'::regclass THEN 'type' ELSE replace(type, ' object', '') END, identity)
-FROM pg_depend AS one JOIN pg_namespace AS place ON refclassid = place.tableoid AND refobjid = place.oid,
+FROM pg_depend AS dependency
+JOIN pg_namespace AS namespace ON refclassid = namespace.tableoid AND refobjid = namespace.oid,
     pg_identify_object(classid, objid, 0)
-WHERE place.oid IN ({EXTENSION_OWNED_SCHEMAS_QUERY}) AND pg_has_role(nspowner, 'USAGE') \
-AND nspname <> 'holdfast' AND deptype = 'n'
-    AND type <> 'extension' AND NOT EXISTS (SELECT FROM pg_depend
-        WHERE classid = one.classid AND objid = one.objid AND objsubid = 0 AND deptype IN ('e', 'i')) ORDER BY objid
+WHERE namespace.oid IN ({EXTENSION_OWNED_SCHEMAS_QUERY}) AND pg_has_role(nspowner, 'USAGE') AND nspname <> 'holdfast'
+    AND deptype = 'n' AND type <> 'extension' AND NOT EXISTS (SELECT FROM pg_depend
+        WHERE classid = dependency.classid AND objid = dependency.objid AND objsubid = 0 AND deptype IN ('e', 'i'))
+ORDER BY objid
 """  # noqa: S608
 # Extensions' tables and sequences whose rows appear in dumps, such as spatial_ref_sys. Columns: the name, the filter
 # for the dumped rows, whether the application may write to it, and whether it is a table.
 CONFIG_TABLES_QUERY = """
-SELECT format('%I.%I', nspname, relname), own_rows, has_table_privilege(one.oid, 'UPDATE'), relkind = 'r'
-FROM pg_extension, unnest(extconfig, extcondition) AS settings (number, own_rows)
-JOIN pg_class AS one ON one.oid = number JOIN pg_namespace AS place ON place.oid = relnamespace ORDER BY one.oid DESC
+SELECT format('%I.%I', nspname, relname), row_filter, has_table_privilege(pg_class.oid, 'UPDATE'), relkind = 'r'
+FROM pg_extension, unnest(extconfig, extcondition) AS config (table_oid, row_filter)
+JOIN pg_class ON pg_class.oid = table_oid JOIN pg_namespace ON pg_namespace.oid = relnamespace
+ORDER BY pg_class.oid DESC
 """
 
 

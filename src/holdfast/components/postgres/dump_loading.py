@@ -41,10 +41,10 @@ SET lock_timeout = 0; SET search_path = public; BEGIN
 _HOLDFAST_SCHEMA = "holdfast"
 _IS_USER_SCHEMA = f"nspname !~ '^pg_' AND nspname NOT IN ('information_schema', '{_HOLDFAST_SCHEMA}')"
 _TABLES = f"""
-SELECT format('%I.%I', nspname, relname) FROM pg_catalog.pg_class AS one
-JOIN pg_catalog.pg_namespace AS place ON place.oid = relnamespace
+SELECT format('%I.%I', nspname, relname) FROM pg_catalog.pg_class
+JOIN pg_catalog.pg_namespace ON pg_namespace.oid = relnamespace
 WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND {_IS_USER_SCHEMA} AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend
-    WHERE classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND objid = one.oid AND deptype = 'e') ORDER BY 1
+    WHERE classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND objid = pg_class.oid AND deptype = 'e') ORDER BY 1
 """  # noqa: S608
 _SCHEMAS = (
     "SELECT nspname FROM pg_catalog.pg_namespace "  # noqa: S608
@@ -69,14 +69,13 @@ def is_postgres_dump(head: bytes) -> bool:
 
 def read_contents(chunks: Iterable[bytes]) -> DumpContents:
     """Scan a dump and return a summary of its contents. Raises DumpError."""
-    translation = DumpTranslator()
-    for statement in translation.translate(chunks):
+    translator = DumpTranslator()
+    for statement in translator.translate(chunks):
         for _ in statement.rows or ():
             pass
-    translation.contents.record_change(
-        "text is sorted by code point (Z before a) unless it has a collation", "C.UTF-8"
-    )
-    return translation.contents
+    sort_order_note = "text is sorted by code point (Z before a) unless it has a collation"
+    translator.contents.record_change(sort_order_note, "C.UTF-8")
+    return translator.contents
 
 
 def list_tables(_database: str) -> SqlScript[tuple[str, ...]]:
@@ -142,9 +141,8 @@ def load_dump(chunks: Iterable[bytes], database: str, replace: bool) -> SqlScrip
         raise DumpError("\n".join((reason, *(f"refused before: {refusal}" for refusal in refusals)))) from None
     for extension in dropped_extensions:
         # The cluster file may list an extension that the dump lacks.
-        create_sql = (
-            f"SET search_path = public; CREATE EXTENSION IF NOT EXISTS {_quote_identifier(extension)} CASCADE"
-        )
+        quoted_name = _quote_identifier(extension)
+        create_sql = f"SET search_path = public; CREATE EXTENSION IF NOT EXISTS {quoted_name} CASCADE"
         yield from _try_statement(Statement(create_sql.encode(), 0), extension_schemas)
     return _commit_load(former_schemas, refusals)
 
@@ -182,7 +180,7 @@ def _try_statement(statement: Statement, extension_schemas: Mapping[str, str]) -
         return remedy if parse_created_extension(statement.text)[0] in extension_schemas else ""
     message = _WRAPPER_CONTEXT.sub("", answer.message)
     if remedy:
-        # The server's hints are for superusers.
+        # Only the first line is kept, because the hints that follow it are meant for superusers.
         return f"{message.splitlines()[0]}: {remedy}"
     return "" if leading_keywords(statement.text).startswith(("SET", "COMMENT")) else message
 
@@ -208,7 +206,7 @@ def _drop_extensions() -> SqlScript[tuple[str, ...]]:
 
 
 def _set_schemas_aside() -> SqlScript[tuple[str, ...]]:
-    """Rename all schemas and return their former names, which other sessions see until the commit."""
+    """Rename all schemas, and return their former names. Other sessions still see those names until the commit."""
     # The schema of a remaining extension must keep its name, so it is emptied instead. Sessions that use it are
     # blocked until the load ends.
     for (statement,) in (yield from _fetch_rows(CLEAR_SCHEMAS_QUERY)):
@@ -218,9 +216,8 @@ def _set_schemas_aside() -> SqlScript[tuple[str, ...]]:
             yield _query(f"DELETE FROM {table} {row_filter}")  # noqa: S608
     schemas = yield from _fetch_names(_SCHEMAS)
     for schema in schemas:
-        yield _query(
-            f"ALTER SCHEMA {_quote_identifier(schema)} RENAME TO {_quote_identifier(schema + _FORMER_SUFFIX)}"
-        )
+        new_name = _quote_identifier(schema + _FORMER_SUFFIX)
+        yield _query(f"ALTER SCHEMA {_quote_identifier(schema)} RENAME TO {new_name}")
     yield _query("CREATE SCHEMA IF NOT EXISTS public")
     yield _query("GRANT USAGE ON SCHEMA public TO PUBLIC")
     return schemas

@@ -26,7 +26,7 @@ _SEARCH_PATH = re.compile(rb"SET\s+search_path\s*(?:=|TO)\s*" + _QUALIFIED_NAME,
 _CONNECT = re.compile(rb"\\c(?:onnect)?\s+(?:-\S+\s+)*(\S.*)")
 # The psql meta-commands that pg_dump writes. Any other is not part of a dump.
 _HARMLESS_COMMANDS = (b"\\restrict", b"\\unrestrict", b"\\encoding")
-# The first and the last comment of a dump. Those of pg_dumpall enclose those of pg_dump.
+# The comments with which a dump begins and ends. In the output of pg_dumpall, such pairs are nested.
 _MARKER = re.compile(rb"-- PostgreSQL database (?:cluster )?dump(?P<end> complete)?")
 
 # Statements that are left out, each with the description that the user sees. Privileges are not imported, because the
@@ -162,9 +162,9 @@ class DumpTranslator:
 def as_text(chunks: Iterable[bytes]) -> Iterable[bytes]:
     """Return a dump as text, whichever format it has."""
     iterator = iter(chunks)
-    first = next(iterator, b"")
-    all_chunks = chain((first,), iterator)
-    return archive_to_text(all_chunks) if first.startswith(MAGIC) else all_chunks
+    first_chunk = next(iterator, b"")
+    all_chunks = chain((first_chunk,), iterator)
+    return archive_to_text(all_chunks) if first_chunk.startswith(MAGIC) else all_chunks
 
 
 def _decode(text: bytes) -> str:

@@ -17,7 +17,7 @@ _DOLLAR_TAG = re.compile(rb"\$(?:[A-Za-z_]\w*)?\$")
 _COPY_FROM_STDIN = re.compile(rb"COPY\b.*\bFROM\s+stdin\b", re.IGNORECASE | re.DOTALL)
 _ATOMIC = re.compile(rb"\bBEGIN\s+ATOMIC\b", re.IGNORECASE)
 _RULE = re.compile(rb"CREATE\s+(?:OR\s+REPLACE\s+)?RULE\b", re.IGNORECASE)
-# The lookahead that is needed to recognise the tag of a dollar quote.
+# The number of bytes that must be read ahead to recognise the tag of a dollar quote.
 _TAG_BYTES = 64
 
 

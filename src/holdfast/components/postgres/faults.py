@@ -45,9 +45,9 @@ _OLDEST_BACKEND = """select pid from pg_stat_activity where backend_type = 'clie
 _EXHAUST_SESSIONS = """
 import sys, time, psycopg2
 connect = lambda: psycopg2.connect(sys.argv[1], dbname="postgres", application_name="holdfast-drill")
-first = connect()
-first.autocommit = True
-cursor = first.cursor()
+control_session = connect()
+control_session.autocommit = True
+cursor = control_session.cursor()
 cursor.execute("select current_setting('max_connections')::int"
                " - current_setting('superuser_reserved_connections')::int"
                " - current_setting('reserved_connections')::int")
@@ -134,7 +134,7 @@ MILESTONES = (
     # The leader key has expired and this member queries the others' positions, or its own server has crashed.
     Milestone("detect", "", r"Got response from \S+ https?://|Primary crashed"),
     Milestone("elect", "", r"promoted self to leader by acquiring session lock"),
-    # A starting replica logs "read-only connections" instead.
+    # This does not match a starting replica, which is "ready to accept read-only connections".
     Milestone("promote", "", r"database system is ready to accept connections"),
 )
 
@@ -209,7 +209,7 @@ def _fails_over_early(by_host: dict[str, Context]) -> bool:
 
 def _postmaster_kill(context: Context) -> Injection:
     inject = shell_argv(_SIGNAL_POSTMASTER, "KILL", own_names(context).data, "1")
-    # Its children notice the loss, and Patroni logs it.
+    # The postmaster's children notice its death, and Patroni logs it.
     return Injection(
         context.host.name, (inject,), (), (Evidence(recent_journal_command(own_names(context).unit), read_crash),)
     )
@@ -228,10 +228,8 @@ def read_crash(output: Output) -> str:
 
 def _backend_kill(context: Context) -> Injection:
     inject = shell_argv(_KILL_BACKEND, *_psql_command(context, _OLDEST_BACKEND))
-    evidence = Evidence(
-        recent_journal_command(own_names(context).unit),
-        expect_output("was terminated by signal 9", "a session was terminated by signal 9"),
-    )
+    read_kill = expect_output("was terminated by signal 9", "a session was terminated by signal 9")
+    evidence = Evidence(recent_journal_command(own_names(context).unit), read_kill)
     return Injection(context.host.name, (inject,), (), (evidence,))
 
 
@@ -275,18 +273,17 @@ def _exhaust_sessions(context: Context) -> Injection:
 
 def read_sessions(output: Output) -> str:
     """Return evidence if the drill's sessions take at least half of `max_connections`, or ""."""
-    used, _, limit = output.stdout.strip().partition(" of ")
-    is_exhausted = output.exit_code == 0 and used.isdigit() and limit.isdigit() and 10 * int(used) >= 5 * int(limit)
-    return f"{used} of {limit} connections are idle sessions of the drill" if is_exhausted else ""
+    session_count, _, limit = output.stdout.strip().partition(" of ")
+    is_exhausted = (
+        output.exit_code == 0 and session_count.isdigit() and limit.isdigit() and 2 * int(session_count) >= int(limit)
+    )
+    return f"{session_count} of {limit} connections are idle sessions of the drill" if is_exhausted else ""
 
 
 def _make_slot(context: Context) -> Injection:
-    evidence = Evidence(
-        shell_argv(_SHOW_WITH_JOURNAL, own_names(context).unit, *_psql_command(context, _SHOW_SLOT)), read_slot
-    )
-    return Injection(
-        context.host.name, (_psql_command(context, _MAKE_SLOT),), (_psql_command(context, _DROP_SLOT),), (evidence,)
-    )
+    make_slot, drop_slot, show_slot = (_psql_command(context, sql) for sql in (_MAKE_SLOT, _DROP_SLOT, _SHOW_SLOT))
+    evidence = Evidence(shell_argv(_SHOW_WITH_JOURNAL, own_names(context).unit, *show_slot), read_slot)
+    return Injection(context.host.name, (make_slot,), (drop_slot,), (evidence,))
 
 
 def read_slot(output: Output) -> str:
@@ -352,12 +349,11 @@ def read_rewind(output: Output) -> str:
 
 
 def _delete_data(context: Context) -> Injection:
-    # Patroni rebuilds the member by itself: there is nothing to heal.
-    evidence = Evidence(
-        recent_journal_command(own_names(context).unit),
-        expect_output("bootstrap from leader", "Patroni found no data, and rebuilds the member"),
-    )
-    return Injection(context.host.name, (("rm", "-rf", own_names(context).data),), (), (evidence,))
+    names = own_names(context)
+    read_rebuild = expect_output("bootstrap from leader", "Patroni found no data, and rebuilds the member")
+    evidence = Evidence(recent_journal_command(names.unit), read_rebuild)
+    # Patroni rebuilds the member by itself, so there is nothing to heal.
+    return Injection(context.host.name, (("rm", "-rf", names.data),), (), (evidence,))
 
 
 def _corrupt_page(context: Context) -> Injection:
@@ -365,9 +361,8 @@ def _corrupt_page(context: Context) -> Injection:
     data, saved_page = names.data, f"{names.data}.page-before-drill"
     inject = python_argv(_CORRUPT_PAGE, data, saved_page, *_PSQL, "-d", names.conninfo("app"))
     evidence = Evidence(python_argv(_COMPARE_PAGE, data, saved_page), read_damage)
-    return Injection(
-        context.host.name, (inject,), (python_argv(_REBUILD, saved_page, api_url(context), names.tls),), (evidence,)
-    )
+    heal = python_argv(_REBUILD, saved_page, api_url(context), names.tls)
+    return Injection(context.host.name, (inject,), (heal,), (evidence,))
 
 
 def read_damage(output: Output) -> str:

@@ -1,10 +1,6 @@
 """What PostgreSQL under Patroni guarantees, and what it cannot do."""
 
-from holdfast.components.postgres.spec import (
-    PostgresOptions,
-    early_failover_requirement,
-    failover_s,
-)
+from holdfast.components.postgres.spec import PostgresOptions, early_failover_requirement, failover_s
 from holdfast.model.guarantees import Feature, Guarantees
 from holdfast.model.spec import Layer, Spec
 

@@ -9,7 +9,7 @@ from holdfast.model.spec import Layer, Spec
 
 # Each cluster has a folder below this prefix in the dcs.
 NAMESPACE = "/holdfast/"
-# A database and its owner that always exist, for clients that are not applications in the cluster file.
+# The name of a database and of its owner. Both always exist, for clients that the cluster file does not list.
 ACCOUNT = "app"
 CONFIG_ROOT = "/etc/patroni"
 DATA_ROOT = "/var/lib/postgresql"
@@ -116,7 +116,7 @@ class PostgresNames:
 
     @property
     def election_patch_marker(self) -> str:
-        """A marker that exists while the running Patroni has the patch `guard_first_election`."""
+        """A marker that exists while the running Patroni has the patch `restrict_first_election`."""
         return f"/run/{self.runtime_name}/guarded"
 
     @property
@@ -181,5 +181,8 @@ def api_url(context: Context) -> str:
 
 
 def stand_in_role(account: str) -> str:
-    """Return the role that logs in for an account during a rotation. No account has a hyphen in its name."""
+    """Return the role that logs in for an account while passwords are rotated.
+
+    Its name cannot be that of another account, because account names have no hyphen.
+    """
     return f"{account}-rotation"

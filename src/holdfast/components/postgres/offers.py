@@ -34,7 +34,7 @@ def _sql_terms(names: PostgresNames, options: PostgresOptions) -> SqlTerms:
         # Patroni still reports a dying leader as healthy for 0.5 s. But its response has a WAL position only if the
         # database itself has just answered.
         leader=HttpCheck(names.api_port, "/primary", expected_text='"xlog": {"location"'),
-        # A replica that lags by more than 16 MB (at most a second's worth of an import) serves no reads. Patroni
+        # A replica serves no reads if it lags by more than 16 MB, which an import can write in a second. Patroni
         # measures the lag against the position that the leader reported within the last second.
         # `service/sitecustomize.py` sets the tag `readable`.
         replica=HttpCheck(names.api_port, "/replica?lag=16MB&tag_readable=true", "OPTIONS"),

@@ -1,4 +1,4 @@
-"""The operator's side of a switchover and of a point-in-time recovery: the tasks, and when each is done.
+"""Build the tasks of a switchover and of a point-in-time recovery, each with the condition under which it is done.
 
 A restore's ``record`` is a `RestoreRecord` (`service/restore_note.py`) as a dict. These keys are used here:
 
@@ -36,10 +36,10 @@ def switchover(context: Context, to_host: str) -> Task:
 
     The task is done when this member no longer leads.
     """
-    target = (to_host,) if to_host else ()
+    candidate = (to_host,) if to_host else ()
     return Task(
         context.member,
-        (*own_names(context).program("switchover"), *target),
+        (*own_names(context).program("switchover"), *candidate),
         description=f"switchover: {context.member.name} gives the lead to {to_host or 'another member'}",
         reason="it stops cleanly once every replica has all WAL, and they elect the next leader: nothing is lost",
         interruption="writes wait for about a second",
@@ -61,7 +61,8 @@ def reason_to_restart_leader_first(diffs: str) -> str:
     ``diffs`` is the unified diff of the configuration files. See also `restart_in_order` in
     `service/dynamic_config.py`.
     """
-    old_values, new_values = (dict(re.findall(rf'^[{sign}] +"(\w+)": "?(\d+)', diffs, re.MULTILINE)) for sign in "-+")
+    old_values = dict(re.findall(r'^- +"(\w+)": "?(\d+)', diffs, re.MULTILINE))
+    new_values = dict(re.findall(r'^\+ +"(\w+)": "?(\d+)', diffs, re.MULTILINE))
     lowered_names = [
         name
         for name, default in STANDBY_LIMITS.items()
@@ -124,7 +125,8 @@ def _current_leadership(contexts: Iterable[Context], readings: Mapping[Member, R
     The leader is "" if there is none; a rollback then has no member to return to.
     """
     leaders = [context.host.name for context in contexts if readings[context.member].role == "leader"]
-    return {"former": (*leaders, "")[0], "before": max(_timeline(reading) for reading in readings.values())}
+    newest_timeline = max(_timeline(reading) for reading in readings.values())
+    return {"former": leaders[0] if leaders else "", "before": newest_timeline}
 
 
 def _timeline(reading: Reading) -> int:
@@ -138,12 +140,12 @@ def _has_restored_leader(readings: Mapping[Member, Reading], old_timeline: int) 
 
 def _hold_task(context: Context, record: Mapping[str, Any], is_resumed: bool) -> Task:
     member, is_last = context.member, context.host.name == record["former"]
-    # After a power cut, a leader is held without having archived its last WAL, so its task must wait for the
-    # archiving. If there was no leader, any member may have that WAL, so all tasks wait for it.
+    # A leader that has had a power cut stops without having archived its last WAL, so its task is done only after the
+    # archiving. If there was no leader, any member may have that WAL, so every task waits for the archiving.
     done_fact = "archived" if is_last or not record["former"] else "held"
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        # Only an earlier run can have restored the data. Otherwise a new timeline comes from a failover.
+        # A newer timeline means restored data only if this restore is resumed. Otherwise it comes from a failover.
         is_restored = is_resumed and _has_restored_leader(readings, record["before"])
         return [] if done_fact in readings[member].facts or is_restored else [member]
 
@@ -193,20 +195,19 @@ def _pending_until_restored(members: list[Member], old_timeline: int) -> Pending
 def _undo_task(context: Context, record: Mapping[str, Any]) -> Task:
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         if not record["former"]:
-            return [
-                member
-                for member, reading in readings.items()
-                if member.component == context.member.component and "held" in reading.facts
-            ]
+            peers = (member for member in readings if member.component == context.member.component)
+            return [member for member in peers if "held" in readings[member].facts]
         return [] if any(reading.role == "leader" for reading in readings.values()) else [context.member]
 
+    if record["former"]:
+        reason = f"{record['former']} still has all its data, and leads again"
+    else:
+        reason = "the members start again with the data that they had"
     return Task(
         context.member,
         (*own_names(context).program("restore"), "undo", json.dumps(record)),
         description="the unfinished restore is cancelled",
-        reason=f"{record['former']} still has all its data, and leads again"
-        if record["former"]
-        else "the members start again with the data that they had",
+        reason=reason,
         interruption="",
         pending=pending,
         timeout_s=HOLD_TIMEOUT_S,

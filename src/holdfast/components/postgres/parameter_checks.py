@@ -63,12 +63,12 @@ def catalogue() -> Mapping[str, Parameter]:
     return {parameter.name.lower(): parameter for parameter in parameters}
 
 
-def _parse_entry(name: str, kind: str, context: str, rest: str = "") -> Parameter:
+def _parse_entry(name: str, kind: str, context: str, constraints: str = "") -> Parameter:
     if kind == "enum":
-        return Parameter(name, kind, context, tuple(rest.split(",")))
+        return Parameter(name, kind, context, tuple(constraints.split(",")))
     if kind not in ("integer", "real"):
         return Parameter(name, kind, context)
-    minimum, maximum, unit = (*rest.split(), "")[:3]
+    minimum, maximum, unit = (*constraints.split(), "")[:3]
     effective_minimum = max(float(minimum), _PATRONI_MINIMUMS.get(name, -math.inf))
     return Parameter(name, kind, context, (), effective_minimum, float(maximum), unit)
 

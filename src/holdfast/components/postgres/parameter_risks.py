@@ -91,9 +91,8 @@ def parameter_risks(
         if name.lower() in catalogue()
     }
     yield from find_risky_parameters(layer, values, RISKS)
-    packages = {
-        extension.package for extension in extensions.resolve_dependencies(("pg_stat_statements", *extension_names))
-    }
+    installed_extensions = extensions.resolve_dependencies(("pg_stat_statements", *extension_names))
+    packages = {extension.package for extension in installed_extensions}
     installed_libraries = _MODULES | {
         name for name, extension in extensions.catalogue().items() if extension.package in packages
     }

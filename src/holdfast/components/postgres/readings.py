@@ -25,9 +25,9 @@ def read_postgres(
 ) -> Reading:
     """Parse the probe's output, one JSON object per line: the member's status, the cluster's, then any details.
 
-    ``patronictl`` and ``rebuild_command`` are the commands to name in remedies. The only member of a
-    cluster cannot be rebuilt, so with ``is_only_member`` corruption is only a warning, and does not block a health
-    gate.
+    - ``patronictl``, ``rebuild_command``: the commands that remedies name.
+    - ``is_only_member``: the database has one member, which therefore cannot be rebuilt. Corruption is then only a
+      warning, so that it does not block a health gate.
     """
     answers = [parse_json_object(line) for line in output.stdout.splitlines() if line.strip()]
     if answers and "held" in answers[0]:
@@ -94,7 +94,7 @@ def _held_reading(answer: Mapping[str, Any]) -> Reading:
         f"{restore['leads']} leads" if restore["leads"] else f"the database is restored on {restore['host']}"
     )
     remedy = "if the restore was interrupted: holdfast restore resumes it, also with another --to; --undo cancels it"
-    # The restore continues once archiving was attempted, even if it failed: the data itself may be damaged.
+    # The restore continues even if the archiving has failed, because damaged data may be the reason for the restore.
     facts = {"held": restore["host"]}
     if answer.get("archived"):
         facts["archived"] = "not all WAL" if archive_error else "all WAL"
@@ -173,7 +173,7 @@ def _replication_problem(status: Mapping[str, Any], cluster: Mapping[str, Any]) 
     state = status.get("replication_state")
     if state != "streaming":
         return f"does not stream from the leader: {state or 'no connection'}"
-    # A replica that has just started streams before it has published its position.
+    # After a start, a replica begins to stream before it has published its position.
     if _find_own_entry(status, cluster).get("lag") == "unknown":
         return "its replication lag is not known yet"
     lag = _lag_bytes(status, cluster)

@@ -57,13 +57,12 @@ def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTer
         reports=REPORTS_FOLDER.removeprefix("/run/"),
         digest=program_digest(programs),
     )
+    settings_json = json.dumps(settings, indent=2) + "\n"
     drop_in = render(__package__, "site.conf.j2", command=site_command(context))
     return (
         # This drop-in takes effect at the next start of Patroni, so adding a site restarts no database.
         File(f"/etc/systemd/system/{names.unit}.d/site.conf", drop_in),
-        File(
-            f"{names.config_dir}/site.json", json.dumps(settings, indent=2) + "\n", unit=unit, effect=Effect.RESTART
-        ),
+        File(f"{names.config_dir}/site.json", settings_json, unit=unit, effect=Effect.RESTART),
         *running_unit(unit, service),
     )
 
@@ -71,8 +70,8 @@ def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTer
 def forget_sites(context: Context) -> tuple[str, ...]:
     """Return the command that drops the function which served archived WAL to the other site.
 
-    Patroni drops the slot itself. The heartbeats stay: they still record who wrote each timeline, and a restore would
-    mistake dropping their table for a user's DROP.
+    Patroni drops the replication slot itself. The table of heartbeats stays, because it records which host wrote each
+    timeline. Besides, a restore to the moment before the last drop would mistake its removal for a user's DROP.
     """
     drop_sql = "IF NOT pg_is_in_recovery() THEN DROP FUNCTION IF EXISTS public.holdfast_segment; END IF;"
     psql = ("runuser", "-u", "postgres", "--", "psql", "-X", "-d", own_names(context).conninfo())

@@ -16,11 +16,13 @@ from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outag
 from holdfast.model.parameters import ParameterProblem, Scalar
 from holdfast.model.spec import Durability, Layer, Options, Problem, Spec
 
-# From the death of the leader's host to the next leader's first commit: 22 to 26 s with the timings of defaults.py.
+# The time from the death of the leader's host to the next leader's first commit, when the failover waits for the
+# lease to expire. It is 22 to 26 s with the timings of defaults.py.
 LEASE_FAILOVER_S = 26.0
-# The failover time with `early_failover` (measured at 1.6 to 2.2 s), and the number of hosts that early failover
-# needs, so that a majority remains without the leader.
-EARLY_FAILOVER_S, EARLY_FAILOVER_MIN_HOSTS = 3.0, 3
+# The same time with `early_failover`. It was measured at 1.6 to 2.2 s.
+EARLY_FAILOVER_S = 3.0
+# Early failover needs this many hosts, so that a majority remains without the leader.
+EARLY_FAILOVER_MIN_HOSTS = 3
 SHARED_BUFFERS = "256MB"
 
 # The parameters that this component or Patroni sets, as patterns, each with the reason.
@@ -215,11 +217,9 @@ def _outage(seconds: float, description: str, lost_data: str = "") -> Outage:
 
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage caused by lost members, given Patroni's election rules and the synchronous replicas."""
-    spec, options, dead_count = (
-        context.spec,
-        PostgresOptions.of(context.layer),
-        len(context.peers) - len(loss.surviving_hosts),
-    )
+    spec = context.spec
+    options = PostgresOptions.of(context.layer)
+    dead_count = len(context.peers) - len(loss.surviving_hosts)
     if not loss.surviving_hosts:
         return _outage(UNTIL_REPAIRED, "the database is down")
     if "dcs" in loss.missing_kinds:

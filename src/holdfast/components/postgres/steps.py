@@ -1,4 +1,4 @@
-"""The steps that bring a running member's parameters, roles and privileges to the design."""
+"""The steps that make a running member's parameters, roles and privileges match the design."""
 
 from holdfast.components.postgres.names import api_url, own_names
 from holdfast.model.component import Context
@@ -13,11 +13,9 @@ def step_name_suffix(context: Context) -> str:
 def configuration_steps(context: Context) -> tuple[Part, ...]:
     """Return a member's steps in the order in which they run. Each has a command and a check."""
     names, url = own_names(context), api_url(context)
-    check_script, config_tool, roles_tool = (
-        names.script("check"),
-        names.program("dynamic_config"),
-        names.program("roles"),
-    )
+    check_script = names.script("check")
+    config_tool = names.program("dynamic_config")
+    roles_tool = names.program("roles")
     suffix, drift_script = step_name_suffix(context), names.script("drift")
     return (
         Step(

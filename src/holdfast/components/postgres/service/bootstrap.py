@@ -1,8 +1,9 @@
 """Bootstrap a cluster that has backups: postgres-tool bootstrap FACTS OPTION…, with the options of `initdb`.
 
-Patroni runs this on one member when there is no database yet. If a backup exists under this name, all servers were
+Patroni runs this on one member when there is no database yet. If a backup of this cluster exists, all servers were
 lost, and the latest state is restored. An empty database is created only if every repository reports no backup.
-Until all have answered, this program waits and reports why: a guess could put an empty or outdated database online.
+Until all repositories have answered, this program waits and reports the reason, because a guess could put an empty
+or outdated database online.
 """
 
 import sys
@@ -60,18 +61,17 @@ def bootstrap(facts: MemberFacts, options: Sequence[str]) -> None:
         print("this database has backups: restoring its latest state", flush=True)
         write_progress(facts, restored_to="")
         # Accept a gap in the WAL: nothing after it can be recovered anyway, and no operator may be present to decide.
-        recovery_end = Recovery(facts.bin_dir, data, Path(facts.runtime_dir), facts.archive_program).run(
-            "latest", *archive_options, up_to_gap=True
-        )
+        recovery = Recovery(facts.bin_dir, data, Path(facts.runtime_dir), facts.archive_program)
+        recovery_end = recovery.run("latest", *archive_options, up_to_gap=True)
         print(recovery_end)
         write_progress(facts, restored_to=recovery_end.rpartition("at log time ")[2])
     else:
-        run(
-            f"{facts.bin_dir}/initdb", "-D", data, "--username=postgres", *options, timeout_s=TIMEOUT_S
-        ).stdout_or_raise()
+        initdb_argv = (f"{facts.bin_dir}/initdb", "-D", data, "--username=postgres", *options)
+        run(*initdb_argv, timeout_s=TIMEOUT_S).stdout_or_raise()
         Path(facts.bootstrap_file).unlink(missing_ok=True)
         files.remove(no_backups_marker(facts))
-    # If the marker reappeared after a power cut, the data would be removed with everything committed since.
+    # The marker must be removed durably. If it reappeared after a power cut, `start.py` would delete the data, with
+    # everything that was committed in the meantime.
     files.flush(data)
     files.remove(marker)
     files.remove(skip_unreachable_marker(facts))

@@ -8,13 +8,13 @@ schema, which gets its name back. No other session sees these steps.
 
 from .roles import quote_literal
 
-_BEFORE = """
+_PROLOGUE = """
 BEGIN;
 SET LOCAL jit = off;
 SET LOCAL search_path = pg_catalog, pg_temp;
 ALTER SCHEMA public RENAME TO holdfast_aside;
 CREATE SCHEMA public;
-CREATE TEMP TABLE offered AS SELECT DISTINCT name, schema, requires FROM pg_available_extension_versions;
+CREATE TEMP TABLE available_versions AS SELECT DISTINCT name, schema, requires FROM pg_available_extension_versions;
 -- Moves an extension object by object, because ALTER EXTENSION refuses to move many extensions. That is safe here,
 -- because the schema has the same name in the end.
 CREATE PROCEDURE pg_temp.move(extension oid, source regnamespace, target regnamespace) LANGUAGE plpgsql AS $$
@@ -37,19 +37,21 @@ BEGIN
     UPDATE pg_depend SET refobjid = target WHERE classid = 'pg_extension'::regclass AND objid = extension
         AND refclassid = 'pg_namespace'::regclass AND refobjid = source;
 END $$;
-CREATE PROCEDURE pg_temp.prepare(wanted name) LANGUAGE plpgsql AS $$
-DECLARE one record; namespaces oid[] := ARRAY['public'::regnamespace]; user_object text;
+-- Moves an extension and the extensions that it requires into the empty schema public. Fails if the application owns
+-- an object in a schema that the extension's script will search.
+CREATE PROCEDURE pg_temp.prepare(extension_name name) LANGUAGE plpgsql AS $$
+DECLARE item record; namespaces oid[] := ARRAY['public'::regnamespace]; user_object text;
 BEGIN
-    FOR one IN SELECT schema FROM offered WHERE name = wanted AND schema !~ '^pg_' LOOP
-        EXECUTE format('CREATE SCHEMA IF NOT EXISTS %I', one.schema);
-        namespaces := namespaces || quote_ident(one.schema)::regnamespace::oid;
+    FOR item IN SELECT schema FROM available_versions WHERE name = extension_name AND schema !~ '^pg_' LOOP
+        EXECUTE format('CREATE SCHEMA IF NOT EXISTS %I', item.schema);
+        namespaces := namespaces || quote_ident(item.schema)::regnamespace::oid;
     END LOOP;
-    FOR one IN WITH RECURSIVE needed (name) AS (SELECT wanted UNION
-        SELECT unnest(requires) FROM needed JOIN offered USING (name))
+    FOR item IN WITH RECURSIVE needed (name) AS (SELECT extension_name UNION
+        SELECT unnest(requires) FROM needed JOIN available_versions USING (name))
         SELECT oid FROM pg_extension JOIN needed ON name = extname
     LOOP
-        CALL pg_temp.move(one.oid, 'holdfast_aside', 'public');
-        namespaces := namespaces || (SELECT extnamespace FROM pg_extension WHERE oid = one.oid);
+        CALL pg_temp.move(item.oid, 'holdfast_aside', 'public');
+        namespaces := namespaces || (SELECT extnamespace FROM pg_extension WHERE oid = item.oid);
     END LOOP;
     SELECT pg_describe_object(classid, objid, 0) INTO user_object FROM pg_shdepend JOIN pg_roles ON oid = refobjid
     WHERE deptype = 'o' AND NOT rolsuper AND classid <> 'pg_extension'::regclass
@@ -61,11 +63,11 @@ BEGIN
     END IF;
 END $$;
 """
-_AFTER = """
+_EPILOGUE = """
 SET LOCAL search_path = pg_catalog, pg_temp;
-DO $$ DECLARE one oid; BEGIN
-    FOR one IN SELECT oid FROM pg_extension LOOP
-        CALL pg_temp.move(one, 'public', 'holdfast_aside');
+DO $$ DECLARE extension_oid oid; BEGIN
+    FOR extension_oid IN SELECT oid FROM pg_extension LOOP
+        CALL pg_temp.move(extension_oid, 'public', 'holdfast_aside');
     END LOOP;
 END $$;
 DROP SCHEMA public;
@@ -76,7 +78,5 @@ COMMIT;
 
 def in_clean_schema(extension: str, statement: str) -> str:
     """Return a transaction that runs a CREATE or ALTER EXTENSION statement in an empty schema public."""
-    return (
-        f"{_BEFORE}CALL pg_temp.prepare({quote_literal(extension)}); "
-        f"SET LOCAL search_path = public; {statement}{_AFTER}"
-    )
+    preparation = f"CALL pg_temp.prepare({quote_literal(extension)}); SET LOCAL search_path = public;"
+    return f"{_PROLOGUE}{preparation} {statement}{_EPILOGUE}"

@@ -18,7 +18,7 @@ from .sessions import run
 INITDB_OPTIONS = ("--no-sync", "--no-instructions", "--locale=C.UTF-8")
 # These options keep the test server inside its own folder.
 ISOLATION_OPTIONS = "-c listen_addresses='' -c archive_mode=off -c logging_collector=off -c log_destination=stderr"
-# The real server may hold all huge pages. If the kernel does not overcommit, it may also hold most of the memory.
+# The real server may hold all huge pages and, if the kernel does not overcommit, most of the memory.
 NO_HUGE_PAGES, LITTLE_MEMORY = "-c huge_pages=try", "-c shared_buffers=16MB"
 
 
@@ -46,24 +46,18 @@ def try_parameters(facts: MemberFacts, folder: Path, settings: Mapping[str, str]
     if not initdb.ok:
         return f"cannot test the parameters: {initdb.failure}"
     # Write and read files as the folder's owner, not as root: the owner could have put a symbolic link there.
-    run(
-        "tee",
-        data / "postgresql.conf",
-        feed="".join(f"{name} = {quote_value(value)}\n" for name, value in settings.items()),
-    )
-    start_result = run(
-        f"{bin_dir}/pg_ctl", "start", "-s", "-w", "-D", data, "-l", log, "-o", isolation_options(folder)
-    )
+    config_text = "".join(f"{name} = {quote_value(value)}\n" for name, value in settings.items())
+    run("tee", data / "postgresql.conf", feed=config_text)
+    server_options = isolation_options(folder)
+    start_result = run(f"{bin_dir}/pg_ctl", "start", "-s", "-w", "-D", data, "-l", log, "-o", server_options)
     session = run(f"{bin_dir}/psql", "-XqAt", "-h", folder, "-d", "postgres", "-c", "SELECT 1")
     run(f"{bin_dir}/pg_ctl", "stop", "-s", "-m", "immediate", "-D", data)
     if session.ok:
         return ""
     log_text = run("cat", log).stdout.strip()
     action = "accept sessions" if start_result.ok else "start"
-    return (
-        f"PostgreSQL does not {action} with these parameters: "
-        f"{extract_fatal_errors(log_text) or log_text or session.stderr.strip()}"
-    )
+    reason = extract_fatal_errors(log_text) or log_text or session.stderr.strip()
+    return f"PostgreSQL does not {action} with these parameters: {reason}"
 
 
 def main(path: str, *files: str) -> None:

@@ -24,7 +24,7 @@ class Dcs:
     def __init__(self, facts: MemberFacts) -> None:
         self.facts, self.context = facts, client_tls_context(f"{facts.tls}/dcs")
         # Shared by all requests, so that a member that did not answer is tried last from then on.
-        self._members = DcsGateway(
+        self._gateway = DcsGateway(
             facts.dcs_endpoints, facts.dcs_gateway, lambda: self.context, timeout_s=REQUEST_TIMEOUT_S
         )
 
@@ -89,4 +89,4 @@ class Dcs:
         return encode_base64(self.facts.dcs_prefix + name)
 
     def _txn(self, requests: list[dict[str, Any]], **extra_fields: object) -> dict[str, Any]:
-        return self._members.post("/kv/txn", {"success": requests, **extra_fields})
+        return self._gateway.post("/kv/txn", {"success": requests, **extra_fields})

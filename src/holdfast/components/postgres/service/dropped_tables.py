@@ -1,7 +1,8 @@
 """Find the last DROP or TRUNCATE of a table or database in the WAL that is still on this server.
 
-WAL names objects by number only. The catalogue row that held the name is dead, and its page is soon pruned. So the
-name is read from the page if it is still there, or else from a full-page image in the WAL.
+WAL names objects by number only. The catalogue row with the name of a dropped object is dead, and is soon
+pruned. So the name is read from the catalogue's page if the row is still there, or else from a full-page image in the
+WAL.
 """
 
 import os
@@ -24,9 +25,10 @@ DROPPED_OBJECTS = re.compile(r"; dropped stats: ([\d/ ]+)")
 LOCKED_RELATION = re.compile(r"xid \d+ db (\d+) rel (\d+)")
 # The OIDs of three catalogues. Their file numbers may differ; pg_filenode.map has the mapping.
 PG_DATABASE_OID, PG_CLASS_OID, PG_TYPE_OID = 1262, 1259, 1247
-# Page layout: the page size, the offsets of pd_lower and of the line pointers, and LP_NORMAL. Row layout: the offsets
-# of t_hoff and pg_class.relkind.
-PAGE_BYTES, PD_LOWER_OFFSET, LINE_POINTERS_OFFSET, LP_NORMAL, T_HOFF_OFFSET, RELKIND_OFFSET = 8192, 12, 24, 1, 22, 115
+# The layout of a page: its size, the offsets of pd_lower and of the line pointers, and the flag of a pointer in use.
+PAGE_BYTES, PD_LOWER_OFFSET, LINE_POINTERS_OFFSET, LP_NORMAL = 8192, 12, 24, 1
+# The offset of t_hoff in a row's header, and the offset of pg_class.relkind in the row's column data.
+T_HOFF_OFFSET, RELKIND_OFFSET = 22, 115
 # The values of relkind for relations that hold data. b"" stands for a catalogue row that cannot be recovered, and may
 # have described such a relation.
 TABLE_KINDS = (b"r", b"m", b"p", b"")
@@ -58,17 +60,18 @@ WalDump = Callable[..., Iterator[str]]
 def find_last_drop(data: Path, waldump: str, table_names: TableNameLookup) -> Drop | None:
     """Return the last drop or truncation of a table or database; None if the WAL on this server has none."""
     folder = data / "pg_wal"
-    for first, last, end_lsn in list_timeline_spans(folder):
+    for first_segment, last_segment, end_lsn in list_timeline_spans(folder):
 
-        def dump(*options: str, span: tuple[str, str] = (first, last)) -> Iterator[str]:
+        def dump(*options: str, span: tuple[str, str] = (first_segment, last_segment)) -> Iterator[str]:
             return stream_output_lines((waldump, "--path", str(folder), *options, *span))
 
         candidate_lines = [
             line for line in dump("--rmgr=Transaction") if "; rels:" in line or "; dropped stats:" in line
         ]
         for commit in filter(None, map(COMMIT.search, reversed(candidate_lines))):
-            if parse_lsn(commit[2]) < end_lsn and (description := describe_loss(data, commit, dump, table_names)):
-                return Drop(description, commit[4], commit[3])
+            _, lsn, previous_lsn, committed_at, _ = commit.groups()
+            if parse_lsn(lsn) < end_lsn and (description := describe_loss(data, commit, dump, table_names)):
+                return Drop(description, committed_at, previous_lsn)
     return None
 
 
@@ -80,16 +83,16 @@ def list_timeline_spans(folder: Path) -> list[tuple[str, str, float]]:
     segments = sorted(path.name for path in folder.iterdir() if SEGMENT.fullmatch(path.name))
     if not segments:
         return []
-    current = segments[-1][:8]
-    history = folder / f"{current}.history"
+    current_timeline = segments[-1][:8]
+    history = folder / f"{current_timeline}.history"
     lines = [line.split() for line in history.read_text().splitlines() if line.strip()] if history.exists() else []
-    ends = {current: float("inf")} | {f"{int(fields[0]):08X}": parse_lsn(fields[1]) for fields in reversed(lines)}
-    by_timeline = {timeline: [name for name in segments if name.startswith(timeline)] for timeline in ends}
-    return [
-        (by_timeline[timeline][0], by_timeline[timeline][-1], end)
-        for timeline, end in ends.items()
-        if by_timeline[timeline]
-    ]
+    end_lsns = {current_timeline: float("inf")}
+    end_lsns |= {f"{int(timeline):08X}": parse_lsn(fork_lsn) for timeline, fork_lsn, *_ in reversed(lines)}
+    spans = []
+    for timeline, end_lsn in end_lsns.items():
+        if names := [name for name in segments if name.startswith(timeline)]:
+            spans.append((names[0], names[-1], end_lsn))
+    return spans
 
 
 def stream_output_lines(argv: tuple[str, ...]) -> Iterator[str]:
@@ -102,15 +105,16 @@ def stream_output_lines(argv: tuple[str, ...]) -> Iterator[str]:
 
 def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names: TableNameLookup) -> str:
     """Describe what a transaction dropped or truncated; "" if it removed no permanent data."""
-    subxacts = re.search(r"; subxacts: ([\d ]+)", commit[5])
-    xids = (commit[1], *(subxacts[1].split() if subxacts else ()))
+    top_xid, details = commit[1], commit[5]
+    subxacts = re.search(r"; subxacts: ([\d ]+)", details)
+    xids = (top_xid, *(subxacts[1].split() if subxacts else ()))
     records = [line for xid in xids for line in dump(f"--xid={xid}")]
     rows = [match.groups() for line in records if (match := ROW_CHANGE.search(line))]
     deleted_rows, inserted_rows = (
         [RowLocation(*map(int, location)) for row_action, *location in rows if row_action == action]
         for action in ("DELETE", "INSERT")
     )
-    oids = {int(oid) for stats in DROPPED_OBJECTS.findall(commit[5]) for oid in re.findall(r"\d+", stats)}
+    oids = {int(oid) for stats in DROPPED_OBJECTS.findall(details) for oid in re.findall(r"\d+", stats)}
 
     def read_rows_deleted_from(catalogue: int) -> list[bytes]:
         return read_deleted_rows([row for row in deleted_rows if row.catalogue(data) == catalogue], oids, data, dump)
@@ -118,7 +122,7 @@ def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names:
     if database_names := [parse_row_name(columns) for columns in read_rows_deleted_from(PG_DATABASE_OID)]:
         is_temporary = database_names[0] == LOADING_DATABASE or database_names[0].endswith(TRIAL_SUFFIX)
         return "" if is_temporary else f"database {database_names[0] or '(its name is lost)'} was dropped"
-    if "; rels:" not in commit[5]:
+    if "; rels:" not in details:
         # No permanent file was removed, so only views or temporary tables were dropped.
         return ""
     # Every table has a row in pg_type; an index has none.
@@ -128,19 +132,17 @@ def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names:
             for columns in read_rows_deleted_from(PG_CLASS_OID)
             if columns[RELKIND_OFFSET : RELKIND_OFFSET + 1] in TABLE_KINDS
         ]
-        # A table rewrite creates a copy (pg_temp_NUMBER) and then drops it.
+        # A table rewrite creates a copy (pg_temp_NUMBER) and drops it. A table without a name may be that copy.
         is_rewrite = any(row.catalogue(data) == PG_TYPE_OID for row in inserted_rows)
-        return describe_tables(
-            [name for name in tables if not name.startswith("pg_") and (name or not is_rewrite)], "dropped"
-        )
+        user_tables = [name for name in tables if not name.startswith("pg_") and (name or not is_rewrite)]
+        return describe_tables(user_tables, "dropped")
     # Files were removed, but no object was dropped: the transaction truncated the tables that it had locked.
     if not oids:
         locked_relations = {match.groups() for line in records if (match := LOCKED_RELATION.search(line))}
         truncated_tables: list[str] = []
         for database in sorted({database for database, _ in locked_relations}):
-            truncated_tables += table_names(
-                database, [oid for lock_database, oid in locked_relations if lock_database == database]
-            )
+            relation_oids = [oid for lock_database, oid in locked_relations if lock_database == database]
+            truncated_tables += table_names(database, relation_oids)
         return describe_tables(truncated_tables, "emptied")
     return ""
 
@@ -179,9 +181,8 @@ class RowLocation:
         path = self.folder(data) / "pg_filenode.map"
         content = path.read_bytes() if path.exists() else b"\0" * 8
         (count,) = struct.unpack_from("=i", content, 4)
-        oid_by_file: dict[int, int] = {
-            file: oid for oid, file in struct.iter_unpack("=II", content[8 : 8 + 8 * count])
-        }
+        mappings = struct.iter_unpack("=II", content[8 : 8 + 8 * count])
+        oid_by_file: dict[int, int] = {file: oid for oid, file in mappings}
         return oid_by_file.get(self.file, 0)
 
     def pages(self, data: Path, images: Path) -> Iterator[bytes]:

@@ -21,8 +21,8 @@ from .facts import MemberFacts, read_facts
 from .patroni_api import PatroniApi, describe_error, is_running, is_up, list_members
 from .postmaster import extract_fatal_errors
 
-# Two keys are in the dcs but not in the files: an operator's pause, and the previous configuration. Holdfast keeps
-# the latter for a rollback, and Patroni ignores it.
+# Two keys are in the dcs but not in the files. One is set when an operator pauses failover. The other holds the
+# previous configuration for a rollback; Patroni ignores it.
 PAUSE_KEY, FORMER_KEY = "pause", "former"
 # A third such key names the server that a standby site follows. `site.py` sets it. If it were removed, Patroni would
 # promote the standby site.
@@ -68,7 +68,7 @@ def omit_keys(config: Config, *keys: str) -> Config:
 def configure(facts: MemberFacts, api: PatroniApi, *paths: str) -> None:
     """Store the configuration in the dcs, and wait until this member runs with it.
 
-    Storing needs only the dcs: a wrong configuration may keep every member from starting.
+    Storing does not need a running server, because a wrong configuration may keep every server from starting.
     """
     config, started_at = read_config_files(paths), time.time()
     deadline = time.monotonic() + CONFIGURE_TIMEOUT_S
@@ -100,8 +100,8 @@ def defer_if_bootstrapping(facts: MemberFacts, api: PatroniApi, started_at: floa
     if wait_reason and waited_s > REPOSITORY_TIMEOUT_S:
         sys.exit(f"the database has no data yet: {wait_reason}")
     if waited_s > DEFER_AFTER_S and not wait_reason:
-        restoring = any(member["state"] == "running custom bootstrap script" for member in list_members(api))
-        if restoring or api.try_get("/patroni").get("state") == "creating replica":
+        is_restoring = any(member["state"] == "running custom bootstrap script" for member in list_members(api))
+        if is_restoring or api.try_get("/patroni").get("state") == "creating replica":
             print("this step continues when all data has arrived")
             sys.exit(os.EX_TEMPFAIL)
     return False
@@ -173,8 +173,8 @@ def restart_in_order(api: PatroniApi) -> None:
     """Restart this member, and the leader before it if necessary. Raises HostError, OSError."""
     restart_member(api)
     if not has_no_pending_restart(api):
-        # A replica cannot have less of a resource (max_connections, …) than its leader: when a value went down,
-        # the leader has to restart first.
+        # A replica cannot run with a lower limit (such as max_connections) than its leader. So if the restart is
+        # still pending, a limit was lowered, and the leader has to restart first.
         if STANDBY_KEY in api.request("/config"):
             print("this step continues when the leader at the other site has restarted")
             sys.exit(os.EX_TEMPFAIL)

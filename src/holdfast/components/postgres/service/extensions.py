@@ -23,7 +23,7 @@ from .roles import SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S, quote_identifier
 from .sessions import CONNECTABLE, NO_TEMPLATE, SUPERUSER, psql
 
 CHANGE_TIMEOUT_S = 300.0
-REMEDY = "If the application blocks this, stop it and end its sessions, then apply again"
+BLOCKED_REMEDY = "If the application blocks this, stop it and end its sessions, then apply again"
 SERVER_STATE_SQL = f"""SELECT json_build_object('replica', pg_is_in_recovery(),
     'restarts', (SELECT pending_restart FROM pg_settings WHERE name = 'shared_preload_libraries'),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database
@@ -32,20 +32,20 @@ SERVER_STATE_SQL = f"""SELECT json_build_object('replica', pg_is_in_recovery(),
 # use a superuser's extension, and to dump its configuration tables. Write access to those tables is safe only if no
 # code reads them as the superuser, so it is granted only for PostGIS.
 EXTENSION_STATUS_SQL = """
-WITH member AS (SELECT extname, extnamespace, classid, objid, objid = ANY (extconfig) AS is_setting FROM pg_extension
+WITH member AS (SELECT extname, extnamespace, classid, objid, objid = ANY (extconfig) AS is_config FROM pg_extension
     JOIN pg_depend ON refclassid = 'pg_extension'::regclass AND refobjid = pg_extension.oid AND deptype = 'e'),
-lacking (extname, what) AS (
-    SELECT extname, format('USAGE ON SCHEMA %I', nspname) FROM member JOIN pg_namespace AS place
-        ON place.oid = extnamespace OR classid = place.tableoid AND place.oid = objid
-    WHERE NOT has_schema_privilege(:'owner', place.oid, 'USAGE')
+missing (extname, privilege) AS (
+    SELECT extname, format('USAGE ON SCHEMA %I', nspname) FROM member JOIN pg_namespace
+        ON pg_namespace.oid = extnamespace OR classid = pg_namespace.tableoid AND pg_namespace.oid = objid
+    WHERE NOT has_schema_privilege(:'owner', pg_namespace.oid, 'USAGE')
     UNION SELECT extname, format('%s ON %s', verb, objid::regclass) FROM member
     JOIN pg_class ON classid = pg_class.tableoid AND pg_class.oid = objid,
         unnest('{SELECT,UPDATE,INSERT,DELETE}'::text[]) AS verb
-    WHERE is_setting AND (verb = 'SELECT' OR extname ~ '^postgis' AND (relkind = 'r' OR verb = 'UPDATE'))
+    WHERE is_config AND (verb = 'SELECT' OR extname ~ '^postgis' AND (relkind = 'r' OR verb = 'UPDATE'))
         AND NOT has_table_privilege(:'owner', objid, verb))
 SELECT json_object_agg(name, json_build_object('offered', coalesce(default_version, ''),
     'installed', coalesce(extversion, ''), 'creator', coalesce(pg_get_userbyid(extowner), ''),
-    'lacking', ARRAY(SELECT what FROM lacking WHERE extname = name)))
+    'lacking', ARRAY(SELECT privilege FROM missing WHERE extname = name)))
 FROM pg_available_extensions LEFT JOIN pg_extension ON extname = name;"""
 UNAVAILABLE_SQL = "SELECT extname FROM pg_extension EXCEPT SELECT name FROM pg_available_extensions ORDER BY 1;"
 
@@ -119,7 +119,7 @@ def apply_change(facts: MemberFacts, database: str, change: Change) -> None:
     try:
         psql(facts.bin_dir, ("-p", str(facts.port), "-U", change.role), change.sql, CHANGE_TIMEOUT_S, env)
     except HostError as error:
-        raise HostError(f"cannot {change.description} in database {database}: {error}. {REMEDY}") from None
+        raise HostError(f"cannot {change.description} in database {database}: {error}. {BLOCKED_REMEDY}") from None
 
 
 def parse_version_numbers(version: str) -> list[int]:
@@ -140,13 +140,11 @@ def plan_next_change(extension: RequiredExtension, status: ExtensionStatus, owne
         return build_script_change(extension, f"create {extension.name} {status.packaged_version}", role, create_sql)
     if parse_version_numbers(status.packaged_version) > parse_version_numbers(status.installed_version):
         description = f"update {extension.name} from {status.installed_version} to {status.packaged_version}"
-        return build_script_change(
-            extension, description, status.creator, f"ALTER EXTENSION {quote_identifier(extension.name)} UPDATE;"
-        )
+        update_sql = f"ALTER EXTENSION {quote_identifier(extension.name)} UPDATE;"
+        return build_script_change(extension, description, status.creator, update_sql)
     if status.missing_privileges:
-        grants = " ".join(
-            f"GRANT {privilege} TO {quote_identifier(owner)};" for privilege in status.missing_privileges
-        )
+        grantee = quote_identifier(owner)
+        grants = " ".join(f"GRANT {privilege} TO {grantee};" for privilege in status.missing_privileges)
         return Change(f"let {owner} use {extension.name}", SUPERUSER, grants)
     return None
 
@@ -163,12 +161,13 @@ def plan_changes(
             raise HostError(f"there is no database {database}")
         owner = server.database_owners[database]
         try:
-            statuses = records.parse(
-                dict[str, ExtensionStatus], query_as_superuser(facts, database, EXTENSION_STATUS_SQL, owner=owner)
-            )
+            statuses_json = query_as_superuser(facts, database, EXTENSION_STATUS_SQL, owner=owner)
+            statuses = records.parse(dict[str, ExtensionStatus], statuses_json)
         except HostError as error:
             error_type = TimedOutError if isinstance(error, TimedOutError) else HostError
-            raise error_type(f"cannot read the extensions of database {database}: {error}. {REMEDY}") from None
+            raise error_type(
+                f"cannot read the extensions of database {database}: {error}. {BLOCKED_REMEDY}"
+            ) from None
         for extension in extensions:
             if database not in extension.databases:
                 continue
@@ -185,13 +184,10 @@ def read_server(facts: MemberFacts) -> ServerState:
 
 def list_unavailable_extensions(facts: MemberFacts) -> list[str]:
     """Return the extensions that are installed in a database but have no package on this host. Raises HostError."""
-    return sorted(
-        {
-            extension
-            for database in read_server(facts).database_owners
-            for extension in query_as_superuser(facts, database, UNAVAILABLE_SQL).splitlines()
-        }
-    )
+    extensions: set[str] = set()
+    for database in read_server(facts).database_owners:
+        extensions.update(query_as_superuser(facts, database, UNAVAILABLE_SQL).splitlines())
+    return sorted(extensions)
 
 
 def apply(facts: MemberFacts, extensions: Sequence[RequiredExtension]) -> None:
@@ -212,11 +208,8 @@ def main(facts_path: str, verb: str, file: str) -> None:
     if verb == "apply":
         apply(facts, extensions)
     else:
-        pending_changes = [
-            f"{database}: {change.description}"
-            for database, change in plan_changes(facts, read_server(facts), extensions)
-        ]
-        sys.exit("; ".join(pending_changes) or 0)
+        changes = plan_changes(facts, read_server(facts), extensions)
+        sys.exit("; ".join(f"{database}: {change.description}" for database, change in changes) or 0)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
-"""Keep a leader's old data during a restore on its own host, until the cluster has accepted the restore.
+"""When a restore runs on the leader's host, keep the old data until the cluster has accepted the restored data.
 
-The folder is named after the restore, and the dcs records which restores were accepted. So after any crash the member
-can determine which data to start with.
+The folder with the old data is named after the restore, and the dcs records which restores were accepted. So after
+any crash the member can determine which data to start with.
 """
 
 from pathlib import Path

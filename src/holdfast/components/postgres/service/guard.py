@@ -38,7 +38,7 @@ SHUTDOWN_S = 2.0
 STEPPED_DOWN_KEY = "stepped-down"
 # No leader steps down for a stall within this time of the previous one. If the next leader stalls as well, the load
 # is the cause, and another failover would not help.
-STALL_AGAIN_S = 300.0
+STEP_DOWN_INTERVAL_S = 300.0
 # The prefix of the per-member key with the time of its last disk fault, and how long such a report is valid.
 DISK_FAULT_PREFIX, DISK_FAULT_VALID_S = "sick-disk/", 8.0
 # Temporary files are checked when the disk is this close to being full, because a sort can write this much between
@@ -48,7 +48,7 @@ TEMP_RESERVE_MIB = 256
 SSL_REQUEST = bytes.fromhex("0000000804d2162f")
 # The postmaster is probed several times with a short timeout, so that a pause of the whole machine fails only one
 # probe.
-PROBE_INTERVAL_S, PROBE_TIMEOUT_S, TRIES = 5.0, 2.0, 5
+PROBE_INTERVAL_S, PROBE_TIMEOUT_S, PROBE_ATTEMPTS = 5.0, 2.0, 5
 
 
 def find_failover_obstacle(cluster: Json, config: Json, faulty_members: Collection[str]) -> str:
@@ -67,6 +67,7 @@ def find_failover_obstacle(cluster: Json, config: Json, faulty_members: Collecti
         if member["state"] == "streaming" and member["name"] not in faulty_members
     ]
     max_lag_bytes = config.get("maximum_lag_on_failover", 2**20)
+    # A synchronous standby can take over whatever its lag is. Patroni reports an unknown lag as a string.
     if not any(
         member["role"] != "replica" or member.get("lag") in range(max_lag_bytes + 1) for member in healthy_replicas
     ):
@@ -88,11 +89,12 @@ def list_faulty_members(dcs: Dcs, names: Iterable[str]) -> list[str]:
 def try_record_step_down(dcs: Dcs) -> str:
     """Record in the dcs that the leader steps down because of a stall; return why it must not do so, or "".
 
-    A successful write also proves that the disks of most dcs members are not stalled too. Raises DcsError.
+    If the write succeeds, a majority of the dcs members have working disks, so the stall is not cluster-wide.
+    Raises DcsError.
     """
     last_step_down = dcs.read_keys(STEPPED_DOWN_KEY).get(STEPPED_DOWN_KEY, "")
-    if abs(time.time() - float(last_step_down or 0)) < STALL_AGAIN_S:
-        return f"a leader has stepped down for that within the last {STALL_AGAIN_S:g} s"
+    if abs(time.time() - float(last_step_down or 0)) < STEP_DOWN_INTERVAL_S:
+        return f"a leader has stepped down for that within the last {STEP_DOWN_INTERVAL_S:g} s"
     dcs.change({STEPPED_DOWN_KEY: str(time.time())})
     return ""
 
@@ -178,7 +180,7 @@ def watch_postmaster(facts_path: str, hang_event: threading.Event) -> None:
     """Keep ``hang_event`` set while the postmaster does not answer."""
     for _ in polls(FOREVER, PROBE_INTERVAL_S):
         socket_path = read_facts(facts_path).socket
-        if socket_path and all(is_unresponsive(socket_path) for _ in range(TRIES)):
+        if socket_path and all(is_unresponsive(socket_path) for _ in range(PROBE_ATTEMPTS)):
             hang_event.set()
         else:
             hang_event.clear()

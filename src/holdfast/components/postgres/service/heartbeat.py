@@ -69,16 +69,14 @@ def beat_and_report(facts: MemberFacts, term: int) -> Report:
     wal_dir = Path(facts.data, "pg_wal")
     names = sorted(path.name for path in wal_dir.iterdir())
     # An empty history file only reserves its timeline number (`recovery.py`).
-    histories = [name for name in names if name.endswith(".history") and (wal_dir / name).stat().st_size][
-        -MAX_TIMELINES:
-    ]
+    all_histories = [name for name in names if name.endswith(".history") and (wal_dir / name).stat().st_size]
+    histories = all_histories[-MAX_TIMELINES:]
     # The last line of a history file has the parent timeline, and the LSN at which this one forked off.
     # After a restore, the file ends with an empty line.
     fork_lines = {name: (wal_dir / name).read_text().strip().splitlines()[-1] for name in histories}
     forks = {str(int(name[:8], 16)): line.split()[:2] for name, line in fork_lines.items()}
     oldest_lsn = min(segment_start_lsn(name, facts) for name in names if SEGMENT.fullmatch(name))
     details = records.dump(History(row["system"], row["authors"] or {}, forks, oldest_lsn))
-    position, last_commit_s, transactions = [row["timeline"], row["lsn"]], row["until"], row["transactions"]
-    return Report(
-        term, row["writes"], False, row["follows"], position, last_commit_s or 0.0, details, transactions or 0
-    )
+    position, last_commit_s = [row["timeline"], row["lsn"]], row["until"] or 0.0
+    transaction_count, is_fenced = row["transactions"] or 0, False
+    return Report(term, row["writes"], is_fenced, row["follows"], position, last_commit_s, details, transaction_count)

@@ -18,13 +18,13 @@ from .roles import make_verifier, quote_literal
 from .sessions import member_sql
 
 TIMEOUT_S = 120.0
-CREATE = """
+CREATE_SQL = """
 CREATE ROLE :"name" LOGIN PASSWORD {};
 CREATE DATABASE :"name" OWNER :"name" TEMPLATE template0;
 REVOKE ALL ON DATABASE :"name" FROM PUBLIC;
 """
 # The owner may have marked its database as a template. That mark is removed first, because it would prevent the drop.
-DROP = r"""
+DROP_SQL = r"""
 SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = :'name';
 SELECT format('ALTER DATABASE %I IS_TEMPLATE false', datname) FROM pg_database
     WHERE datname = :'name' AND datistemplate \gexec
@@ -36,17 +36,13 @@ DROP ROLE IF EXISTS :"name";
 def create(facts: MemberFacts, name: str, password: str) -> None:
     """Create the role and its database, with the extensions of the cluster file. Raises HostError, OSError."""
     drop(facts, name)
-    member_sql(
-        facts, CREATE.format(quote_literal(make_verifier(password, secrets.token_bytes(16)))), TIMEOUT_S, name=name
-    )
+    verifier = make_verifier(password, secrets.token_bytes(16))
+    member_sql(facts, CREATE_SQL.format(quote_literal(verifier)), TIMEOUT_S, name=name)
     if (file := Path(facts.roles_file).with_name("extensions.json")).exists():
-        # pg_cron can be in one database only.
-        required_extensions = (
-            extension
-            for extension in records.read(list[extensions.RequiredExtension], file)
-            if extension.name != "pg_cron"
-        )
-        extensions.apply(facts, [replace(extension, databases=[name]) for extension in required_extensions])
+        listed_extensions = records.read(list[extensions.RequiredExtension], file)
+        # pg_cron can exist in only one database.
+        usable_extensions = (extension for extension in listed_extensions if extension.name != "pg_cron")
+        extensions.apply(facts, [replace(extension, databases=[name]) for extension in usable_extensions])
 
 
 def drop(facts: MemberFacts, name: str) -> None:
@@ -54,7 +50,7 @@ def drop(facts: MemberFacts, name: str) -> None:
     if not name.endswith(TRIAL_SUFFIX):
         raise HostError(f"{name} is not a trial database")
     if not extensions.read_server(facts).is_replica:
-        member_sql(facts, DROP, TIMEOUT_S, name=name)
+        member_sql(facts, DROP_SQL, TIMEOUT_S, name=name)
 
 
 def main(facts_path: str, verb: str, name: str) -> None:

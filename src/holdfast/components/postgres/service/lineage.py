@@ -46,9 +46,10 @@ def lineage_options(heartbeats: Iterable[Heartbeat], target_s: float) -> tuple[s
 
     ``target_s`` is the recovery target as a Unix time. Returns () if no timeline ended before it.
     """
-    for heartbeat, successor in reversed(list(pairwise(sorted(heartbeats)))):
-        if heartbeat[2] < target_s:
-            return ("--lineage", records.to_json(Lineage(heartbeat, successor[:2])))
+    for heartbeat, (next_timeline, next_host, _) in reversed(list(pairwise(sorted(heartbeats)))):
+        _, _, timeline_end_s = heartbeat
+        if timeline_end_s < target_s:
+            return ("--lineage", records.to_json(Lineage(heartbeat, (next_timeline, next_host))))
     return ()
 
 
@@ -61,7 +62,9 @@ def check_lineage(lineage_json: str, query: Callable[[str], str]) -> None:
     if not lineage_json:
         return
     lineage, restored_beats = records.parse(Lineage, lineage_json), parse_heartbeats(query(HEARTBEATS_SQL))
-    successor = next((beat[:2] for beat in restored_beats if beat[0] > lineage.last_heartbeat[0]), lineage.successor)
+    last_timeline = lineage.last_heartbeat[0]
+    later_timelines = ((timeline, host) for timeline, host, _ in restored_beats if timeline > last_timeline)
+    successor = next(later_timelines, lineage.successor)
     if lineage.last_heartbeat not in restored_beats or successor != lineage.successor:
         raise HostError(
             f"these backups lead to an abandoned timeline, not to what host {lineage.successor[1]} wrote at that "

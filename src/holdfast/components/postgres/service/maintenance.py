@@ -2,7 +2,7 @@
 
 1. Sets the parameters that depend on this host's memory and free disk space (`sizing.py`).
 2. Switches strict synchronous mode off again, if an interrupted restore has left it on.
-3. Rebuilds a replica that can no longer follow, one member at a time, in the order of TURN, the member's index.
+3. Rebuilds a replica that can no longer follow the leader. TURN is the member's index; it staggers the rebuilds.
 4. Records for `status` which installed extensions have no package on this host.
 5. Switches over to a healthy replica if this member is a corrupt leader.
 """
@@ -26,8 +26,8 @@ from .sessions import member_sql, run
 from .sizing import memory_parameters_mb, slot_limit_mb, temp_limit_mb, wal_size_mb
 from .switchover import choose_candidate
 
-# Each member observes itself this much longer than the one before it, which is long enough to notice that the other
-# is already being rebuilt.
+# Before it rebuilds itself, each member waits this much longer than the member with the previous index. That is long
+# enough to notice that the other member is already being rebuilt.
 TURN_S = 4.0
 TIMEOUT_S = 30.0
 # A restore that is still running switches strict mode off by itself within this time.
@@ -52,10 +52,8 @@ def main(facts_path: str, turn: str) -> None:
         elif is_leading_or_streaming(status):
             facts.rebuild_reason_file.unlink(missing_ok=True)
             # This check runs only on a healthy member, because it opens every database and could delay a rebuild.
-            files.replace(
-                Path(facts.maintenance_dir, "extensions"),
-                json.dumps({"unavailable": list_unavailable_extensions(facts)}) + "\n",
-            )
+            report = {"unavailable": list_unavailable_extensions(facts)}
+            files.replace(Path(facts.maintenance_dir, "extensions"), json.dumps(report) + "\n")
         elif is_rebuild_candidate(facts, status):
             rebuild_if_stuck(facts, api, float(turn) * TURN_S)
 

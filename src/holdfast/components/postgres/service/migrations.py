@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -Es
-"""Records an application's releases in its database, and watches the locks of a migration there.
+"""Record an application's releases in its database, and watch the locks of a migration there.
 
 migrations ENVIRONMENT USER list NAME            prints as JSON the application's releases, and when each was recorded
 migrations ENVIRONMENT USER note NAME RELEASE    records a release of the application
@@ -47,26 +47,26 @@ INSERT INTO holdfast.releases (application, release) VALUES (:'name', :'release'
 COMMIT;
 """
 # The parts of the query:
-# own: the migration's sessions, that is, those from this host that began after the migration started.
-# strong: their table locks of the modes that block writes or reads.
-# waits: those of the strong locks that are not granted yet.
-# holds: those that are granted, and that other clients wait for.
+# migrating: the migration's sessions, that is, those from this host that began after the migration started.
+# strong_locks: their table locks of the modes that block writes or reads.
+# waits: the strong locks that are not granted yet.
+# holds: the strong locks that are granted, and that other clients wait for.
 LOCKS_SQL = """
-WITH own AS (
+WITH migrating AS (
     SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND usename = current_user
     AND client_addr IS NOT DISTINCT FROM inet_client_addr() AND backend_start >= :'since'
     AND pid <> pg_backend_pid()),
-strong AS (
-    SELECT * FROM pg_locks WHERE locktype = 'relation' AND pid IN (SELECT pid FROM own)
+strong_locks AS (
+    SELECT * FROM pg_locks WHERE locktype = 'relation' AND pid IN (SELECT pid FROM migrating)
     AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')),
 waits AS (
     SELECT pid, relation, coalesce(extract(epoch FROM clock_timestamp() - waitstart), 0) AS seconds
-    FROM strong WHERE NOT granted),
+    FROM strong_locks WHERE NOT granted),
 holds AS (
-    SELECT strong.pid, strong.relation, count(DISTINCT others.pid) AS customers,
+    SELECT strong_locks.pid, strong_locks.relation, count(DISTINCT others.pid) AS client_count,
         coalesce(extract(epoch FROM clock_timestamp() - min(others.waitstart)), 0) AS seconds
-    FROM strong JOIN pg_locks AS others USING (database, relation)
-    WHERE strong.granted AND NOT others.granted AND others.pid NOT IN (SELECT pid FROM own) GROUP BY 1, 2)
+    FROM strong_locks JOIN pg_locks AS others USING (database, relation)
+    WHERE strong_locks.granted AND NOT others.granted AND others.pid NOT IN (SELECT pid FROM migrating) GROUP BY 1, 2)
 SELECT json_build_object(
     'waits', (SELECT json_agg(json_build_object('pid', pid, 'table', relation::regclass, 'seconds', seconds, 'behind',
         (SELECT json_agg(json_build_object('pid', other.pid, 'user', usename, 'application', application_name,
@@ -74,9 +74,9 @@ SELECT json_build_object(
             'state', state, 'query', query))
         FROM unnest(pg_blocking_pids(waits.pid)) AS other (pid) LEFT JOIN pg_stat_activity USING (pid)))) FROM waits),
     'holds', (SELECT json_agg(json_build_object('pid', pid, 'table', relation::regclass, 'seconds', seconds,
-        'customers', customers)) FROM holds));
+        'client_count', client_count)) FROM holds));
 """
-Data = dict[str, Any]
+JsonObject = dict[str, Any]
 
 
 def main(environment_path: str, user: str, verb: str, *args: str) -> None:
@@ -111,11 +111,8 @@ def build_login_env(environment: str) -> dict[str, str]:
     variables = {name: unquote(value) for name, value in url_variables.items() if value}
     # Otherwise psql looks for certificates in the user's home, and fails if that belongs to a container.
     variables["HOME"] = "/nonexistent"
-    return (
-        variables
-        | query_variables
-        | {"PGPASSWORD": unquote(url.password or ""), "PGOPTIONS": SESSION, "PGCONNECT_TIMEOUT": "5"}
-    )
+    variables |= query_variables
+    return variables | {"PGPASSWORD": unquote(url.password or ""), "PGOPTIONS": SESSION, "PGCONNECT_TIMEOUT": "5"}
 
 
 def query(login: dict[str, str], text: str, **values: str) -> str:
@@ -164,8 +161,8 @@ def watch(session: Session, started_at: str, longest_lock_s: float) -> int:
     - `BLOCKED_TOO_LONG`: clients waited ``longest_lock_s`` for a lock that the migration held, so it was
       cancelled too.
 
-    `lock_timeout` would cover the first case only for clients that accept external settings. It also cancels harmless
-    waits, such as that of CREATE INDEX CONCURRENTLY, which then leaves an invalid index.
+    `lock_timeout` would cover the first case only if the migration's driver takes settings from its environment. It
+    also cancels harmless waits, such as that of CREATE INDEX CONCURRENTLY, which then leaves an invalid index.
     """
     outcome, locks_sql = NO_CONFLICT, LOCKS_SQL.replace(":'since'", f"'{started_at}'")
     while not select.select([sys.stdin], [], [], POLL_S)[0]:
@@ -177,22 +174,24 @@ def watch(session: Session, started_at: str, longest_lock_s: float) -> int:
                 outcome = max(outcome, CANCELLED_FOR_LOCK)
         for lock in locks.get("holds") or ():
             if lock["seconds"] >= longest_lock_s and cancel_statement(session, lock):
-                print_flushed(f"{lock['customers']} sessions waited for table {lock['table']}, which it had locked")
+                print_flushed(
+                    f"{lock['client_count']} sessions waited for table {lock['table']}, which it had locked"
+                )
                 outcome = BLOCKED_TOO_LONG
     return outcome
 
 
-def cancel_statement(session: Session, lock: Data) -> bool:
+def cancel_statement(session: Session, lock: JsonObject) -> bool:
     """Cancel the current statement of the backend behind ``lock``; return whether that succeeded."""
     return session.ask(f"SELECT pg_cancel_backend({int(lock['pid'])});\n") == "t"
 
 
-def describe_blockers(sessions: list[Data]) -> str:
+def describe_blockers(sessions: list[JsonObject]) -> str:
     """Describe the sessions that block the migration."""
     return " and ".join(map(describe_session, sessions)) or "a session that has just ended"
 
 
-def describe_session(session: Data) -> str:
+def describe_session(session: JsonObject) -> str:
     """Describe a session: its process, client, start time, state and statement."""
     name = session["application"] or session["user"] or "a prepared transaction"
     statement = " ".join((session["query"] or "").split())[:200]

@@ -32,25 +32,26 @@ from .sessions import (
 
 # If the name is taken in production, a table goes into this schema, and a database gets this suffix.
 RESTORED = "restored"
-NAME = r'"(?:[^"]|"")+"'
+QUOTED_NAME = r'"(?:[^"]|"")+"'
 # The objects that a table depends on. Columns: the catalogue's OID, the object's OID, its kind, its qualified name.
 DEPENDENCIES_SQL = """
 WITH RECURSIVE tables (oid) AS (
     SELECT :'table'::regclass::oid UNION SELECT inhrelid FROM pg_inherits JOIN tables ON inhparent = tables.oid),
-own (classid, objid) AS (
+table_parts (classid, objid) AS (
     SELECT 'pg_class'::regclass::oid, oid FROM tables
     UNION SELECT d.classid, d.objid FROM pg_depend AS d
-    JOIN own ON d.refclassid = own.classid AND d.refobjid = own.objid
+    JOIN table_parts ON d.refclassid = table_parts.classid AND d.refobjid = table_parts.objid
     WHERE d.deptype IN ('a', 'i', 'P', 'S')),
 needed (classid, objid) AS (
-    SELECT classid, objid FROM own
+    SELECT classid, objid FROM table_parts
     UNION SELECT d.refclassid, d.refobjid FROM pg_depend AS d
     JOIN needed ON d.classid = needed.classid AND d.objid = needed.objid
     WHERE d.refobjid >= 16384 AND NOT EXISTS (SELECT FROM pg_class
         WHERE d.refclassid = 'pg_class'::regclass AND oid = d.refobjid AND relkind IN ('r', 'p', 'v', 'm')))
-SELECT classid, objid, type, identity FROM (SELECT * FROM needed EXCEPT SELECT * FROM own) AS others,
+SELECT classid, objid, type, identity FROM (SELECT * FROM needed EXCEPT SELECT * FROM table_parts) AS others,
     pg_identify_object(classid, objid, 0) ORDER BY objid;
 """
+# The kind and the qualified name of every object that is not built in. Built-in objects have OIDs below 16384.
 USER_OBJECTS_SQL = """
 SELECT type, identity FROM (
     SELECT 'pg_class'::regclass, oid FROM pg_class UNION ALL SELECT 'pg_type'::regclass, oid FROM pg_type
@@ -62,24 +63,25 @@ SELECT type, identity FROM (
     UNION ALL SELECT 'pg_opclass'::regclass, oid FROM pg_opclass
     UNION ALL SELECT 'pg_opfamily'::regclass, oid FROM pg_opfamily
     UNION ALL SELECT 'pg_ts_config'::regclass, oid FROM pg_ts_config
-    UNION ALL SELECT 'pg_ts_dict'::regclass, oid FROM pg_ts_dict) AS every (catalogue, number),
-    pg_identify_object(catalogue, number, 0) WHERE number >= 16384;
+    UNION ALL SELECT 'pg_ts_dict'::regclass, oid FROM pg_ts_dict) AS objects (classid, objid),
+    pg_identify_object(classid, objid, 0) WHERE objid >= 16384;
 """
-TABLES = """
+TABLES_SQL = """
 SELECT nspname, relname, format('%I.%I', nspname, relname)
 FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
 WHERE relkind IN ('r', 'p') AND nspname <> 'information_schema' AND nspname !~ '^pg_'
 ORDER BY nspname <> 'public', nspname;
 """
 # The superuser's extensions in dependency order. Columns: name, schema, and whether it has a schema of its own.
-EXTENSIONS = """
-WITH super AS (SELECT oid FROM pg_roles WHERE rolsuper)
-SELECT extname, nspname, nspname NOT IN ('public', 'pg_catalog') FROM pg_extension AS one
+EXTENSIONS_SQL = """
+WITH superusers AS (SELECT oid FROM pg_roles WHERE rolsuper)
+SELECT extname, nspname, nspname NOT IN ('public', 'pg_catalog') FROM pg_extension AS candidate
 JOIN pg_namespace ON pg_namespace.oid = extnamespace
-WHERE extname <> 'plpgsql' AND (nspname IN ('public', 'pg_catalog') OR nspowner IN (SELECT oid FROM super))
-AND EXISTS (SELECT FROM pg_extension AS other WHERE extowner IN (SELECT oid FROM super) AND (other.oid = one.oid
-    OR (other.oid, one.oid) IN (SELECT objid, refobjid FROM pg_depend WHERE classid = one.tableoid)))
-ORDER BY one.oid;
+WHERE extname <> 'plpgsql' AND (nspname IN ('public', 'pg_catalog') OR nspowner IN (SELECT oid FROM superusers))
+AND EXISTS (SELECT FROM pg_extension AS other WHERE extowner IN (SELECT oid FROM superusers)
+    AND (other.oid = candidate.oid
+    OR (other.oid, candidate.oid) IN (SELECT objid, refobjid FROM pg_depend WHERE classid = candidate.tableoid)))
+ORDER BY candidate.oid;
 """
 # The CREATE DATABASE options for a SQL_ASCII database, whose text cannot be converted; no row for other encodings.
 SQL_ASCII_OPTIONS_SQL = """
@@ -89,9 +91,10 @@ FROM pg_database WHERE datname = :'name' AND pg_encoding_to_char(encoding) = 'SQ
 # The tables that may hold user rows, and that the given pg_dump options exclude.
 EXCLUDED_TABLES_SQL = """
 SELECT string_agg(format('%I.%I', nspname, relname), ', ' ORDER BY nspname, relname)
-FROM pg_class AS one JOIN pg_namespace AS place ON place.oid = relnamespace, string_to_array(:'options', ' ') AS given
-WHERE relkind = 'r' AND pg_relation_size(one.oid) > 0 AND ('--exclude-schema=' || nspname = ANY (given)
-    OR one.oid IN (SELECT unnest(extconfig) FROM pg_extension WHERE '--exclude-extension=' || extname = ANY (given)));
+FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace, string_to_array(:'options', ' ') AS exclusions
+WHERE relkind = 'r' AND pg_relation_size(pg_class.oid) > 0 AND ('--exclude-schema=' || nspname = ANY (exclusions)
+    OR pg_class.oid IN (
+        SELECT unnest(extconfig) FROM pg_extension WHERE '--exclude-extension=' || extname = ANY (exclusions)));
 """
 
 
@@ -104,17 +107,13 @@ def restore_database(copy_data: Path, production_data: Path, name: str) -> str:
     if target in existing_names:
         raise HostError(f"database {target} exists already: drop or rename it first")
     owner = query_database_owner(copy_data, name)
-    # Rename it only when complete: after a power cut, an empty database could be mistaken for the restored one.
+    # The database gets its name only when it is complete. Otherwise, after a power cut, an empty database could be
+    # mistaken for the restored one.
     variables = {"loading": LOADING_DATABASE, "target": target, "owner": owner}
     sql(production_data, "postgres", 'DROP DATABASE IF EXISTS :"loading"', **variables)
     create_sql = 'CREATE DATABASE :"loading" OWNER :"owner" TEMPLATE template0 :encoding'
-    sql(
-        production_data,
-        "postgres",
-        create_sql,
-        encoding=sql(copy_data, "postgres", SQL_ASCII_OPTIONS_SQL, name=name),
-        **variables,
-    )
+    encoding_options = sql(copy_data, "postgres", SQL_ASCII_OPTIONS_SQL, name=name)
+    sql(production_data, "postgres", create_sql, encoding=encoding_options, **variables)
     try:
         sql(production_data, "postgres", 'REVOKE ALL ON DATABASE :"loading" FROM PUBLIC', **variables)
         # Some extensions need the superuser. Create them before any of the owner's code is loaded.
@@ -126,15 +125,15 @@ def restore_database(copy_data: Path, production_data: Path, name: str) -> str:
         sql(production_data, "postgres", 'DROP DATABASE :"loading"', **variables)
         raise
     message = f"database {name} is back" + (f" as {target}: the current one is unchanged" if target != name else "")
-    return message + (
-        f"; if you added rows to {excluded_tables}, they are only in the backup" if excluded_tables else ""
-    )
+    if excluded_tables:
+        message += f"; if you added rows to {excluded_tables}, they are only in the backup"
+    return message
 
 
 def create_extensions(copy_data: Path, production_data: Path, database: str, owner: str) -> list[str]:
     """Create the superuser's extensions in the new database; return the pg_dump options that exclude them."""
     options = []
-    for extension, schema, has_own_schema in query_rows(copy_data, database, EXTENSIONS):
+    for extension, schema, has_own_schema in query_rows(copy_data, database, EXTENSIONS_SQL):
         create_sql = 'CREATE EXTENSION IF NOT EXISTS :"extension" SCHEMA :"schema" CASCADE;'
         options.append(f"--exclude-extension={extension}")
         if has_own_schema == "t":
@@ -166,12 +165,8 @@ def restore_table(copy_data: Path, production_data: Path, database: str, table: 
         sql(production_data, database, 'CREATE SCHEMA IF NOT EXISTS :"schema"', owner, schema=RESTORED)
     with tempfile.TemporaryDirectory() as folder:
         dump_commands = [*dump_missing_dependencies(copy_data, production_data, database, name, Path(folder))]
-        load(
-            production_data,
-            database,
-            owner,
-            [*dump_commands, build_dump_command(copy_data, database, f"--table-and-children={name}")],
-        )
+        dump_commands.append(build_dump_command(copy_data, database, f"--table-and-children={name}"))
+        load(production_data, database, owner, dump_commands)
     row_count = sql(production_data, database, "SELECT count(*) FROM :table", owner, table=name)
     suffix = f" as {name}: the current one is unchanged" if name != original_name else ""
     return f"table {original_name} is back in {database}{suffix}; {row_count} rows"
@@ -192,7 +187,7 @@ def find_database_with_table(copy_data: Path, table: str) -> str:
 
 def find_qualified_name(data: Path, database: str, table: str) -> str:
     """Return a table's qualified name, quoted for SQL; "" if the table does not exist."""
-    return resolve_table_name(table, query_rows(data, database, TABLES))
+    return resolve_table_name(table, query_rows(data, database, TABLES_SQL))
 
 
 def resolve_table_name(text: str, tables: Sequence[Sequence[str]]) -> str:
@@ -201,7 +196,9 @@ def resolve_table_name(text: str, tables: Sequence[Sequence[str]]) -> str:
     The name is tried literally, then as an SQL identifier, each with or without a schema.
     ``tables``: the schema, name and qualified name of each table.
     """
-    folded_parts = [part if part.startswith('"') else part.lower() for part in re.findall(f"{NAME}|[^.]+", text)]
+    folded_parts = [
+        part if part.startswith('"') else part.lower() for part in re.findall(f"{QUOTED_NAME}|[^.]+", text)
+    ]
     identifiers = [part[1:-1].replace('""', '"') if part.startswith('"') else part for part in folded_parts]
     matchers = (
         lambda schema, name: text == name,
@@ -217,7 +214,7 @@ def resolve_table_name(text: str, tables: Sequence[Sequence[str]]) -> str:
 
 def extract_schema(qualified_name: str) -> str:
     """Return the schema of a table's qualified name, quoted for SQL."""
-    match = re.match(f"{NAME}|[^.]+", qualified_name)
+    match = re.match(f"{QUOTED_NAME}|[^.]+", qualified_name)
     return match[0] if match else ""
 
 
@@ -250,15 +247,8 @@ def dump_missing_dependencies(
     object_ids = {f"{catalogue} {oid}" for catalogue, oid, kind, _ in missing_objects if kind != "sequence"}
     if object_ids:
         dump_file, list_file = folder / "all", folder / "list"
-        run_pg_tool(
-            copy_data,
-            "pg_dump",
-            *dump_options(copy_data, database),
-            "--section=pre-data",
-            "-Fc",
-            "-f",
-            str(dump_file),
-        )
+        output_options = ("--section=pre-data", "-Fc", "-f", str(dump_file))
+        run_pg_tool(copy_data, "pg_dump", *dump_options(copy_data, database), *output_options)
         contents = run_pg_tool(copy_data, "pg_restore", "-l", str(dump_file))
         # Each line of the listing begins with the entry's number, the catalogue's OID and the object's OID.
         lines = [line for line in contents.splitlines() if " ".join(line.split()[1:3]) in object_ids]
@@ -275,13 +265,8 @@ def build_dump_command(copy_data: Path, database: str, *options: str) -> tuple[s
 
 def load(production_data: Path, database: str, owner: str, dump_commands: Sequence[tuple[str, ...]]) -> None:
     """Load the output of dump commands into production, as the owner, in one transaction. Raises HostError."""
-    psql = (
-        f"{find_bin_dir(production_data)}/psql",
-        *PSQL_OPTIONS,
-        *connection_options(production_data, owner),
-        "-d",
-        database,
-    )
+    connection_args = (*connection_options(production_data, owner), "-d", database)
+    psql = (f"{find_bin_dir(production_data)}/psql", *PSQL_OPTIONS, *connection_args)
     env, dump_env = os.environ | session_env(owner), os.environ | session_env(SUPERUSER)
     # No timeouts: the duration depends on the size of the data.
     with (

@@ -1,9 +1,10 @@
 """The settings that Holdfast's sessions start with, as PGOPTIONS. They override ALTER DATABASE and ALTER ROLE … SET.
 
-A database's owner can preset any user-settable parameter for all sessions in it. A SET statement would come too late.
+A database's owner can preset any user-settable parameter for all sessions in that database. Overriding those values
+with SET would be too late, because some of them affect how a session starts and how its statements are parsed.
 """
 
-_FOR_ALL = (
+_COMMON_SETTINGS = (
     # These determine where a quoted string ends, for psql and for the server.
     "client_encoding=UTF8",
     "standard_conforming_strings=on",
@@ -24,7 +25,7 @@ _FOR_ALL = (
     "temp_tablespaces=",
     "default_table_access_method=heap",
 )
-_FOR_SUPERUSER = (
+_SUPERUSER_SETTINGS = (
     # With a search path, PostgreSQL would prefer a user's function to a built-in one of the same name if its argument
     # types matched better.
     "search_path=",
@@ -43,5 +44,5 @@ _FOR_SUPERUSER = (
     "jit=off",
     "debug_parallel_query=off",
 )
-OWNER_SESSION = " ".join(f"-c {setting}" for setting in _FOR_ALL)
-SAFE_SESSION = " ".join(f"-c {setting}" for setting in (*_FOR_ALL, *_FOR_SUPERUSER))
+OWNER_SESSION = " ".join(f"-c {setting}" for setting in _COMMON_SETTINGS)
+SAFE_SESSION = " ".join(f"-c {setting}" for setting in (*_COMMON_SETTINGS, *_SUPERUSER_SETTINGS))

@@ -8,7 +8,7 @@ from holdfast.host.errors import HostError
 
 # The indexes of two lines in postmaster.pid.
 PID_LINE, PORT_LINE = 0, 3
-# When a server shuts down, each of its sessions logs a FATAL too; those are ignored.
+# When a server shuts down, each of its sessions logs a FATAL message too. This pattern does not match those.
 _FATAL = re.compile(r"\b(?:FATAL|PANIC|HINT):  (?!terminating |the database system is )(.+)")
 
 

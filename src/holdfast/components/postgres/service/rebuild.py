@@ -24,8 +24,8 @@ from .postmaster import PID_LINE, open_pidfd, read_pid_file_number
 from .roles import build_login
 from .sessions import psql
 
-# How long a replica is observed before it counts as stuck. It asks for WAL every second, and the leader frees the
-# slot of a dead connection after 5 s.
+# How long a replica is observed before it counts as stuck. A sound replica connects sooner: it asks for WAL every
+# second, and the leader frees the slot of a dead connection after 5 s.
 STUCK_S = 15.0
 POLL_S, TIMEOUT_S = 0.7, 20.0
 
@@ -83,24 +83,25 @@ def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, turn_
     ``turn_s``: extra observation time, to detect that another member is being rebuilt. Raises HostError, OSError.
     """
     control = wal.read_control(facts)
-    lsns, segments = set(), []
+    replayed_lsns, segments = set(), []
     for _ in polls(turn_s + (STUCK_S if control else POLL_S), POLL_S):
         status = api.try_get("/patroni")
         if not is_rebuild_candidate(facts, status):
             return ""
         if "xlog" in status:
-            lsns.add(status["xlog"]["replayed_location"])
+            replayed_lsns.add(status["xlog"]["replayed_location"])
         segments.append(wal.find_awaited_segment(Path(facts.data)))
-    if wal.read_control(facts) != control or len(lsns) > 1:
+    if wal.read_control(facts) != control or len(replayed_lsns) > 1:
         return ""
     if not control:
         return "its control file is damaged, or was disabled"
-    position = max(control.timeline, status.get("timeline") or 0), max(lsns, default=control.checkpoint_lsn)
+    position = max(control.timeline, status.get("timeline") or 0), max(replayed_lsns, default=control.checkpoint_lsn)
     if control.system_id != donor.system_id or position >= donor.position:
         raise HostError("this member does not follow, but keeps its data: the leader's data is not newer")
     if is_stalled(segments):
         return "neither the leader nor the archive has WAL that continues its own"
-    return "" if lsns or any(segments) or wal.has_checkpoint(facts, control) else "its own WAL is gone or damaged"
+    has_usable_wal = replayed_lsns or any(segments) or wal.has_checkpoint(facts, control)
+    return "" if has_usable_wal else "its own WAL is gone or damaged"
 
 
 def is_stalled(awaited_segments: list[str]) -> bool:
@@ -109,7 +110,8 @@ def is_stalled(awaited_segments: list[str]) -> bool:
     Each sample is a result of `wal.find_awaited_segment`.
     """
     third = len(awaited_segments) // 3
-    return third > 0 and "" != max(awaited_segments[:third]) == max(awaited_segments[-third:])
+    early_segment = max(awaited_segments[:third], default="")
+    return early_segment != "" and early_segment == max(awaited_segments[-third:])
 
 
 def rebuild_if_stuck(facts: MemberFacts, api: PatroniApi, turn_s: float) -> None:

@@ -73,12 +73,11 @@ def refuse_used_timeline(new_timeline: int, last_segment: str) -> None:
 def recovery_limits(parameters: Mapping[str, object]) -> dict[str, str]:
     """Return the cluster's current values of the `STANDBY_LIMITS`, which override the values in a backup.
 
-    If the recovery ran with higher values, all members would need a restart afterwards. A value of 0 is left out,
-    since older WAL may still contain prepared transactions.
+    If the recovery ran with higher values, all members would need a restart afterwards. A max_prepared_transactions
+    of 0 is left out, because older WAL may still contain prepared transactions.
     """
-    return {
-        name: text for name, default in STANDBY_LIMITS.items() if (text := str(parameters.get(name, default))) != "0"
-    }
+    limits = {name: str(parameters.get(name, default)) for name, default in STANDBY_LIMITS.items()}
+    return {name: limit for name, limit in limits.items() if limit != "0"}
 
 
 def read_fork_line(history: Path) -> str:
@@ -144,10 +143,8 @@ class Recovery:
 
     def archive_wal(self) -> None:
         """Have a stopped primary archive the WAL that a crash or a recovery has left behind. Raises HostError."""
-        if (
-            any((self.data / name).exists() for name in RECOVERY_MARKER_FILES)
-            or not (self.data / "global/pg_control").exists()
-        ):
+        is_in_recovery = any((self.data / name).exists() for name in RECOVERY_MARKER_FILES)
+        if is_in_recovery or not (self.data / "global/pg_control").exists():
             return
         control = run(f"{self.bin_dir}/pg_controldata", self.data, env={"LC_ALL": "C"}).stdout_or_raise()
         if not SHUT_DOWN.search(control) or any(self.data.glob("pg_wal/archive_status/*.ready")):
@@ -194,9 +191,8 @@ class Recovery:
 
         Patroni is bypassed, because it would write its own recovery settings and replay past the target.
         """
-        server_settings = (
-            ISOLATED_SETTINGS | {"unix_socket_directories": str(self.private_dir), "port": PORT} | settings
-        )
+        socket_settings = {"unix_socket_directories": str(self.private_dir), "port": PORT}
+        server_settings = ISOLATED_SETTINGS | socket_settings | settings
         options = [f"-c{name}={value}" for name, value in {**self.parameters, **server_settings}.items()]
         argv = as_postgres(f"{self.bin_dir}/postgres", "-D", self.data, *options)
         (self.private_dir / "log").unlink(missing_ok=True)

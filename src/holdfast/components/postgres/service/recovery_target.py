@@ -1,6 +1,7 @@
 """Find the recovery target: postgres-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601) HOST…
 
-HOST… are the members at this site. latest@FOLDER and TIME@FOLDER name a target in another site's backups.
+The HOST arguments are the members at this site. The targets latest@FOLDER and TIME@FOLDER lie in the backups that
+another site keeps in FOLDER.
 
 The program prints a JSON list of `RestoreRecord`. If a restore was already begun with the same argument, it comes
 first, so that it can be resumed. The record of a new restore may follow.
@@ -30,8 +31,8 @@ from .recovery import read_fork_line
 from .restore_note import RestoreRecord
 from .sessions import SUPERUSER, psql, run, session_env
 
-# The WAL of a timeline's last seconds may be missing from the archive under that timeline: after a failover, its last
-# segment is archived only as the first segment of the next timeline. This is the length of that period.
+# After a failover, the last segment of a timeline is archived only as the first segment of the next timeline. So the
+# WAL of this many seconds at the end of a timeline may be missing from the archive under that timeline's number.
 LAST_SEGMENT_S = 60.0
 
 
@@ -61,7 +62,7 @@ def list_restore_choices(
             return [replace(pending_restore, is_cancelled=True)]
         if target == pending_restore.requested_target:
             return [pending_restore]
-        # The cluster is half restored: only the first attempt recorded the former leader and its timeline.
+        # The cluster is half restored, so the former leader and its timeline are known only from the first attempt.
         new_restore = plan_restore(facts, target, past_restores, hosts)
         return [
             replace(
@@ -74,13 +75,10 @@ def list_restore_choices(
         ]
     resumable_restores = [restore for restore in past_restores[-1:] if restore.requested_target == target]
     try:
-        # While a restore is pending, only the member that it names has the right data.
-        return [
-            *resumable_restores,
-            replace(
-                plan_restore(facts, target, past_restores, hosts), is_irreversible=True if pending_restore else None
-            ),
-        ]
+        new_restore = plan_restore(facts, target, past_restores, hosts)
+        # While a restore is pending, only the member that it names has the right data. So if the new restore fails,
+        # the members must not simply elect a leader.
+        return [*resumable_restores, replace(new_restore, is_irreversible=True if pending_restore else None)]
     except HostError:
         if not resumable_restores:
             raise
@@ -130,15 +128,13 @@ def plan_restore(
     # A time before a restore lies on the timeline that the restore has abandoned.
     timeline = next((timeline for abandoned_at, timeline in abandoned_timelines if abandoned_at >= target_time), 0)
     if hosts and not timeline:
-        # PostgreSQL searches for the latest timeline only up to the first number that the other site has used.
+        # The timeline must be named: PostgreSQL's search for the latest one ends at the first number that is missing
+        # from this site's archive, because the other site has used it.
         local_ends_s = {number: until_s for number, host, until_s in live_beats if host in hosts}
         timeline = find_timeline_at(target_time.timestamp(), local_ends_s)
     record = with_time_target(record, target_time)
-    lineage = (
-        ()
-        if any(has_discarded(restore, target_time) for restore in past_restores)
-        else lineage_options_at(target_time.timestamp())
-    )
+    is_discarded = any(has_discarded(restore, target_time) for restore in past_restores)
+    lineage = () if is_discarded else lineage_options_at(target_time.timestamp())
     return replace(record, target_args=(*record.target_args, *lineage), timeline=timeline)
 
 
@@ -158,9 +154,8 @@ def has_discarded(restore: RestoreRecord, target_time: datetime) -> bool:
 
 def with_time_target(record: RestoreRecord, target_time: datetime) -> RestoreRecord:
     """Return a copy of ``record`` with a UTC time as its recovery target."""
-    return replace(
-        record, target_args=("time", f"{target_time:%Y-%m-%d %H:%M:%S.%f}+00"), target_time=target_time.isoformat()
-    )
+    target_args = ("time", f"{target_time:%Y-%m-%d %H:%M:%S.%f}+00")
+    return replace(record, target_args=target_args, target_time=target_time.isoformat())
 
 
 def with_other_site_target(facts: MemberFacts, record: RestoreRecord, hosts: Sequence[str]) -> RestoreRecord:
@@ -171,9 +166,8 @@ def with_other_site_target(facts: MemberFacts, record: RestoreRecord, hosts: Seq
     replicas with a mixture of both histories.
     """
     target, _, folder = record.requested_target.partition("@")
-    archived_timelines = commands.output(
-        (facts.archive_program, "timelines", facts.data, "--from", folder), FOREVER
-    ).split()
+    timelines_argv = (facts.archive_program, "timelines", facts.data, "--from", folder)
+    archived_timelines = commands.output(timelines_argv, FOREVER).split()
     timeline_beats = query_heartbeats(facts)
     remote_ends_s = find_other_site_timelines(timeline_beats, hosts, set(map(int, archived_timelines)))
     if not remote_ends_s:
@@ -185,9 +179,8 @@ def with_other_site_target(facts: MemberFacts, record: RestoreRecord, hosts: Seq
     timeline = find_timeline_at(target_s, remote_ends_s) or max(remote_ends_s)
     fork_line = read_fork_line(Path(facts.data, "pg_wal", f"{timeline:08X}.history"))
     lineage = lineage_options(timeline_beats, min(target_s, remote_ends_s[timeline]))
-    return replace(
-        record, target_args=(*record.target_args, "--from", folder, *lineage), timeline=timeline, fork_line=fork_line
-    )
+    target_args = (*record.target_args, "--from", folder, *lineage)
+    return replace(record, target_args=target_args, timeline=timeline, fork_line=fork_line)
 
 
 def find_other_site_timelines(
@@ -223,10 +216,8 @@ def find_timeline_at(target_s: float, ends_s: Mapping[int, float]) -> int:
     ``ends_s`` maps each timeline to the Unix time of its last heartbeat.
     """
     candidates = sorted(number for number, end_s in ends_s.items() if end_s >= target_s)
-    return next(
-        (timeline for timeline in candidates if ends_s[timeline] >= target_s + LAST_SEGMENT_S),
-        max(candidates, default=0),
-    )
+    archived_candidates = (timeline for timeline in candidates if ends_s[timeline] >= target_s + LAST_SEGMENT_S)
+    return next(archived_candidates, max(candidates, default=0))
 
 
 def query_table_names(facts: MemberFacts, database: str, relations: Iterable[str]) -> list[str]:

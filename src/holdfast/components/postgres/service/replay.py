@@ -53,10 +53,8 @@ def describe_missing_wal(log: str, archive_end: ArchiveEnd) -> str:
     """
     if "LOG:  recovery stopping " in log:
         return ""
-    last_segment, until_s = (
-        max(FETCHED_SEGMENT.findall(log), default=""),
-        max(parse_last_commit_time(log), archive_end.backup_s),
-    )
+    last_segment = max(FETCHED_SEGMENT.findall(log), default="")
+    until_s = max(parse_last_commit_time(log), archive_end.backup_s)
     if target := TARGET_TIME.search(log):
         # A target time may lie after the last commit, so not reaching it is no error by itself. But a target
         # transaction or LSN must be in the WAL; if the replay does not reach it, WAL is missing.
@@ -84,7 +82,8 @@ def stop_at_last_record(log: str) -> dict[str, str]:
 def increase_prepared_limit(log: str) -> dict[str, str]:
     """Return the settings for another replay if this one exceeded max_prepared_transactions; otherwise {}.
 
-    The limit may have been raised after the backup and lowered again since, so neither known value need suffice.
+    The limit may have been raised after the backup and lowered again since. Both the value in the backup and the
+    current value are then too low for the WAL in between.
     """
     match = TOO_MANY_PREPARED.search(log)
     return {"max_prepared_transactions": str(2 * int(match[1]) or 1)} if match else {}

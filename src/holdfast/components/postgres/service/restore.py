@@ -52,9 +52,8 @@ def main(facts_path: str, verb: str, record_json: str) -> None:
     """Run a verb."""
     signal.signal(signal.SIGTERM, on_sigterm)
     facts = read_facts(facts_path)
-    {"hold": hold, "restore": restore, "undo": undo}[verb](
-        facts, Dcs(facts), records.parse(RestoreRecord, record_json)
-    )
+    action = {"hold": hold, "restore": restore, "undo": undo}[verb]
+    action(facts, Dcs(facts), records.parse(RestoreRecord, record_json))
 
 
 def on_sigterm(_signal: int, _frame: FrameType | None) -> None:
@@ -125,13 +124,13 @@ def restore(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
             recover(facts, record, limits)
             # If no server was running to report the former timeline, derive it: a recovery begins the timeline after
             # the newest one in the archive.
-            record = replace(
-                record, former_timeline=record.former_timeline or read_newest_timeline(Path(facts.data)) - 1
-            )
+            former_timeline = record.former_timeline or read_newest_timeline(Path(facts.data)) - 1
+            record = replace(record, former_timeline=former_timeline)
             keys = prepare_acceptance(facts, dcs, record)
         except Exception as error:
             raise HostError(f"{error}; {try_roll_back(facts, dcs, record)}") from error
-        # No rollback from here on: an unanswered write may have succeeded, and this member may lead already.
+        # There is no rollback from here on. Even if the dcs does not answer this write, it may have stored the keys,
+        # and this member may lead already.
         dcs.change(keys, delete=OUTDATED_KEYS)
         files.remove(facts.corrupt_marker)
     leader = wait_until("a leader with the restored data", dcs.leader, LEADER_TIMEOUT_S)
@@ -153,20 +152,18 @@ def refuse_running_leader(dcs: Dcs) -> None:
 
 def is_accepted(dcs: Dcs, record: RestoreRecord) -> bool:
     """Return whether the cluster has already accepted this restore; if so, later writes must not be lost."""
-    same_target = (
-        past_record for past_record in dcs.past_restores() if past_record.target_args == record.target_args
-    )
+    candidates = [past_record for past_record in dcs.past_restores() if past_record.target_args == record.target_args]
+    if record.former_timeline:
+        return any(past_record.former_timeline == record.former_timeline for past_record in candidates)
     # If the former timeline is not known yet, the time of planning identifies the restore instead.
-    return any(
-        past_record.former_timeline == record.former_timeline
-        if record.former_timeline
-        else past_record.planned_at == record.planned_at
-        for past_record in same_target
-    )
+    return any(past_record.planned_at == record.planned_at for past_record in candidates)
 
 
 def keep_former_data(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> RestoreRecord:
-    """Set this member's data aside unless another member led; return the updated record. Raises HostError."""
+    """Set this member's data aside, unless another member was the leader and so keeps the current data.
+
+    Returns the updated record. Raises HostError.
+    """
     if record.former_leader not in (facts.name, ""):
         return record
     stop_server(facts)
@@ -204,11 +201,8 @@ def recover(facts: MemberFacts, record: RestoreRecord, limits: Mapping[str, str]
 
 def read_timeline_on_disk(data: Path) -> int:
     """Return the newest timeline in the old data's history files, for when no server was running; 0 if none."""
-    histories = (
-        path
-        for folder in (data, *former_data.list_former_data(data))
-        for path in folder.glob("pg_wal/????????.history")
-    )
+    folders = (data, *former_data.list_former_data(data))
+    histories = (path for folder in folders for path in folder.glob("pg_wal/????????.history"))
     return max((int(path.stem, 16) for path in histories), default=0)
 
 
@@ -232,10 +226,10 @@ def build_acceptance_keys(
     name: str, record: RestoreRecord, config: Json, past_restores: Sequence[RestoreRecord]
 ) -> dict[str, str]:
     """Return the dcs keys that record the restore as accepted, with member ``name`` as the leader."""
-    finished = replace(record, accepted_at=datetime.now(UTC).isoformat())
+    accepted_record = replace(record, accepted_at=datetime.now(UTC).isoformat())
     return {
         CONFIG: json.dumps(config),
-        RESTORES: json.dumps([past_record.as_data() for past_record in (*past_restores, finished)]),
+        RESTORES: json.dumps([past_record.as_data() for past_record in (*past_restores, accepted_record)]),
         RESTORE: replace(record, next_leader=name).as_text(),
     }
 

@@ -78,4 +78,6 @@ class RestoreRecord:
 
     def must_wait(self, name: str, leader: str) -> bool:
         """Return whether a member must not start yet, because it might lead with the data that is being replaced."""
-        return self.next_leader != name and (not self.next_leader or self.next_leader != leader)
+        if not self.next_leader:
+            return True
+        return self.next_leader not in (name, leader)

@@ -50,7 +50,8 @@ from .sessions import (
 )
 
 RUNTIME = Path("/run/postgresql")
-# These override the copy's own files: it replicates from no server, and none of its WAL reaches production's archive.
+# These settings override the copy's own configuration files. They keep the copy from replicating from any server, and
+# keep its WAL out of production's archive.
 COPY_SETTINGS = {
     **ISOLATED_SETTINGS,
     "port": "5432",
@@ -58,10 +59,10 @@ COPY_SETTINGS = {
     "archive_command": "/bin/false",
     "primary_conninfo": "",
     "ssl": "off",
-    # No extension jobs and no subscriptions: production runs those.
+    # The copy must not run the jobs of extensions or the subscriptions, because production runs them.
     "max_worker_processes": "0",
 }
-# Little memory, and no fsync: a copy that is lost in a power cut can be restored again.
+# The copy uses little memory. It needs no fsync, because it can be restored again after a power cut.
 LOW_RESOURCE_SETTINGS = {
     "shared_buffers": "32MB",
     "huge_pages": "off",
@@ -163,9 +164,8 @@ def start(data: Path, hba: str = HBA_INTERACTIVE) -> None:
         raise HostError(gap_message)
     # If the server has exited, nothing was written after the recovery target. Replay again, up to the last record.
     if not is_up and not try_start(data, settings | stop_at_last_record(log_text), log):
-        raise HostError(
-            f"the restored copy does not start: {describe_replay_failure(log.read_text(errors='replace'))}"
-        )
+        reason = describe_replay_failure(log.read_text(errors="replace"))
+        raise HostError(f"the restored copy does not start: {reason}")
     try:
         check_lineage(archive_end.lineage, partial(sql, data, "postgres"))
     except HostError:
@@ -175,7 +175,8 @@ def start(data: Path, hba: str = HBA_INTERACTIVE) -> None:
 
 def try_start(data: Path, settings: dict[str, str], log: Path) -> bool:
     """Start the server with these settings; return True once it accepts connections, False if it exits."""
-    options = " ".join(f"-c {name}={value or chr(39) * 2}" for name, value in settings.items())
+    # pg_ctl passes the options through a shell, so an empty value needs quotes.
+    options = " ".join(f"-c {name}=" + (value or "''") for name, value in settings.items())
     log.unlink(missing_ok=True)
     # The exit code is ignored: pg_ctl stops waiting when the replay begins, or after a minute.
     run(f"{find_bin_dir(data)}/pg_ctl", "start", "-s", "-D", data, "-l", log, "-o", options, timeout_s=FOREVER)
@@ -236,9 +237,8 @@ def read_tables(data: Path, database: str) -> int:
 def print_dump(data: Path, database: str) -> None:
     """Print a dump of a database, without references to production's other roles and servers. Raises HostError."""
     with running_copy(data):
-        argv = build_dump_command(
-            data, database, "--no-privileges", "--no-subscriptions", "--no-publications", EXCLUDE_CRON
-        )
+        exclusions = ("--no-privileges", "--no-subscriptions", "--no-publications", EXCLUDE_CRON)
+        argv = build_dump_command(data, database, *exclusions)
         commands.output(argv, FOREVER, stdout=None, env=os.environ | session_env(SUPERUSER))
 
 

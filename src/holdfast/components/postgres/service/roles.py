@@ -223,10 +223,10 @@ def plan_role_statements(role: Role, catalogue: Catalogue) -> list[str]:
         statements.append(f"ALTER ROLE {quote_identifier(role.name)} CONNECTION LIMIT {role.connection_limit};")
     if not has_database(role, catalogue):
         database = quote_identifier(role.database)
-        verb, owner_clause = (
-            ("ALTER", "OWNER TO") if role.database in catalogue.database_owners else ("CREATE", "OWNER")
-        )
-        owner_sql = f"{verb} DATABASE {database} {owner_clause} {quote_identifier(role.name)};"
+        if role.database in catalogue.database_owners:
+            owner_sql = f"ALTER DATABASE {database} OWNER TO {quote_identifier(role.name)};"
+        else:
+            owner_sql = f"CREATE DATABASE {database} OWNER {quote_identifier(role.name)};"
         statements.append(f"{owner_sql} REVOKE ALL ON DATABASE {database} FROM PUBLIC;")
     if role.database in catalogue.closed_databases:
         # The owner can disallow connections, which locks out the superuser too.
@@ -241,15 +241,13 @@ def plan_changes(roles: Sequence[Role], catalogue: Catalogue) -> list[tuple[str,
     restore, a commit that waited for the replicas would never complete.
     """
     owners = {role.name for role in roles if role.database}
-    changes = [
-        (text, not (role.database or role.acts_as in owners))
-        for role in roles
-        for text in plan_role_statements(role, catalogue)
-    ]
-    return changes + [
-        (build_stand_in_removal_sql(owner, catalogue), False)
-        for owner in list_obsolete_stand_in_owners(roles, catalogue)
-    ]
+    changes = []
+    for role in roles:
+        is_used_by_replicas = not role.database and role.acts_as not in owners
+        changes += [(statement, is_used_by_replicas) for statement in plan_role_statements(role, catalogue)]
+    for owner in list_obsolete_stand_in_owners(roles, catalogue):
+        changes.append((build_stand_in_removal_sql(owner, catalogue), False))
+    return changes
 
 
 def apply(facts: MemberFacts, roles: Sequence[Role], local_commit: bool = False) -> None:

@@ -74,15 +74,12 @@ def find_bin_dir(data: Path) -> str:
 def run_pg_tool(data: Path, name: str, *args: str) -> str:
     """Run one of PostgreSQL's programs and return its stdout. Raises HostError."""
     # The duration of dumps and checks grows with the data, so only the enclosing systemd unit can end them.
-    return (
-        run(f"{find_bin_dir(data)}/{name}", *args, timeout_s=FOREVER, env=session_env(SUPERUSER))
-        .stdout_or_raise()
-        .strip()
-    )
+    result = run(f"{find_bin_dir(data)}/{name}", *args, timeout_s=FOREVER, env=session_env(SUPERUSER))
+    return result.stdout_or_raise().strip()
 
 
 def sql(data: Path, database: str, text: str, role: str = SUPERUSER, **values: str) -> str:
-    """Run statements as a role, without a timeout, like `run_pg_tool`; see also `psql`. Raises HostError."""
+    """Run statements as a role and return the output. There is no timeout. See `psql`. Raises HostError."""
     connection_args = (*connection_options(data, role), "-d", database)
     return psql(find_bin_dir(data), connection_args, text, FOREVER, session_env(role), **values)
 

@@ -34,13 +34,14 @@ from .sessions import COMMAND_TIMEOUT_S, member_sql, run
 from .switchover import FAST_STOP_TIMEOUT_S
 from .wal import SEGMENT, segment_start_lsn
 
-# The ``standby_cluster`` that fences this site: it neither accepts writes nor follows any server. It never reads this
-# site's archive, which may have another history.
+# The ``standby_cluster`` that fences this site, so that it neither accepts writes nor follows any server. The site
+# does not even read its own archive, which may have another history than the other site's WAL.
 FENCED_CONFIG = {"restore_command": "/bin/false", "create_replica_methods": ["other_site"]}
 # The loop normally runs every `IDLE_INTERVAL_S`. In a new term it runs every `FAST_INTERVAL_S`, until the site in
 # charge accepts writes or `FAST_PERIOD_S` is over.
 IDLE_INTERVAL_S, FAST_INTERVAL_S, FAST_PERIOD_S = 1.0, 0.2, 60.0
-# How long replicas let their leader stop cleanly. Then they set the fence, and Patroni stops it as in a crash.
+# How long replicas wait for their leader to stop cleanly. After that they set the fence themselves, and Patroni stops
+# the leader with an immediate shutdown.
 CLEAN_STOP_TIMEOUT_S = 30.0
 # This must be shorter than the start timeout of Patroni's unit.
 PREPARE_TIMEOUT_S = 25.0
@@ -84,9 +85,8 @@ def set_standby_cluster(member: SiteMember, old_text: str, standby_config: Confi
     config = json.loads(old_text) if old_text else read_config_files(member.config_files)
     new_config = omit_keys(config, STANDBY_KEY) | ({STANDBY_KEY: standby_config} if standby_config else {})
     if new_config != config and Dcs(member.facts).swap(CONFIG, old_text, json.dumps(new_config)):
-        print(
-            f"this site follows {standby_config.get('host', 'nobody')}" if standby_config else "this site may write"
-        )
+        upstream = (standby_config or {}).get("host", "nobody")
+        print(f"this site follows {upstream}" if standby_config else "this site may write")
 
 
 def build_standby_config(member: SiteMember, host: str) -> Config:
@@ -132,9 +132,8 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
 
 def take_over(member: SiteMember, view: SiteView, own_report: Report, config: str) -> None:
     """Have Patroni promote this site, or first stream the missing WAL from the other one."""
-    reports = view.reports(member.layer, (*member.local_hosts, *member.remote_addresses)) | {
-        member.facts.name: own_report
-    }
+    reports = view.reports(member.layer, (*member.local_hosts, *member.remote_addresses))
+    reports = {**reports, member.facts.name: own_report}
     if standby.may_write(view.term, member.local_hosts, member.remote_addresses, reports):
         set_standby_cluster(member, config, None)
     elif host := standby.find_member_ahead(own_report, view.reports(member.layer, member.remote_addresses)):
@@ -149,7 +148,7 @@ def stop_cleanly(facts: MemberFacts) -> None:
     # Errors are harmless: the fence comes next, and the other site waits for all WAL in any case.
     with suppress(HostError, OSError):
         member_sql(facts, "SET statement_timeout = '15s'; CHECKPOINT;", COMMAND_TIMEOUT_S)
-        # Patroni's loop runs now, and not again in the middle of the stop.
+        # Make Patroni's loop run now, so that it does not run in the middle of the stop.
         PatroniApi(facts.url, facts.tls).request("/config", "PATCH", WAKE_UP)
         time.sleep(LOOP_RUN_S)
         stop_server(facts, f"--timeout={FAST_STOP_TIMEOUT_S:.0f}")
@@ -207,7 +206,8 @@ def reconcile(member: SiteMember, view: SiteView, waited_s: float) -> bool:
 
 def reconcile_forever(member: SiteMember) -> None:
     """Run the daemon's main loop."""
-    term, term_started_s, due_s, last_error, is_function_installed = None, 0.0, 0.0, "", False
+    term, term_started_s, due_s = None, 0.0, 0.0
+    last_error, is_function_installed = "", False
     for _ in polls(FOREVER, FAST_INTERVAL_S):
         now = time.monotonic()
         try:
@@ -215,16 +215,12 @@ def reconcile_forever(member: SiteMember) -> None:
             if view.term != term:
                 term, term_started_s = view.term, now
             hosts_in_charge = member.local_hosts if view.term.site == member.site else member.remote_addresses
-            is_switching = now - term_started_s < FAST_PERIOD_S and not standby.find_writer(
-                view.term, view.reports(member.layer, hosts_in_charge)
-            )
+            has_writer = standby.find_writer(view.term, view.reports(member.layer, hosts_in_charge))
+            is_switching = now - term_started_s < FAST_PERIOD_S and not has_writer
             if is_switching or now >= due_s:
                 due_s = now + IDLE_INTERVAL_S - FAST_INTERVAL_S / 2
-                if (
-                    reconcile(member, view, now - term_started_s)
-                    and member.fetch_command
-                    and not is_function_installed
-                ):
+                accepts_writes = reconcile(member, view, now - term_started_s)
+                if accepts_writes and member.fetch_command and not is_function_installed:
                     remote_archive.install_segment_function(member.facts, member.fetch_command)
                     is_function_installed = True
                 last_error = ""
@@ -257,9 +253,8 @@ def clone(member: SiteMember) -> None:
         if (view := sites.read_view()).term.site == member.site:
             break
         if writer := standby.find_writer(view.term, view.reports(member.layer, member.remote_addresses)):
-            set_standby_cluster(
-                member, Dcs(facts).read_keys(CONFIG).get(CONFIG, ""), build_standby_config(member, writer)
-            )
+            config = Dcs(facts).read_keys(CONFIG).get(CONFIG, "")
+            set_standby_cluster(member, config, build_standby_config(member, writer))
             conninfo, environment = build_login(facts, member.remote_addresses[writer], "replicator")
             argv = [f"{facts.bin_dir}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", conninfo]
             files.remove(facts.corrupt_marker)
@@ -289,9 +284,8 @@ def fetch(member: SiteMember, name: str, path: Path) -> bool:
 
 def main(facts_path: str, settings_path: str, verb: str, *args: str) -> None:
     """Run a verb."""
-    member = records.load(
-        SiteMember, read_config_files([settings_path]) | {"facts": records.dump(read_facts(facts_path))}
-    )
+    settings = read_config_files([settings_path]) | {"facts": records.dump(read_facts(facts_path))}
+    member = records.load(SiteMember, settings)
     if verb == "prepare":
         wait_until("a report of which site is in charge", lambda: is_prepared(member), PREPARE_TIMEOUT_S)
     elif verb == "fetch":

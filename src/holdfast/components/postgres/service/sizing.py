@@ -18,7 +18,7 @@ MIN_WAL_MB, USUAL_WAL_MB, MAX_WAL_MB = 256, 2048, 8192
 
 def _power_of_two(number: int) -> int:
     """Round down to a power of two."""
-    return 1 << max(number, 1).bit_length() - 1
+    return 1 << (max(number, 1).bit_length() - 1)
 
 
 def slot_limit_mb(wal_bytes: int, free_bytes: int) -> int:
@@ -31,8 +31,8 @@ def slot_limit_mb(wal_bytes: int, free_bytes: int) -> int:
 
 def wal_size_mb(wal_bytes: int, free_bytes: int) -> int:
     """Return ``max_wal_size``: less than usual on a small disk, more on a large one."""
-    ample_mb = max(USUAL_WAL_MB, _power_of_two((wal_bytes + free_bytes) // MIB // 16))
-    return max(MIN_WAL_MB, min(slot_limit_mb(wal_bytes, free_bytes), ample_mb, MAX_WAL_MB))
+    large_disk_mb = max(USUAL_WAL_MB, _power_of_two((wal_bytes + free_bytes) // MIB // 16))
+    return max(MIN_WAL_MB, min(slot_limit_mb(wal_bytes, free_bytes), large_disk_mb, MAX_WAL_MB))
 
 
 def temp_limit_mb(free_bytes: int) -> int:

@@ -47,13 +47,12 @@ def may_write(term: Term, local_hosts: Collection[str], remote_hosts: Collection
     if term.lost:
         return not any(reports[host].accepts_writes for host in remote_hosts if host in reports)
     term_reports = {host: report for host, report in reports.items() if report.term == term.number}
-    if not all(host in term_reports for host in (*local_hosts, *remote_hosts)) or not all(
-        term_reports[host].fenced for host in remote_hosts
-    ):
+    if not all(host in term_reports for host in (*local_hosts, *remote_hosts)):
         return False
-    return min(term_reports[host].position for host in local_hosts) >= max(
-        term_reports[host].position for host in remote_hosts
-    )
+    if not all(term_reports[host].fenced for host in remote_hosts):
+        return False
+    last_remote_position = max(term_reports[host].position for host in remote_hosts)
+    return min(term_reports[host].position for host in local_hosts) >= last_remote_position
 
 
 def find_writer(term: Term, remote_reports: Reports) -> str:
@@ -78,10 +77,8 @@ def find_timeline_collision(own_report: Report, other_report: Report) -> str:
     Patroni and pg_rewind assume that equal numbers mean equal histories, but during a partition each site numbers its
     own timelines. A colliding timeline began at another LSN, or at least another host wrote its heartbeats.
     """
-    pairs = (
-        (parse_history(own_report).forks, parse_history(other_report).forks),
-        (parse_history(own_report).authors, parse_history(other_report).authors),
-    )
+    own_history, other_history = parse_history(own_report), parse_history(other_report)
+    pairs = ((own_history.forks, other_history.forks), (own_history.authors, other_history.authors))
     for own_values, other_values in pairs:
         for timeline in own_values:
             if timeline in other_values and other_values[timeline] != own_values[timeline]:
@@ -96,11 +93,9 @@ def lacks_wal(own_report: Report, other_report: Report) -> bool:
 
 def has_diverged(own_report: Report, other_report: Report) -> bool:
     """Return whether a member has replayed WAL that is not in the other member's history."""
-    (timeline, lsn), other_timeline, forks = (
-        own_report.position,
-        other_report.position[0],
-        parse_history(other_report).forks,
-    )
+    (timeline, lsn) = own_report.position
+    other_timeline = other_report.position[0]
+    forks = parse_history(other_report).forks
     while other_timeline > timeline and str(other_timeline) in forks:
         parent, fork = forks[str(other_timeline)]
         if int(parent) == timeline:

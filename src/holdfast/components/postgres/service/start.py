@@ -37,8 +37,8 @@ from .facts import MemberFacts, read_facts
 from .postmaster import remove_stale_pid_file
 from .sizing import write_local_config
 
-# This must be shorter than the unit's start timeout. When it is over, this program fails, and systemd starts it
-# again.
+# The limit of each wait, which must be shorter than the unit's start timeout. When a wait reaches it, this program
+# fails, and systemd starts it again.
 TIMEOUT_S = 25.0
 # For this long only the nearest dcs member is asked.
 NEAREST_ONLY_S = 8.0
@@ -141,10 +141,8 @@ def may_start(facts: MemberFacts, dcs: Dcs) -> bool:
             # For the probe, which reports why this member waits.
             has_tried_archiving = facts.archived_marker.exists()
             archive_error = facts.archived_marker.read_text() if has_tried_archiving else ""
-            files.replace(
-                Path(facts.hold_file),
-                json.dumps({"held": restore.as_data(), "archived": has_tried_archiving, "unarchived": archive_error}),
-            )
+            hold_state = {"held": restore.as_data(), "archived": has_tried_archiving, "unarchived": archive_error}
+            files.replace(Path(facts.hold_file), json.dumps(hold_state))
             return False
         if restore and restore.next_leader != facts.name:
             # The restored member leads: from now on no member waits, even after a failover.

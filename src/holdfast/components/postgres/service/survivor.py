@@ -44,9 +44,8 @@ def read_archive_end(facts: MemberFacts) -> ArchiveEnd:
     """Query the repositories for the end of the archive. Raises HostError."""
     if not facts.archive_program:
         return ArchiveEnd()
-    return records.parse(
-        ArchiveEnd, commands.output((facts.archive_program, "archive-end", facts.data), FETCH_TIMEOUT_S)
-    )
+    archive_end_json = commands.output((facts.archive_program, "archive-end", facts.data), FETCH_TIMEOUT_S)
+    return records.parse(ArchiveEnd, archive_end_json)
 
 
 def list_written_segments(facts: MemberFacts) -> list[Path]:

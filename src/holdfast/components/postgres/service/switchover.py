@@ -42,7 +42,7 @@ SQL_TIMEOUT_S = 75.0
 # The WAL senders of all replicas but the candidate. They are ended early, so that only the candidate receives the
 # last WAL record, and therefore wins the election.
 OTHER_SENDERS_SQL = "SELECT pid FROM pg_stat_replication WHERE application_name <> :'candidate';"
-# A server that stops archives its last segment first, and clients would wait for that.
+# Finds the archiver. A stopping server waits for its archiver to store the last segment, and clients would wait too.
 ARCHIVER_SQL = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'archiver';"
 # How long to wait for a segment that is already being archived. Clients are still served meanwhile.
 ARCHIVER_TIMEOUT_S = 5.0
@@ -116,17 +116,14 @@ def is_childless(pid: int) -> bool:
 def find_election_obstacle(cluster: Json, config: Json, own_name: str, candidate: str | None = None) -> str:
     """Return why the replicas could not elect a successor within a second of the leader's stop; "" if they can.
 
-    Patroni's own switchover appoints a candidate. It holds the stopped leader for 1 s, and for another 2 s keeps the
-    other replicas from following the new leader, although commits wait for their acknowledgement. An election after a
-    clean stop has no such waits, and every streaming replica has all WAL by then.
+    An election is faster than Patroni's own switchover, which waits 1 s after it has stopped the leader. For another
+    2 s that switchover keeps the other replicas from following the new leader, although commits wait for them. An
+    election after a clean stop has no such waits, and every streaming replica has all WAL by then.
     """
     replicas = [member for member in cluster["members"] if member["name"] != own_name]
     streaming_replicas = [member for member in replicas if member["state"] == "streaming"]
-    voters = (
-        [member for member in replicas if member["role"] in SYNCHRONOUS_ROLES]
-        if config.get("synchronous_mode")
-        else streaming_replicas
-    )
+    synchronous_replicas = [member for member in replicas if member["role"] in SYNCHRONOUS_ROLES]
+    voters = synchronous_replicas if config.get("synchronous_mode") else streaming_replicas
     if cluster.get("pause"):
         return "failover is paused"
     if config.get("primary_start_timeout") != 0:
@@ -145,13 +142,12 @@ def stop_for_election(facts: MemberFacts, api: PatroniApi, candidate: str | None
 
     Patroni finds the server gone and releases the leader key at once, because primary_start_timeout is 0.
     """
-    # Patroni's loop would retry for seconds if it ran during the stop. So run it now, and stop right after.
+    # Patroni's loop would retry for seconds if it ran during the stop. So make it run now, and stop right after.
     api.request("/config", "PATCH", WAKE_UP)
     time.sleep(LOOP_RUN_S)
-    other_senders = (
-        [int(pid) for pid in try_sql(facts, OTHER_SENDERS_SQL, candidate=candidate).split()] if candidate else []
-    )
-    print(f"stopped in {1000 * stop(Path(facts.data), other_senders):.0f} ms")
+    sender_pids = try_sql(facts, OTHER_SENDERS_SQL, candidate=candidate).split() if candidate else []
+    duration_s = stop(Path(facts.data), [int(pid) for pid in sender_pids])
+    print(f"stopped in {1000 * duration_s:.0f} ms")
     api.request("/config", "PATCH", WAKE_UP)
 
 
@@ -207,11 +203,8 @@ def choose_candidate(api: PatroniApi, own_name: str) -> str:
 
     Synchronous replicas are preferred, because in synchronous mode Patroni accepts no other candidate.
     """
-    replicas = [
-        member
-        for member in api.request("/cluster")["members"]
-        if member["name"] != own_name and member["state"] == "streaming"
-    ]
+    members = api.request("/cluster")["members"]
+    replicas = [member for member in members if member["name"] != own_name and member["state"] == "streaming"]
     if not replicas:
         raise HostError("no replica is streaming: nobody can take over")
     intact_replicas = [member for member in replicas if not is_corrupt(member)]
@@ -225,10 +218,8 @@ def choose_candidate(api: PatroniApi, own_name: str) -> str:
 def follows_new_leader(api: PatroniApi, own_name: str) -> bool:
     """Return whether another member leads, and this one streams."""
     members_by_name = {member["name"]: member for member in list_members(api)}
-    return (
-        find_leader_name(members_by_name.values()) not in (None, own_name)
-        and members_by_name.get(own_name, {}).get("state") == "streaming"
-    )
+    has_new_leader = find_leader_name(members_by_name.values()) not in (None, own_name)
+    return has_new_leader and members_by_name.get(own_name, {}).get("state") == "streaming"
 
 
 def main(facts_path: str, *candidate: str) -> None:

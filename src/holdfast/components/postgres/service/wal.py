@@ -1,4 +1,4 @@
-"""Inspect the WAL of a data directory and its startup process. No session or log line can influence the results."""
+"""Inspect the WAL of a data directory and its startup process. Clients cannot influence the results."""
 
 import re
 import sys
@@ -15,8 +15,8 @@ from .sessions import run
 C_LOCALE_ENV = {"LC_ALL": "C", "TZ": "UTC"}
 CONTROL_BYTES = 8192
 SEGMENT = re.compile("[0-9A-F]{24}")
-# The process title of the startup process, which replays WAL. During a conflict with a query, the title ends in "
-# waiting" and does not match.
+# The process title of the startup process, which replays WAL. During a conflict with a query, the title ends in
+# "waiting", which this pattern does not match.
 STARTUP_TITLE = re.compile(r"postgres: \S+: startup (?:recovering|waiting for) [0-9A-F]{8}([0-9A-F]{16})")
 
 
