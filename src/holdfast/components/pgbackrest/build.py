@@ -31,11 +31,8 @@ from holdfast.model.terms import ArchiveTerms
 from holdfast.model.tls_files import tls_files
 
 PORT = 8432
-SERVER_UNIT, UPKEEP_UNIT, UPKEEP_TIMER = (
-    "pgbackrest-server.service",
-    "pgbackrest-upkeep.service",
-    "pgbackrest-upkeep.timer",
-)
+SERVER_UNIT = "pgbackrest-server.service"
+UPKEEP_UNIT, UPKEEP_TIMER = "pgbackrest-upkeep.service", "pgbackrest-upkeep.timer"
 REFILL_UNIT, REFILL_PATH = "pgbackrest-refill.service", "pgbackrest-refill.path"
 REPOSITORY = "/var/lib/pgbackrest"
 CONFIG_FOLDER = "/etc/pgbackrest"
@@ -49,15 +46,15 @@ PUSH_SCRIPT, FETCH_SCRIPT, PROGRAM = (
     f"{LIBRARY}/pgbackrest-tool",
 )
 PACKAGE = "pgbackrest_tool"
-# For each database, the settings for restoring a copy beside production.
+# The file with each database's settings for restoring a copy beside production.
 COPY_SETTINGS = f"{CONFIG_FOLDER}/copies.json"
 RESTORE_TEST_UNIT, RESTORE_TEST_TIMER = "pgbackrest-proof.service", "pgbackrest-proof.timer"
 KEY_SECRET = "backup/key"  # noqa: S105 (its name)
-# Records for each repository which WAL it has received and which it has missed.
+# The folder that records, for each repository, which WAL it has received and which it has missed.
 SPOOL = "/var/spool/pgbackrest"
 # The generated settings for reading another site's backups contain keys, so they are kept in /run.
 RUNTIME = "/run/pgbackrest"
-# One file for each repository that has missed WAL of a database, with the time of the first miss.
+# This folder has a file for each repository that has missed WAL of a database, with the time of the first miss.
 MISSED_FOLDER = f"{SPOOL}/missed"
 # The results of the last upkeep run.
 UPKEEP_STATE = f"{SPOOL}/note.json"
@@ -112,15 +109,9 @@ def _build_configuration(context: Context, databases: tuple[Binding[WalTerms], .
         yield _build_config_file(DATABASE_CONFIG, context, user, all_repositories, host_databases)
         yield Directory(MISSED_FOLDER, owner=user, group=user, mode=0o750)
         for repository in all_repositories:
-            yield Directory(f"{SPOOL}/{repository.number}", owner=user, group=user, mode=0o750)
-            yield _build_config_file(
-                f"{CONFIG_FOLDER}/push-{repository.number}.conf",
-                context,
-                user,
-                (repository,),
-                host_databases,
-                f"{SPOOL}/{repository.number}",
-            )
+            spool, push_config = f"{SPOOL}/{repository.number}", f"{CONFIG_FOLDER}/push-{repository.number}.conf"
+            yield Directory(spool, owner=user, group=user, mode=0o750)
+            yield _build_config_file(push_config, context, user, (repository,), host_databases, spool)
         for path, template in ((PUSH_SCRIPT, "push.sh.j2"), (FETCH_SCRIPT, "fetch.sh.j2")):
             text = render(
                 __package__,
@@ -208,11 +199,11 @@ def _build_config_file(
         port=PORT,
         tls=TLS,
         repositories=included_repositories,
-        own=REPOSITORY_CONFIG,
+        repository_config=REPOSITORY_CONFIG,
         servers=servers,
         days=retention_days(BackupOptions.of(context.layer).keep),
         key=value_mark(KEY_SECRET),
-        elsewhere={
+        offsite_settings={
             repository.number: storage_settings(
                 repository.offsite,
                 offsite_folder_of(context.spec),
@@ -247,10 +238,8 @@ def _build_restore_tests(context: Context, databases: tuple[Binding[WalTerms], .
     yield File(COPY_SETTINGS, json.dumps(copy_settings, indent=1, sort_keys=True) + "\n")
     service = render(__package__, "proof.service.j2", user=user, program=PROGRAM, gate=_site_gate_file(context))
     yield File(f"/etc/systemd/system/{RESTORE_TEST_UNIT}", service)
-    timer = render(
-        __package__, "proof.timer.j2", when=restore_test_calendar(options.schedule, database_hosts, context.host.name)
-    )
-    yield from running_unit(RESTORE_TEST_TIMER, timer)
+    calendar = restore_test_calendar(options.schedule, database_hosts, context.host.name)
+    yield from running_unit(RESTORE_TEST_TIMER, render(__package__, "proof.timer.j2", when=calendar))
 
 
 def _build_units(context: Context, user: str) -> Iterable[Part]:
@@ -286,10 +275,8 @@ def _build_units(context: Context, user: str) -> Iterable[Part]:
 
 def data_folders(context: Context) -> tuple[str, ...]:
     """Return the folder of this host's repository, if it has one."""
-    has_repository = any(
-        repository.host == context.host.name for repository in repositories(context.spec, context.layer)
-    )
-    return (REPOSITORY,) if has_repository and wal_database_hosts(context.spec) else ()
+    repository_hosts = [repository.host for repository in repositories(context.spec, context.layer)]
+    return (REPOSITORY,) if context.host.name in repository_hosts and wal_database_hosts(context.spec) else ()
 
 
 def history(context: Context) -> History | None:
@@ -299,7 +286,7 @@ def history(context: Context) -> History | None:
     """
     if not (databases := context.bindings_of(WalTerms)):
         return None
-    # Matched by suffix, because files that are still being written have a different one.
+    # The patterns include the suffix, because a file that is still being written has a different suffix.
     wal_patterns = ("archive/*/*/*.history", "archive/*/*/*/*.zst", "archive/*/*/*/*.backup")
     return History(
         REPOSITORY,

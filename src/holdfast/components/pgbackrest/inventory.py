@@ -38,34 +38,30 @@ def read_inventory(output: Output, locations: Mapping[int, str]) -> tuple[Backup
     )
 
 
-def _parse_backups(answer: dict[str, Any], location: str) -> BackupListing:
-    backups = tuple(_parse_backup(backup) for backup in answer["backups"])
-    tested_at = from_unix_time(answer["proven"]) if answer.get("proven") else None
+def _parse_backups(entry: dict[str, Any], location: str) -> BackupListing:
+    backups = tuple(_parse_backup(backup) for backup in entry["backups"])
+    tested_at = from_unix_time(entry["proven"]) if entry.get("proven") else None
     if not backups:
-        return BackupListing(answer["stanza"], location, tested_at=tested_at, problem=answer["error"])
+        return BackupListing(entry["stanza"], location, tested_at=tested_at, problem=entry["error"])
     # A gap in the WAL has no end until a later backup is made. Recovery cannot go beyond the start of such a gap, but
     # it can always reach the end of the first backup.
-    archived_until = min([answer["newest"], *(begin for begin, end in answer["gaps"] if not end)])
-    gaps = tuple((from_unix_time(begin), from_unix_time(end)) for begin, end in answer["gaps"] if end)
-    restorable_until, ends_at_gap = (
-        max(from_unix_time(archived_until), backups[0].ended),
-        len(gaps) < len(answer["gaps"]),
-    )
-    fault = answer.get("fault", "")
+    archived_until = min([entry["newest"], *(begin for begin, end in entry["gaps"] if not end)])
+    gaps = tuple((from_unix_time(begin), from_unix_time(end)) for begin, end in entry["gaps"] if end)
+    restorable_until = max(from_unix_time(archived_until), backups[0].ended)
     return BackupListing(
-        answer["stanza"],
-        location,
-        backups,
-        restorable_until,
-        gaps,
-        tested_at,
-        answer["error"],
-        ends_at_gap,
-        newest_backup_problem=fault,
+        database=entry["stanza"],
+        location=location,
+        backups=backups,
+        newest=restorable_until,
+        gaps=gaps,
+        tested_at=tested_at,
+        problem=entry["error"],
+        ends_at_gap=len(gaps) < len(entry["gaps"]),
+        newest_backup_problem=entry.get("fault", ""),
     )
 
 
-def _parse_backup(answer: dict[str, Any]) -> Backup:
-    started_at, ended_at = (from_unix_time(answer["timestamp"][key]) for key in ("start", "stop"))
-    size_bytes, stored_bytes = answer["info"]["size"], answer["info"]["repository"]["delta"]
-    return Backup(answer["label"], KINDS[answer["type"]], started_at, ended_at, size_bytes, stored_bytes)
+def _parse_backup(entry: dict[str, Any]) -> Backup:
+    started_at, ended_at = (from_unix_time(entry["timestamp"][key]) for key in ("start", "stop"))
+    size_bytes, stored_bytes = entry["info"]["size"], entry["info"]["repository"]["delta"]
+    return Backup(entry["label"], KINDS[entry["type"]], started_at, ended_at, size_bytes, stored_bytes)

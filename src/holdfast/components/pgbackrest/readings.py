@@ -13,7 +13,8 @@ from holdfast.model.warnings import Code, CodedWarning, by_code
 def read_backup(output: Output, locations: Mapping[str, str]) -> Reading:
     """Return the reading for the probe's ``SUBJECT KEY=VALUE`` lines, the last of which is the host's time.
 
-    ``locations``: the locations of the repositories that the host serves, by number.
+    ``locations`` has the location of each repository that the host serves, by number. The JSON values are explained
+    by `LastRun` and `UploadResult` in `service/`, and by `RestoreTest` in `host/restore_tests.py`.
     """
     pairs = [line.partition("=") for line in output.stdout.splitlines()]
     fields = {name: field_value for name, _, field_value in pairs}
@@ -42,7 +43,7 @@ def read_backup(output: Output, locations: Mapping[str, str]) -> Reading:
     }
     facts |= status.restore_test_fact(tests)
     awaits_first_backup = not problems and "upkeep state" in fields and not (newest_ends and all(newest_ends))
-    # Only a warning, so that no gate waits for the first backup: it may take hours.
+    # This is only a warning, so that no gate waits for the first backup, which may take hours.
     warnings = by_code(
         ((Code.NO_BACKUP_YET, "there is no backup yet" if awaits_first_backup else ""), *_damage_warnings(last_run))
     )

@@ -59,21 +59,18 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     for index, target in enumerate(BackupOptions.of(layer).to):
         path = ("layers", layer.name, "to", index)
         if sum(map(bool, (target.hosts, target.s3, target.sftp))) != 1:
-            yield Problem(
-                path, "a repository needs exactly one of hosts, s3 and sftp", "write each as a separate item"
-            )
+            message = "a repository needs exactly one of hosts, s3 and sftp"
+            yield Problem(path, message, "write each as a separate item")
         for host_index, host in enumerate(target.hosts):
+            host_path = (*path, "hosts", host_index)
             if host not in known_hosts:
-                yield Problem(
-                    (*path, "hosts", host_index), f"no host {host}", f"write one of {', '.join(sorted(known_hosts))}"
-                )
+                yield Problem(host_path, f"no host {host}", f"write one of {', '.join(sorted(known_hosts))}")
             elif host in seen_hosts:
-                yield Problem((*path, "hosts", host_index), f"host {host} is named twice", "remove one")
+                yield Problem(host_path, f"host {host} is named twice", "remove one")
             seen_hosts.add(host)
     if len(repositories(spec, layer)) > MAX_REPOSITORIES:
-        yield Problem(
-            ("layers", layer.name, "to"), f"there can be {MAX_REPOSITORIES} repositories at most", "remove some"
-        )
+        message = f"there can be {MAX_REPOSITORIES} repositories at most"
+        yield Problem(("layers", layer.name, "to"), message, "remove some")
 
 
 def credential_files(layer: Layer) -> Mapping[str, str]:
@@ -91,9 +88,8 @@ def check_credential_files(
     _spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime
 ) -> tuple[Finding, ...]:
     """Report credential files that are malformed."""
-    return key_files.find_malformed_files(
-        layer, texts, {option: _KEY_FILE_FORMATS[option.rpartition(".")[2]] for option in texts}
-    )
+    formats = {option: _KEY_FILE_FORMATS[option.rpartition(".")[2]] for option in texts}
+    return key_files.find_malformed_files(layer, texts, formats)
 
 
 def _find_short_lived_backups(spec: Spec, layer: Layer) -> Iterator[Finding]:
@@ -113,11 +109,8 @@ def _find_short_lived_backups(spec: Spec, layer: Layer) -> Iterator[Finding]:
         elif target.sftp:
             server = target.sftp.server
         if server.partition(":")[0] in cluster_addresses:
-            yield Finding(
-                f"{server} is in this cluster: those backups are not off-site",
-                f"{option_path}.to",
-                "name a server elsewhere",
-            )
+            problem = f"{server} is in this cluster: those backups are not off-site"
+            yield Finding(problem, f"{option_path}.to", "name a server elsewhere")
         if target.sftp and re.match("/(tmp|var/tmp|run|dev|proc|sys|etc|boot)(/|$)", target.sftp.path):
             problem = f"{target.sftp.path} is a temporary or system folder: backups are not safe there"
             yield Finding(problem, f"{option_path}.to", "give them a folder such as /srv/backups")
@@ -134,25 +127,21 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     for name, query in BackupOptions.of(layer).check.items():
         if not re.match(r"(?i)[\s(]*(select|with|table|values|show|--|/\*)", query):
             problem = "this is not a query that reads rows, so it cannot show that a restore worked"
-            yield Finding(
-                problem, f"layers.{layer.name}.check.{name}", "write one such as SELECT count(*) FROM orders"
-            )
-    if exposed_names := ", ".join(
-        sorted(exposed_hosts(spec).intersection(repository.host for repository in all_repositories))
-    ):
+            remedy = "write one such as SELECT count(*) FROM orders"
+            yield Finding(problem, f"layers.{layer.name}.check.{name}", remedy)
+    hosts = [repository.host for repository in all_repositories]
+    if exposed_names := ", ".join(sorted(exposed_hosts(spec).intersection(hosts))):
         problem = (
             f"root on {exposed_names} can take over the databases, which trust the hosts that keep their backups"
         )
-        yield Finding(
-            problem, option_path, "name only hosts with a database, hosts for backups alone, or off-site storage"
-        )
-    if offsite_locations := " and ".join(
-        repository.location for repository in all_repositories if repository.offsite
-    ):
+        remedy = "name only hosts with a database, hosts for backups alone, or off-site storage"
+        yield Finding(problem, option_path, remedy)
+    offsite_repositories = [repository for repository in all_repositories if repository.offsite]
+    if offsite_locations := " and ".join(repository.location for repository in offsite_repositories):
         problem = f"an attacker who takes over a database server can delete the backups in {offsite_locations}, too"
         remedy = "enable versioning or snapshots there (docs/how-to/backups.md); holdfast backup check tests that"
         yield Finding(problem, option_path, remedy, severity=Severity.LOW)
-    elif hosts := [repository.host for repository in all_repositories]:
+    elif hosts:
         zones = {spec.host(host).zone for host in hosts}
         if len(spec.hosts) == 1:
             problem = f"all backups are on {hosts[0]}, the only server: they are lost with it"

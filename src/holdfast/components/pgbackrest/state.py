@@ -28,11 +28,9 @@ def state_copies(spec: Spec, layer: Layer) -> tuple[StateCopy, ...]:
 
 
 def _build_state_copy(spec: Spec, repository: Repository, offsite: OffsiteStorage) -> StateCopy:
-    config, script, target = (
-        f"{STATE_FETCH_FOLDER}/pgbackrest.conf",
-        f"{STATE_FETCH_FOLDER}/fetch",
-        f"{STATE_FETCH_FOLDER}/state",
-    )
+    config = f"{STATE_FETCH_FOLDER}/pgbackrest.conf"
+    script = f"{STATE_FETCH_FOLDER}/fetch"
+    target = f"{STATE_FETCH_FOLDER}/state"
     options = storage_settings(offsite, offsite_folder_of(spec), repository.secret_prefix, f"{STATE_FETCH_FOLDER}/")
     files = {
         config: "\n".join((*GLOBAL_SETTINGS, *(f"repo1-{name}={setting}" for name, setting in options.items()), "")),

@@ -18,9 +18,8 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
     for context in contexts:
         repositories = repositories_served(context.spec, context.layer, context.host.name)
         if repositories and context.bindings_of(WalTerms):
-            description = (
-                f"full backup of every database to {' and '.join(repository.location for repository in repositories)}"
-            )
+            locations = " and ".join(repository.location for repository in repositories)
+            description = f"full backup of every database to {locations}"
             tasks.append(backup_task(context.member, (PROGRAM, "run"), description, reason, requested_at))
     return tuple(tasks)
 
@@ -54,9 +53,8 @@ def open_copy(
     """Return the task and client command of a restored copy; None if ``database`` does not run on this host."""
     if not (terms := _local_terms(context, database)):
         return None
-    task = open_copy_task(
-        context.member, (PROGRAM, "open", database, *target), database, f"copy of {database}", requested_at
-    )
+    argv = (PROGRAM, "open", database, *target)
+    task = open_copy_task(context.member, argv, database, f"copy of {database}", requested_at)
     socket = f"{terms.socket_folder}/{PurePosixPath(terms.data_folder).name}-copy"
     return InspectableCopy(task, ("runuser", "-u", terms.system_user, "--", "psql", "-h", socket))
 

@@ -85,15 +85,9 @@ def main() -> None:
         os.chdir("/")
     try:
         if arguments.verb == "restore":
-            restore_arguments = (
-                arguments.target_type,
-                arguments.target,
-                arguments.repo,
-                arguments.database,
-                arguments.timeline,
-                arguments.folder,
-            )
-            restore(arguments.data, *restore_arguments, require_all=arguments.require_all, lineage=arguments.lineage)
+            target = (arguments.target_type, arguments.target)
+            source = (arguments.repo, arguments.database, arguments.timeline, arguments.folder)
+            restore(arguments.data, *target, *source, require_all=arguments.require_all, lineage=arguments.lineage)
         elif arguments.verb == "has-backup":
             other_folder = read_copy_settings()[stanza_of(arguments.data)].other_site_folder
             print("yes" if is_backed_up(arguments.data, other_folder, require_all=arguments.require_all) else "no")

@@ -47,25 +47,21 @@ from .wal import find_gaps, list_segments, set_archive_writable
 
 # The lock allows one backup at a time. The state file holds the `LastRun` record that the probe reads.
 LOCK, LAST_RUN_FILE = SPOOL / "upkeep.lock", SPOOL / "note.json"
-# WAL that is still missing after this time is lost: a returning repository catches up within a minute.
+# WAL that is still missing after this time counts as lost, because a returning repository catches up in a minute.
 WAL_LOST_AFTER_S = 600.0
 # After this long without a backup, the next backup may fill the disk up to the higher limit that applies to WAL.
 URGENT_AFTER_S = 2 * DAY_S
-# A backup flagged as bad is followed by a full backup, at most this many times in a row: nothing expires meanwhile.
+# A backup that is flagged as bad is followed by a full backup, but at most this many times in a row. No backups
+# expire meanwhile, so further full backups would fill the repository.
 MAX_FLAGGED_FULLS = 3
 INVALID_BACKUP = re.compile(r"backup: (\S+), status: invalid")
 WAL_CHECKED = re.compile(r"total WAL checked: (\d+), total valid WAL: (\d+)")
-# A new leader's control file names the old timeline until its first checkpoint, which the failed backup has forced.
+# A backup fails with this error until a new leader's first checkpoint. It forces that checkpoint, so a retry works.
 OLD_TIMELINE = "does not match pg_control timeline"
 NO_PRIMARY = "unable to find primary cluster"
 # These errors do not count as failed backups. Either the database is down or still being created, which its own
 # probes report, or incoming WAL has briefly locked the repository.
-IGNORED_ERRORS = (
-    NO_PRIMARY,
-    "archive_mode must be enabled",
-    "unable to acquire lock",
-    OLD_TIMELINE,
-)
+IGNORED_ERRORS = (NO_PRIMARY, "archive_mode must be enabled", "unable to acquire lock", OLD_TIMELINE)
 
 
 @stored_keys(
@@ -197,10 +193,9 @@ def back_up_if_due(
         if not kind and now - state.gaps_checked_at > WAL_LOST_AFTER_S:
             state = replace(state, gaps_checked_at=now)
             # After a restore to a point before the newest backup, no WAL leads from that backup to the present.
-            is_abandoned = history_of(stanza, number, stanza_infos[0], None, REPOSITORY_CONFIG).has_abandoned(
-                backups[-1]
-            )
-            if is_abandoned or has_lost_wal(stanza, number, backups[-1]["archive"]["start"], now):
+            history = history_of(stanza, number, stanza_infos[0], None, REPOSITORY_CONFIG)
+            first_segment = backups[-1]["archive"]["start"]
+            if history.has_abandoned(backups[-1]) or has_lost_wal(stanza, number, first_segment, now):
                 kind = "full"
     except HostError as error:
         return replace(state, error=str(error))
@@ -208,7 +203,8 @@ def back_up_if_due(
         return with_newest_backup(state, backups)
     result = try_backup(stanza, number, kind, state)
     if any(message in result.error for message in IGNORED_ERRORS):
-        # No retry delay: the timer may have fired just before the promotion that `site switch` waits for.
+        # The next run may retry at once. The timer may have fired just before a promotion, and `site switch` then
+        # waits for this backup.
         return replace(result, error="", retry_at=0)
     return result if result.error else verify_if_due(stanza, number, result)
 
@@ -223,9 +219,9 @@ def with_newest_backup(state: BackupState, backups: list[Info]) -> BackupState:
 def needs_new_base(backups: list[Info], tests: dict[str, bool]) -> bool:
     """Return whether the next backup should be a full one, because an incremental one would inherit a fault."""
     faults = faults_of(backups, tests)
-    fulls = [backup["label"] for backup in backups if backup["type"] == "full"]
-    flagged_fulls = sum(label in faults for label in fulls[-MAX_FLAGGED_FULLS:])
-    return backups[-1]["label"] in faults and flagged_fulls < MAX_FLAGGED_FULLS
+    full_labels = [backup["label"] for backup in backups if backup["type"] == "full"]
+    flagged_count = sum(label in faults for label in full_labels[-MAX_FLAGGED_FULLS:])
+    return backups[-1]["label"] in faults and flagged_count < MAX_FLAGGED_FULLS
 
 
 def due_kind(backups: list[Info], now: float, schedule: str) -> str:
@@ -241,8 +237,8 @@ def due_kind(backups: list[Info], now: float, schedule: str) -> str:
 
 def has_lost_wal(stanza: str, number: int, first_segment: str, now: float) -> bool:
     """Return whether a segment after ``first_segment`` has been missing for so long that it will not arrive."""
-    archived = list_segments(REPOSITORY_CONFIG, stanza, number, first_segment)
-    return any(now - archived[after] > WAL_LOST_AFTER_S for _, after in find_gaps(archived))
+    arrival_times = list_segments(REPOSITORY_CONFIG, stanza, number, first_segment)
+    return any(now - arrival_times[next_segment] > WAL_LOST_AFTER_S for _, next_segment in find_gaps(arrival_times))
 
 
 def verify_if_due(stanza: str, number: int, state: BackupState) -> BackupState:
@@ -288,9 +284,8 @@ def try_backup(stanza: str, number: int, kind: str, state: BackupState) -> Backu
         return with_newest_backup(state, current_backups(query_info(REPOSITORY_CONFIG, stanza, number)))
     except HostError as error:
         print(f"{stanza}: {error}", flush=True)
-        return replace(
-            state, error=str(error), retry_at=retry_at(started_at, time.time(), was_retry=bool(state.error))
-        )
+        next_attempt_at = retry_at(started_at, time.time(), was_retry=bool(state.error))
+        return replace(state, error=str(error), retry_at=next_attempt_at)
 
 
 def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
@@ -308,10 +303,11 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     # Normally the retention does not count time without backups. On a full disk it must, because backups can resume
     # only after old ones have expired.
     start = retention_start(() if is_disk_full else clean_ends.values(), time.time(), keep_s)
-    fulls = [backup["label"] for backup in backups if backup["type"] == "full"]
-    base = max((index for index, label in enumerate(fulls) if clean_ends.get(label, start) < start), default=None)
+    full_labels = [backup["label"] for backup in backups if backup["type"] == "full"]
+    # The oldest backup to keep is the last full one without a fault that ended before the retention period began.
+    early_indexes = [index for index, label in enumerate(full_labels) if clean_ends.get(label, start) < start]
     # With a count above the number of full backups, pgBackRest removes only what aborted backups have left.
-    count = len(fulls) + 1 if base is None else len(fulls) - base
+    count = len(full_labels) - early_indexes[-1] if early_indexes else len(full_labels) + 1
     retention = (f"--{option}-type=count", f"--{option}={count}")
     pgbackrest(REPOSITORY_CONFIG, stanza, f"--repo={number}", *retention, "expire", timeout_s=DATA_STALL)
 
@@ -319,10 +315,8 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
 def run_within_disk_limit(config_path: Path, stanza: str, number: int, *arguments: str) -> str:
     """Run a backup and return its warnings. Abort and remove it if it would fill the disk. Raises HostError."""
     folder = local_folders().get(number)
-    argv, limit_percent = (
-        (PGBACKREST, f"--config={config_path}", f"--stanza={stanza}", *arguments),
-        BACKUPS_REFUSED_PERCENT,
-    )
+    argv = (PGBACKREST, f"--config={config_path}", f"--stanza={stanza}", *arguments)
+    limit_percent = BACKUPS_REFUSED_PERCENT
     if folder and disks.find_backup_obstacle(folder):
         set_archive_writable(folder, is_writable=True)
         try:
@@ -330,10 +324,8 @@ def run_within_disk_limit(config_path: Path, stanza: str, number: int, *argument
         finally:
             limit_archives()
         # WAL keeps arriving and can expire only after a newer backup, so an overdue backup may use more of the disk.
-        if (
-            time.time() - newest_backup_end(current_backups(query_info(REPOSITORY_CONFIG, stanza, number)))
-            > URGENT_AFTER_S
-        ):
+        backups = current_backups(query_info(REPOSITORY_CONFIG, stanza, number))
+        if time.time() - newest_backup_end(backups) > URGENT_AFTER_S:
             limit_percent = DISK_NEARLY_FULL_PERCENT
 
     def check_disk() -> str:

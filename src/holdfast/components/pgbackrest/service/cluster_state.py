@@ -61,10 +61,8 @@ def upload_state() -> None:
     """Update the state in every repository that this host serves, and record the outcomes."""
     if not (STATE / "current").exists():
         return
-    success, previous_results = (
-        UploadResult((STATE / "current").stat().st_mtime_ns),
-        records.read_or(dict[int, UploadResult], UPLOAD_RESULTS_FILE, {}),
-    )
+    success = UploadResult((STATE / "current").stat().st_mtime_ns)
+    previous_results = records.read_or(dict[int, UploadResult], UPLOAD_RESULTS_FILE, {})
     # A file vanishes if an operator is changing the state right now. The next upkeep copies the new state.
     with suppress(FileNotFoundError):
         results = {
@@ -117,14 +115,8 @@ def sync_state_files(repo_number: int) -> None:
     for name in (*(local_names - remote_names - {"current"}), "current"):
         # --raw: the files are already encrypted. A release may be large, so the timeout is long; pgBackRest's own I/O
         # timeout ends an upload that stalls.
-        run_repo_command(
-            repo_number,
-            "--raw",
-            "repo-put",
-            f"{REMOTE_FOLDER}/{name}",
-            content=(STATE / name).read_bytes(),
-            timeout_s=DAY_S,
-        )
+        arguments = ("--raw", "repo-put", f"{REMOTE_FOLDER}/{name}")
+        run_repo_command(repo_number, *arguments, content=(STATE / name).read_bytes(), timeout_s=DAY_S)
     for name in remote_names - local_names:
         run_repo_command(repo_number, "repo-rm", f"{REMOTE_FOLDER}/{name}")
 
@@ -138,18 +130,11 @@ def run_repo_command(
     repo_number: int, *arguments: str, content: bytes = b"", timeout_s: float = QUERY_TIMEOUT_S
 ) -> str:
     """Run one of pgBackRest's `repo-*` commands and return its stdout. Raises HostError."""
-    argv = (
-        PGBACKREST,
-        f"--config={REPOSITORY_CONFIG}",
-        f"--repo={repo_number}",
-        "--log-level-stderr=error",
-        *arguments,
-    )
+    options = (f"--config={REPOSITORY_CONFIG}", f"--repo={repo_number}", "--log-level-stderr=error")
     # pgBackRest looks up the key automatically only for its own files.
-    env = os.environ | {
-        "PGBACKREST_CIPHER_PASS": read_config(REPOSITORY_CONFIG)["global"][f"repo{repo_number}-cipher-pass"]
-    }
-    result = commands.run(argv, timeout_s, stdin_data=content, env=env)
+    backup_key = read_config(REPOSITORY_CONFIG)["global"][f"repo{repo_number}-cipher-pass"]
+    env = os.environ | {"PGBACKREST_CIPHER_PASS": backup_key}
+    result = commands.run((PGBACKREST, *options, *arguments), timeout_s, stdin_data=content, env=env)
     if result.exit_code == CRYPTO_ERROR:
         raise WrongKeyError(extract_error(result.stderr) or result.failure)
     return checked_stdout(result)

@@ -70,9 +70,8 @@ def config_for_site_folder(folder: str, config_path: Path = DATABASE_CONFIG) -> 
 def repository_identity(config_path: Path, repo_number: int) -> str:
     """Return a stable name for a repository. Its number can be reassigned when the cluster file changes."""
     config, options = read_config(config_path), ("host", "s3-endpoint", "s3-bucket", "sftp-host", "path")
-    return " ".join(
-        filter(None, (config.get("global", f"repo{repo_number}-{option}", fallback="") for option in options))
-    )
+    values = (config.get("global", f"repo{repo_number}-{option}", fallback="") for option in options)
+    return " ".join(filter(None, values))
 
 
 def read_restore_tests() -> dict[str, dict[str, RestoreTest]]:
@@ -89,9 +88,8 @@ def is_leader(stanza: str) -> bool:
 
 def pgbackrest(config_path: Path, stanza: str, *arguments: str, timeout_s: commands.Limit = QUERY_TIMEOUT_S) -> str:
     """Run pgBackRest for one database and return its stdout. Raises HostError."""
-    return checked_stdout(
-        commands.run((PGBACKREST, f"--config={config_path}", f"--stanza={stanza}", *arguments), timeout_s)
-    )
+    argv = (PGBACKREST, f"--config={config_path}", f"--stanza={stanza}", *arguments)
+    return checked_stdout(commands.run(argv, timeout_s))
 
 
 def checked_stdout(result: commands.Result) -> str:
@@ -112,24 +110,22 @@ def extract_error(text: str) -> str:
 
 def query_info(config_path: Path, stanza: str, repo_number: int) -> list[Info]:
     """Return a repository's `pgbackrest info` for a database. Raises HostError if the repository does not answer."""
-    stanza_infos: list[Info] = json.loads(
-        pgbackrest(config_path, stanza, f"--repo={repo_number}", "--output=json", "info")
-    )
+    info_json = pgbackrest(config_path, stanza, f"--repo={repo_number}", "--output=json", "info")
+    stanza_infos: list[Info] = json.loads(info_json)
     return stanza_infos
 
 
 def current_backups(stanza_infos: list[Info]) -> list[Info]:
     """Return the backups in a result of `query_info`, oldest first.
 
-    Those of a database that was since reinitialised are left out.
+    If the database was initialised again, the backups of the former database are left out.
     """
-    current_ids = ((entry, entry["db"][-1]["id"]) for entry in stanza_infos if entry["db"])
-    return [
-        backup
-        for entry, current_id in current_ids
-        for backup in entry["backup"]
-        if backup["database"]["id"] == current_id
-    ]
+    backups = []
+    for stanza_info in stanza_infos:
+        if stanza_info["db"]:
+            current_id = stanza_info["db"][-1]["id"]
+            backups += [backup for backup in stanza_info["backup"] if backup["database"]["id"] == current_id]
+    return backups
 
 
 def newest_backup_end(backups: list[Info]) -> float:

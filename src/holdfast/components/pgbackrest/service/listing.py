@@ -47,7 +47,7 @@ class Listing:
 
     - ``repository``: the repository's number.
     - ``tested_at``: when a restore test of these backups last passed on this host.
-    - ``find_archived_until``: the time up to which the repository has every commit.
+    - ``archived_until``: the time up to which the repository has every commit.
     - ``gaps``: the periods for which WAL is missing; see `unrestorable_periods`.
     - ``error``: why the repository could not be listed, or has no backup.
     - ``fault``: why its newest backup cannot be relied on, or "".
@@ -74,9 +74,8 @@ def list_repositories(thorough: bool = False, folder: str = "") -> list[Listing]
 def list_repository(config_path: Path, stanza: str, repo_number: int, thorough: bool = False) -> Listing:
     """List one database's backups in one repository. With ``thorough``, a leader also checks that new WAL arrives."""
     tests = read_restore_tests().get(stanza, {}) if config_path in (DATABASE_CONFIG, REPOSITORY_CONFIG) else {}
-    listing = Listing(
-        stanza, repo_number, tests.get(repository_identity(config_path, repo_number), RestoreTest()).last_passed_at
-    )
+    last_test = tests.get(repository_identity(config_path, repo_number), RestoreTest())
+    listing = Listing(stanza, repo_number, last_test.last_passed_at)
     try:
         stanza_infos = query_info(config_path, stanza, repo_number)
         backups = current_backups(stanza_infos)
@@ -85,19 +84,13 @@ def list_repository(config_path: Path, stanza: str, repo_number: int, thorough: 
         arrival_times = list_segments(config_path, stanza, repo_number)
         archive_end = find_archived_until(config_path, stanza, backups, arrival_times)
         fault = newest_fault(backups, read_test_results(config_path, stanza, repo_number))
-        listing = replace(
-            listing,
-            backups=backups,
-            archived_until=archive_end,
-            gaps=unrestorable_periods(backups, arrival_times),
-            fault=fault,
-        )
+        gaps = unrestorable_periods(backups, arrival_times)
+        listing = replace(listing, backups=backups, archived_until=archive_end, gaps=gaps, fault=fault)
         if thorough and is_leader(stanza):
             check_arguments = (f"--archive-timeout={QUERY_TIMEOUT_S}", "check")
+            push_config = CONFIG_FOLDER / f"push-{repo_number}.conf"
             with CHECK_LOCKS[stanza]:
-                pgbackrest(
-                    CONFIG_FOLDER / f"push-{repo_number}.conf", stanza, *check_arguments, timeout_s=STANZA_TIMEOUT_S
-                )
+                pgbackrest(push_config, stanza, *check_arguments, timeout_s=STANZA_TIMEOUT_S)
     except HostError as error:
         return replace(listing, error=str(error))
     return listing
@@ -107,11 +100,8 @@ def no_backup_reason(stanza_infos: list[Info]) -> str:
     """Return why a repository has no backup. Its own status is preferred to the stanza's, which is less specific."""
     if not stanza_infos:
         return NO_BACKUP_ERRORS[0]
-    repository_errors = [
-        repository["status"]["message"]
-        for repository in stanza_infos[0].get("repo", ())
-        if repository["status"]["code"]
-    ]
+    statuses = (repository["status"] for repository in stanza_infos[0].get("repo", ()))
+    repository_errors = [status["message"] for status in statuses if status["code"]]
     return str(next(iter(repository_errors), stanza_infos[0]["status"]["message"])).partition("\n")[0]
 
 
@@ -128,20 +118,16 @@ def find_archived_until(
         raise HostError("its WAL is missing, so its backups cannot be restored")
     last_segment = max(arrival_times)
     local_segment = Path(read_config(config_path)[stanza]["pg1-path"], "pg_wal", last_segment)
-    return max(
-        newest_backup_end(backups),
-        local_segment.stat().st_mtime
-        if config_path in (DATABASE_CONFIG, REPOSITORY_CONFIG) and local_segment.exists()
-        else arrival_times[last_segment],
-    )
+    is_local = config_path in (DATABASE_CONFIG, REPOSITORY_CONFIG) and local_segment.exists()
+    closed_at = local_segment.stat().st_mtime if is_local else arrival_times[last_segment]
+    return max(newest_backup_end(backups), closed_at)
 
 
 def unrestorable_periods(backups: list[Info], arrival_times: dict[str, float]) -> list[tuple[float, float]]:
     """Return the periods for which WAL is missing. An end of 0 means that no backup was made since the gap."""
     periods = []
-    for segment_before, segment_after in find_gaps(
-        name for name in arrival_times if name >= backups[0]["archive"]["start"]
-    ):
+    needed_segments = (name for name in arrival_times if name >= backups[0]["archive"]["start"])
+    for segment_before, segment_after in find_gaps(needed_segments):
         later_ends = [
             backup["timestamp"]["stop"] for backup in backups if backup["archive"]["start"] >= segment_after
         ]

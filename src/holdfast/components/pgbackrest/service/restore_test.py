@@ -1,4 +1,4 @@
-"""The restore test of a database: its backup and WAL must reach the last commit, and every table must be readable."""
+"""Test a restore: the backup and its WAL must reach the last commit, and every table must be readable."""
 
 import json
 import time
@@ -110,9 +110,6 @@ def wait_for_wal(stanza: str, number: int, committed_at: float) -> Listing:
         listing = list_repository(DATABASE_CONFIG, stanza, number)
         if listing.backups and listing.archived_until >= committed_at:
             return listing
-    reason = (
-        listing.error
-        or f"it ends at {format_utc_second(listing.archived_until)}, "
-        f"but there was a commit at {format_utc_second(committed_at)}"
-    )
+    archive_end, commit_time = format_utc_second(listing.archived_until), format_utc_second(committed_at)
+    reason = listing.error or f"it ends at {archive_end}, but there was a commit at {commit_time}"
     raise HostError(f"WAL does not reach the repository: {reason}")

@@ -49,7 +49,8 @@ def copy_of(stanza: str, purpose: str) -> RestoredCopy:
 
 def run_as_owner(*argv: str) -> str:
     """Run a command as the databases' system user. Raises HostError."""
-    return run(*(() if os.getuid() else ("runuser", "-u", (CONFIG_FOLDER / "tls").owner(), "--")), *argv)
+    prefix = ("runuser", "-u", (CONFIG_FOLDER / "tls").owner(), "--") if os.getuid() == 0 else ()
+    return run(*prefix, *argv)
 
 
 def restore_into(folder: Path, stanza: str, *target: str) -> None:
@@ -70,14 +71,13 @@ def open_copy(stanza: str, target: tuple[str, ...]) -> None:
     copy = copy_of(stanza, "copy")
     server_argv = (read_copy_settings()[stanza].program, "start", str(copy.folder))
     properties = ("Type=forking", "TimeoutStartSec=infinity", "KillSignal=SIGINT")
-    with copy.restoring_and_serving(
-        newest_backup_bytes(stanza), f"pgbackrest-copy-{stanza}.service", server_argv, *properties
-    ) as folder:
+    unit = f"pgbackrest-copy-{stanza}.service"
+    with copy.restoring_and_serving(newest_backup_bytes(stanza), unit, server_argv, *properties) as folder:
         restore_into(folder, stanza, *target)
 
 
 def partial_restore(stanza: str, target: tuple[str, ...], part: tuple[str, ...]) -> None:
-    """Load part of a copy into the running database. ``part`` is passed to `Database.program`. Raises HostError."""
+    """Load part of a copy into the running database. ``part`` names the database or table. Raises HostError."""
     with copy_of(stanza, "part").restoring_temporarily(newest_backup_bytes(stanza)) as folder:
         restore_into(folder, stanza, *target)
         print(run(read_copy_settings()[stanza].program, "give", str(folder), *part))
@@ -90,6 +90,5 @@ def print_dump(stanza: str, target: tuple[str, ...], name: str) -> None:
     begin_dump(copy.folder, size_bytes)
     with copy.restoring_temporarily(size_bytes) as folder:
         restore_into(folder, stanza, *target)
-        commands.output(
-            (read_copy_settings()[stanza].program, "dump", folder, name), DATA_TIMEOUT_S, stdout=None, cwd="/"
-        )
+        dump_argv = (read_copy_settings()[stanza].program, "dump", folder, name)
+        commands.output(dump_argv, DATA_TIMEOUT_S, stdout=None, cwd="/")

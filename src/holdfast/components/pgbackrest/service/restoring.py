@@ -110,9 +110,8 @@ def restore(
     # Recovery to the end of the WAL is pgBackRest's default, and needs no target action.
     recovery_options = [] if target_type == "latest" else [f"--type={target_type}", "--target-action=promote"]
     recovery_options += [f"--target={target}"] if target else []
-    recovery_options.append(
-        f"--recovery-option=restore_command={restore_command(data_dir, stanza, usable_infos, path)}"
-    )
+    fetch_command = restore_command(data_dir, stanza, usable_infos, path)
+    recovery_options.append(f"--recovery-option=restore_command={fetch_command}")
     choices = list(backups.items()) if repository else order_clean_first(stanza, usable_infos, choose, path)
     backup = restore_first(data_dir, stanza, choices, recovery_options, timeline, path)
     archive_end_record = {"segment": segment, "backup_s": restorable_from(backup), "lineage": lineage}
@@ -127,20 +126,22 @@ def order_clean_first(
     An older backup without a fault is preferred to one that is flagged as bad, unless WAL is missing between the two:
     restoring the older one would then lose commits. Raises HostError.
     """
-    faults, unflagged = {}, {}
+    faults, clean_infos = {}, {}
     for number, stanza_info in infos.items():
         faults[number] = faults_of(stanza_info["backup"], read_test_results(path, stanza, number))
         clean_backups = [backup for backup in stanza_info["backup"] if backup["label"] not in faults[number]]
-        unflagged[number] = stanza_info | {"backup": clean_backups}
-    newest, clean = list(choose(infos).items()), list(choose(unflagged).items())
-    number, newest_backup = newest[0]
+        clean_infos[number] = stanza_info | {"backup": clean_backups}
+    newest_choices, clean_choices = list(choose(infos).items()), list(choose(clean_infos).items())
+    number, newest_backup = newest_choices[0]
     if fault := faults[number].get(label := newest_backup["label"]):
         print(f"backup {label} on {location_of(number)} {fault}: it is used only if no clean one will do")
-        archived = {name for number in infos for name in list_segments(path, stanza, number)}
-        gaps = find_gaps(name for name in archived if name <= newest_backup["archive"]["start"])
-        unbroken_from = max((after for _, after in gaps), default="")
-        clean = [(number, backup) for number, backup in clean if backup["archive"]["start"] >= unbroken_from]
-    return [*clean, *(choice for choice in newest if choice not in clean)]
+        archived_segments = {name for number in infos for name in list_segments(path, stanza, number)}
+        gaps = find_gaps(name for name in archived_segments if name <= newest_backup["archive"]["start"])
+        last_gap_end = max((next_segment for _, next_segment in gaps), default="")
+        clean_choices = [
+            (number, backup) for number, backup in clean_choices if backup["archive"]["start"] >= last_gap_end
+        ]
+    return [*clean_choices, *(choice for choice in newest_choices if choice not in clean_choices)]
 
 
 def restore_first(
@@ -154,17 +155,12 @@ def restore_first(
     """Try the backups in order and return the first one that restores. Raises HostError with the errors of all."""
     errors = []
     for number, backup in backups:
-        arguments: tuple[str, ...] = (
-            f"--pg1-path={data_dir}",
-            "--delta",
-            f"--repo={number}",
-            f"--set={backup['label']}",
-            *recovery_options,
-        )
+        arguments = [f"--pg1-path={data_dir}", "--delta", f"--repo={number}", f"--set={backup['label']}"]
+        arguments += recovery_options
         if timeline:
             # A numeric timeline needs its history file, which is missing in a repository added during that timeline.
             is_current = int(backup["archive"]["stop"][:8], 16) == timeline
-            arguments += (f"--target-timeline={'current' if is_current else timeline}",)
+            arguments.append(f"--target-timeline={'current' if is_current else timeline}")
         description = f"backup {backup['label']} on {location_of(number)}"
         try:
             pgbackrest(path, stanza, *arguments, "restore", timeout_s=DATA_STALL)
@@ -263,12 +259,12 @@ def newest_segment(
         return ""
     if not timeline or int(archive["max"][:8], 16) == timeline:
         return str(archive["max"])
-    archive_folder, read = f"archive/{stanza}/{archive['id']}", partial(list_folders, path, stanza, number)
+    archive_folder, list_names = f"archive/{stanza}/{archive['id']}", partial(list_folders, path, stanza, number)
     folders = (
-        name for name in read([archive_folder]) if WAL_FOLDER.fullmatch(name) and int(name[:8], 16) == timeline
+        name for name in list_names([archive_folder]) if WAL_FOLDER.fullmatch(name) and int(name[:8], 16) == timeline
     )
     for folder in sorted(folders, reverse=True):
-        matches = map(STORED_SEGMENT.fullmatch, read([f"{archive_folder}/{folder}"]))
+        matches = map(STORED_SEGMENT.fullmatch, list_names([f"{archive_folder}/{folder}"]))
         segment_names = [match[1] for match in matches if match]
         if segment_names:
             return max(segment_names)
@@ -378,7 +374,7 @@ def stanza_of(data_dir: str) -> str:
     """Return the stanza whose data directory is ``data_dir``, or else the only stanza. Raises HostError."""
     config = read_config(DATABASE_CONFIG)
     names = read_stanzas(DATABASE_CONFIG)
-    matching = [name for name in names if config[name]["pg1-path"] == data_dir.rstrip("/")]
-    if not matching and len(names) != 1:
+    matching_names = [name for name in names if config[name]["pg1-path"] == data_dir.rstrip("/")]
+    if not matching_names and len(names) != 1:
         raise HostError(f"{data_dir} belongs to no database that is backed up")
-    return (*matching, *names)[0]
+    return (matching_names or names)[0]

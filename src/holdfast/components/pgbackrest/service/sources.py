@@ -43,9 +43,10 @@ def _is_reachable(source: Source) -> bool:
 def write_settings(path: Path, stanza: str, sources: Sequence[Source]) -> None:
     """Write this host's settings with only these members. pgBackRest reads from the first replica among them."""
     config, text = read_config(REPOSITORY_CONFIG), StringIO()
-    numbered = enumerate(sources, start=1)
     config[stanza] = {
-        f"pg{number}-{option}": value for number, source in numbered for option, value in source.items()
+        f"pg{number}-{option}": value
+        for number, source in enumerate(sources, start=1)
+        for option, value in source.items()
     }
     config.write(text, space_around_delimiters=False)
     path.write_text(text.getvalue())

@@ -64,9 +64,8 @@ def archive_again(marker: Path, stanza: str, repo_number: int) -> None:
         return
     wal_folder = Path(read_config(DATABASE_CONFIG)[stanza]["pg1-path"], "pg_wal").resolve()
     # Try one segment first: a repository that answers may still have a full disk.
-    if pending_files := find_missing_wal(wal_folder, stanza, repo_number) or sorted(
-        wal_folder.glob("archive_status/*.ready")
-    ):
+    missing_files = find_missing_wal(wal_folder, stanza, repo_number)
+    if pending_files := missing_files or sorted(wal_folder.glob("archive_status/*.ready")):
         config_path = CONFIG_FOLDER / f"push-{repo_number}.conf"
         pgbackrest(config_path, stanza, "--no-archive-async", "archive-push", str(wal_folder / pending_files[0].stem))
     # Remove the marker before listing again, so that WAL archived from now on also goes to this repository.
@@ -79,28 +78,20 @@ def archive_again(marker: Path, stanza: str, repo_number: int) -> None:
 
 def find_missing_wal(wal_folder: Path, stanza: str, repo_number: int) -> list[Path]:
     """Return the status files of segments and history files that count as archived, but are not in a repository."""
-    done_files = sorted(
-        status_file for status_file in wal_folder.glob("archive_status/*.done") if SEGMENT.fullmatch(status_file.stem)
-    )
+    done_files = sorted(path for path in wal_folder.glob("archive_status/*.done") if SEGMENT.fullmatch(path.stem))
     # Query the repository even if there are no ".done" files, to verify that it answers.
-    stored_names = list_segments(
-        DATABASE_CONFIG, stanza, repo_number, first_segment=done_files[0].stem if done_files else LAST_SEGMENT
-    )
-    stored_names |= list_folders(
-        DATABASE_CONFIG, stanza, repo_number, current_archive(DATABASE_CONFIG, stanza, repo_number)
-    )
-    return [
-        status_file
-        for status_file in (*history_status_files(wal_folder), *done_files)
-        if status_file.stem not in stored_names
-    ]
+    first_segment = done_files[0].stem if done_files else LAST_SEGMENT
+    stored_names = list_segments(DATABASE_CONFIG, stanza, repo_number, first_segment)
+    # History files lie directly in the archive's folder.
+    archive_folders = current_archive(DATABASE_CONFIG, stanza, repo_number)
+    stored_names |= list_folders(DATABASE_CONFIG, stanza, repo_number, archive_folders)
+    return [path for path in (*history_status_files(wal_folder), *done_files) if path.stem not in stored_names]
 
 
 def history_status_files(wal_folder: Path) -> list[Path]:
     """Return the status files of the archived history files for the timelines of the segments in ``pg_wal``."""
-    oldest_timeline = min(
-        (path.name[:8] for path in wal_folder.iterdir() if SEGMENT.fullmatch(path.name)), default=""
-    )
+    timelines = (path.name[:8] for path in wal_folder.iterdir() if SEGMENT.fullmatch(path.name))
+    oldest_timeline = min(timelines, default="")
     # An empty history file only reserves its timeline number.
     names = sorted(
         path.name for path in wal_folder.glob("*.history") if path.name >= oldest_timeline and path.stat().st_size
@@ -142,10 +133,8 @@ def list_folders(config_path: Path, stanza: str, repo_number: int, folders: Sequ
     """
 
     def list_folder(folder: str) -> dict[str, float]:
-        answer = json.loads(
-            pgbackrest(config_path, stanza, f"--repo={repo_number}", "--output=json", "repo-ls", folder)
-        )
-        return {name: float(entry.get("time", 0)) for name, entry in answer.items()}
+        listing_json = pgbackrest(config_path, stanza, f"--repo={repo_number}", "--output=json", "repo-ls", folder)
+        return {name: float(entry.get("time", 0)) for name, entry in json.loads(listing_json).items()}
 
     options, prefix = read_config(config_path)["global"], f"repo{repo_number}-"
     if folders and options.get(f"{prefix}type") == "sftp":
@@ -154,9 +143,8 @@ def list_folders(config_path: Path, stanza: str, repo_number: int, folders: Sequ
         }
         return sftp.list_folders(repository_options, folders, QUERY_TIMEOUT_S * len(folders))
     with ThreadPoolExecutor(PARALLEL_LISTINGS) as pool:
-        return {
-            name: written_at for listing in pool.map(list_folder, folders) for name, written_at in listing.items()
-        }
+        listings = pool.map(list_folder, folders)
+        return {name: written_at for listing in listings for name, written_at in listing.items()}
 
 
 def archive_sort_key(folder: str) -> tuple[int, ...]:
@@ -166,15 +154,16 @@ def archive_sort_key(folder: str) -> tuple[int, ...]:
 
 def find_gaps(names: Iterable[str]) -> list[tuple[str, str]]:
     """Return the gaps in a set of segments, each as the last segment before it and the first after it."""
-    return [(earlier, later) for earlier, later in pairwise(sorted(names)) if not are_contiguous(earlier, later)]
+    return [pair for pair in pairwise(sorted(names)) if not are_contiguous(*pair)]
 
 
-def are_contiguous(earlier: str, later: str) -> bool:
+def are_contiguous(earlier_segment: str, later_segment: str) -> bool:
     """Return whether no segment is missing between two. A new timeline may fork anywhere on the previous one."""
-    timeline, log, segment = parse_segment_name(earlier)
-    later_timeline, *position = parse_segment_name(later)
+    timeline, log, segment = parse_segment_name(earlier_segment)
+    later_timeline, *position = parse_segment_name(later_segment)
     successors = [[log, segment + 1]]
-    # The number of segments per logical WAL file depends on their size, and is a power of two.
+    # The number of segments in a logical WAL file depends on their size, but is always a power of two. So a segment
+    # may be the last one of its file if the next number is a power of two.
     if segment > 2 and segment & (segment + 1) == 0:
         successors.append([log + 1, 0])
     return position in successors or (later_timeline != timeline and position <= max(successors))
