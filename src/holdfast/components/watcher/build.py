@@ -92,6 +92,7 @@ def build(context: Context) -> tuple[Part, ...]:
         module=PACKAGE,
         before=context.bindings_of(FailoverTerms)[0].offer.terms.unit,
     )
+    settings_json = json.dumps(watcher_settings(context), indent=2, sort_keys=True) + "\n"
     return (
         Package("python3"),
         Package("nftables"),
@@ -100,9 +101,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory("/etc/holdfast"),
         Directory(names.tls, mode=0o700),
         *_certificates(names, context.host.name),
-        _restarting_file(
-            names, names.settings, json.dumps(watcher_settings(context), indent=2, sort_keys=True) + "\n"
-        ),
+        _restarting_file(names, names.settings, settings_json),
         _restarting_file(names, f"/etc/systemd/system/{names.unit}", unit),
         Unit(names.unit, verify=("python3", "-I", "-m", "json.tool", names.settings, "/dev/null")),
     )

@@ -24,7 +24,7 @@ def read_watch(output: Output) -> Reading:
     host_time, _, status_json = output.stdout.partition("\n")
     status: dict[str, Any] = json.loads(status_json)
     facts = _status_facts(status)
-    if (problem := _describe_problem(status, float(host_time))) != "":
+    if problem := _describe_problem(status, float(host_time)):
         return Reading(State.DEGRADED, reason=problem, facts=facts)
     reason = _describe_recent_kill(status, float(host_time)) or ("" if status["acts"] else str(status["why"]))
     return Reading(State.OK, reason=reason, facts=facts)

@@ -15,9 +15,9 @@ from .fencing import load_rules, removal_rules
 from .hangs import guard_greetings, guard_logins
 from .heartbeats import Heartbeats, check_silent_databases, check_silent_peers, exchange_heartbeats
 from .local import LocalDatabase
-from .local_dcs import TABLE as LOCAL_DCS
+from .local_dcs import TABLE as LOCAL_DCS_TABLE
 from .local_dcs import keep_dcs_leader_away, keep_manager_local
-from .self_fencing import TABLE as SELF_FENCE
+from .self_fencing import TABLE as SELF_FENCE_TABLE
 from .self_fencing import SelfFencing, watch_self_fencing
 from .settings import WatcherSettings
 from .watcher import Watcher
@@ -34,7 +34,7 @@ def main(path: str, verb: str = "run") -> None:
     watcher = Watcher(settings, dcs, heartbeats, database, self_fencing)
     watcher.restore()
     # Remove rules that an earlier process may have left.
-    load_rules(removal_rules(SELF_FENCE) + removal_rules(LOCAL_DCS))
+    load_rules(removal_rules(SELF_FENCE_TABLE) + removal_rules(LOCAL_DCS_TABLE))
     if verb == "restore":
         return
 

@@ -16,7 +16,7 @@ from .local import API_TIMEOUT_S, ApiConnection, LocalDatabase
 PID_POLL_S = 0.25
 # The delay before reconnecting to the manager.
 RECONNECT_S = 1.0
-# This niceness gives the processes that detect a crash about 28 times the usual share of a busy processor.
+# This nice value gives the processes that detect a crash about 28 times the usual share of a busy processor.
 BOOST_NICE, BOOST_TIMEOUT_S = -15, 2.0
 # How long to wait for a dead process to be reaped, and how often to check.
 REAP_TIMEOUT_S, REAP_POLL_S = 0.5, 0.005
@@ -52,8 +52,8 @@ def boost_priority(pid: int, proc: Path = Path("/proc")) -> None:
     """Raise the scheduling priority of a process's session.
 
     Linux gives every session (each service, each database process) an equal share of the processors, regardless of
-    the niceness of single processes. In a crash all database processes exit at once, and the main process, init,
-    this service and the manager would have to wait for them.
+    the niceness of single processes. In a crash all database processes exit at once. Without a higher priority, the
+    database's main process, init, this service and the manager would all have to wait for them.
 
     The priority is set in /proc/PID/autogroup, which a kernel without autogroups lacks. The kernel accepts only one
     change per 0.1 s, so a refused write is retried.

@@ -18,8 +18,7 @@ TIMEOUT_S = 0.7
 # The lifetime of a doubt, the key by which a host reports a silent leader. It must expire soon if that host goes
 # silent too.
 DOUBT_TTL_S = 5
-# A watch stream that is idle for this long is reopened. The database manager's own client tolerates such a silence
-# too.
+# A watch stream that is idle for this long is reopened.
 STREAM_TIMEOUT_S = 3600.0
 
 
@@ -57,10 +56,10 @@ class Dcs(DcsGateway):
 
     def run(self, txn: Txn) -> bool:
         """Run a transaction and return whether its guards held. After a DcsError it may or may not have run."""
-        lease = (
-            str(self.post("/lease/grant", {"TTL": DOUBT_TTL_S}, self.max_attempts)["ID"]) if txn.uses_lease else ""
-        )
-        # Never retry at another member: the guards would be compared with the first attempt's own writes.
+        lease = ""
+        if txn.uses_lease:
+            lease = str(self.post("/lease/grant", {"TTL": DOUBT_TTL_S}, self.max_attempts)["ID"])
+        # Never retry at another member. If the first attempt has run, its writes would make the guards fail.
         response = self.post("/kv/txn", txn_request(txn, self.prefix, self.watcher_prefix, lease), attempts=1)
         return bool(response.get("succeeded"))
 
@@ -73,13 +72,13 @@ class Dcs(DcsGateway):
             self.switch_member()
 
 
-def watch_changes(dcs: Dcs, changed: threading.Event) -> None:
-    """Set ``changed`` whenever the leader key or a watcher key changes. Runs forever in its own thread."""
+def watch_changes(dcs: Dcs, change_event: threading.Event) -> None:
+    """Set ``change_event`` whenever the leader key or a watcher key changes. Runs forever in its own thread."""
     endpoints = list(dcs.endpoints)
     for _ in polls(FOREVER, interval_s=1.0):
         try:
             for _ in _stream_changes(dcs, endpoints[0]):
-                changed.set()
+                change_event.set()
         except PEER_ERRORS:
             endpoints.append(endpoints.pop(0))
 

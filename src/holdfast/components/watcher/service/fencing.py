@@ -1,9 +1,9 @@
 """The fence: kernel rules, a state file that survives a reboot, and stopping replication from the fenced host.
 
-The fence cuts the one direction in which an old leader gets acknowledgements: connections from *this* host to the
-fenced host's database port. It also cuts those to its API, where a timeout would delay an election. Connections
-from the fenced host stay open, so it can return as a replica: its dcs member, its API calls, its rewind and its
-streaming all connect from there.
+An old leader gets acknowledgements only through connections from *this* host to its database port, so the fence cuts
+those connections. It also cuts the connections to the old leader's API, where a timeout would delay an election.
+Connections from the fenced host stay open, so that it can return as a replica: its dcs member, its API calls, its
+rewind and its streaming all connect from there.
 """
 
 import os

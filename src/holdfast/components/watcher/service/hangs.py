@@ -22,12 +22,13 @@ from .local import LocalDatabase
 from .settings import COMMAND_TIMEOUT_S, STATE_DIR
 from .values import DatabaseRole
 
-# A process that answers no greeting for HUNG_S is suspected to hang. That is more than twice the stall of 2 s that an
-# overloaded host is allowed. A second greeting, on a new connection, then has GREETING_RETRY_S to succeed.
+# A database that does not answer a greeting within HUNG_S is suspected to hang. That is more than twice as long as
+# the stall of 2 s that an overloaded host may have. A second greeting, on a new connection, then confirms the hang if
+# it gets no answer within GREETING_RETRY_S.
 GREETING_EVERY_S, HUNG_S, GREETING_RETRY_S = 1.0, 5.0, 1.0
 # The timeout is counted in slices, so that a pause of this program (a paused machine) uses up only one slice.
 SLICE_S = 0.25
-# Slow and refused logins count as answered. Only timeouts count as failures.
+# A login that is slow or refused is not a failure. Only one that times out is.
 LOGIN_EVERY_S, LOGIN_RETRY_S, LOGIN_TIMEOUT_S, MAX_LOGIN_FAILURES = 10.0, 0.5, 5.0, 3
 # The host itself is slow if an empty low-priority program, or a tiny disk write, takes longer than this.
 SLOW_CPU_S, SLOW_DISK_S = 0.5, 1.0
@@ -126,6 +127,7 @@ def guard_logins(local: LocalDatabase) -> None:
     while True:
         time.sleep(LOGIN_RETRY_S if failures else LOGIN_EVERY_S)
         pid = local.pid
+        # The count of failures starts over if the database was restarted in the meantime.
         should_check = local.role.is_leader and pid and (pid == known_pid or not failures)
         failures = failures + 1 if should_check and not completes_login(local) else 0
         known_pid = pid
@@ -175,7 +177,7 @@ def kill_database(local: LocalDatabase, pid: int, check: str, symptom: str) -> b
 
 def _record_kill(reason: str) -> None:
     STATE_DIR.mkdir(parents=True, exist_ok=True)
-    # Not flushed, because the disk may be what hangs, and the record is only informational.
+    # The file is not flushed, because the disk may be the cause of the hang.
     KILL_FILE.write_text(records.to_json(Kill(time.time(), reason)))
 
 

@@ -12,19 +12,20 @@ from holdfast.host import peers
 
 from .settings import WatcherSettings
 
-# Ten datagrams a second: with 30 % of them lost, ten in a row are lost once in 170,000 times.
+# A host sends ten datagrams a second. Even with 30 % packet loss, the chance of losing ten in a row is 1 in 170,000.
 HEARTBEAT_S = 0.1
 # After SUSPECT_S of silence a peer is checked over TCP, after DOUBT_S it is reported in the dcs as doubted, and after
 # GONE_S it may be fenced. A pause of 0.8 s (a stalled disk, a snapshot) must not cause fencing. To its peers such a
 # pause looks longer, by one heartbeat and the time until the resumed host sends again: 1.05 to 1.15 s of silence were
 # measured.
 SUSPECT_S, DOUBT_S, GONE_S = 0.3, 0.6, 1.2
-# If the heartbeat loop runs this much too late, this host was paused, and the peers' silence proves nothing.
+# If the heartbeat loop is late by more than this, this host was paused, and the peers' silence proves nothing.
 PAUSE_THRESHOLD_S = 0.3
 CHECK_TIMEOUT_S = 0.3
 # A datagram lists the peers from which its sender has received one within this time, a little over two heartbeats.
 LISTED_WITHIN_S = 0.25
-GREETING = "holdfast-watch"
+DATAGRAM_PREFIX = "holdfast-watch"
+# The two states that a datagram can report about its sender.
 ISOLATED, CONNECTED = "alone", "well"
 
 
@@ -33,7 +34,7 @@ class Heartbeats:
 
     - ``alive_at``: for each peer, the time of its last sign of life.
     - ``received_at``: for each peer, the time of its last datagram, whatever that said.
-    - ``reached_at``: for each peer, the time of the last proof that it also receives from this host.
+    - ``reached_at``: for each peer, the last time at which it was known to receive this host's messages too.
     - ``is_isolated``: this host has blocked its clients, and asks its peers to treat it as dead.
     - ``pause_count``: how often this host was paused.
     - ``resumed_at``: the end of this host's last pause that was long enough for its peers to doubt it.
@@ -87,10 +88,10 @@ class Heartbeats:
         """Record a datagram. ``is_late``: it may have been queued while this host was paused, and be outdated."""
         now = time.monotonic()
         self.received_at[name] = now
-        greeting, _, body = text.partition(" ")
+        prefix, _, body = text.partition(" ")
         state, _, peer_list = body.partition(" ")
         heard_peers = peer_list.split()
-        if greeting == GREETING and state and state != ISOLATED:
+        if prefix == DATAGRAM_PREFIX and state and state != ISOLATED:
             self.alive_at[name] = now
         if self.name in heard_peers and not is_late:
             self.reached_at[name] = now
@@ -99,7 +100,7 @@ class Heartbeats:
         """Return the text of a heartbeat: this host's state, and the peers that it receives from."""
         now = time.monotonic()
         heard_peers = [name for name, seen_at in self.received_at.items() if now - seen_at < LISTED_WITHIN_S]
-        return " ".join([GREETING, ISOLATED if self.is_isolated else CONNECTED, *heard_peers])
+        return " ".join([DATAGRAM_PREFIX, ISOLATED if self.is_isolated else CONNECTED, *heard_peers])
 
     def discount_pause(self, gap_s: float) -> None:
         """Subtract a pause of this host from every peer's silence."""

@@ -2,8 +2,8 @@
 
 When the local member times out, as during a dcs election, the manager switches to a remote member and stays there.
 If that host dies, the manager waits nearly 2 s for a reply. Meanwhile its replica does not follow the new leader,
-and commits wait for it. No request makes the manager switch back, but after a refused connection it tries the next
-member, starting with the local one.
+and commits wait for it. The manager's API has no request that makes it switch back. But when its connection is
+refused, it tries the members again, starting with the local one.
 """
 
 import socket
@@ -30,9 +30,9 @@ STATUS_PATH = "/maintenance/status"
 SS_COMMAND = ("ss", "-HtnieO", "state", "established")
 # A connection is in use if it has sent data within this time. The manager sends a request once a second.
 RECENT_MS = 1800
-# The manager must use a remote member in several consecutive checks, because a brief switch may correct itself. A
-# check costs 20 ms, as the kernel scans its whole connection table. So checks are rare, unless the last one found a
-# remote connection.
+# The manager is redirected only if it uses a remote member in several consecutive checks, because a brief switch may
+# correct itself. A check costs 20 ms, as the kernel scans its whole connection table. So checks are rare, unless the
+# last one found a remote connection.
 CHECK_EVERY_S, RECHECK_S, CONSECUTIVE_CHECKS = 10.0, 2.0, 2
 # How long the manager's connections are refused, which must exceed the interval between its requests. The kernel ends
 # the refusal even if this service dies.
@@ -49,13 +49,13 @@ LEADER_EVERY_S, MOVE_EVERY_S = 4.0, 60.0
 def keep_manager_local(local: LocalDatabase) -> None:
     """Force the manager back to the local dcs member when it uses a remote one. Runs forever in its own thread."""
     local_endpoint, remote_members = local.settings.dcs.local_endpoint, _remote_members(local.settings)
-    streak = 0
+    consecutive_count = 0
     while local_endpoint and remote_members:
-        time.sleep(RECHECK_S if streak else CHECK_EVERY_S)
+        time.sleep(RECHECK_S if consecutive_count else CHECK_EVERY_S)
         used_members = find_members_in_use(_database_uid(local), remote_members)
-        streak = streak + 1 if used_members and _has_leader(local) else 0
-        if streak >= CONSECUTIVE_CHECKS and _is_member_healthy(local, local_endpoint):
-            streak = 0
+        consecutive_count = consecutive_count + 1 if used_members and _has_leader(local) else 0
+        if consecutive_count >= CONSECUTIVE_CHECKS and _is_member_healthy(local, local_endpoint):
+            consecutive_count = 0
             force_manager_local(local, used_members)
             if find_members_in_use(_database_uid(local), remote_members):
                 time.sleep(BACKOFF_S)
@@ -155,18 +155,18 @@ def reject_rules(used_members: frozenset[tuple[str, int]], uid: int) -> str:
 
 def keep_dcs_leader_away(local: LocalDatabase) -> None:
     """Keep the dcs leader off the database leader's host, as losing both costs an extra election. Runs forever."""
-    streak = 0
+    consecutive_count = 0
     while True:
         time.sleep(LEADER_EVERY_S)
         try:
             leader_id = _local_dcs_leader_id(local) if local.role.is_leader else ""
-            streak = streak + 1 if leader_id else 0
-            has_moved = streak >= CONSECUTIVE_CHECKS and _move_dcs_leader(local, leader_id)
+            consecutive_count = consecutive_count + 1 if leader_id else 0
+            has_moved = consecutive_count >= CONSECUTIVE_CHECKS and _move_dcs_leader(local, leader_id)
         except (*PEER_ERRORS, KeyError):
             # The main loop already reports dcs failures, and the next attempt follows soon.
             has_moved = False
         if has_moved:
-            streak = 0
+            consecutive_count = 0
             time.sleep(MOVE_EVERY_S)
 
 

@@ -36,35 +36,35 @@ from .values import (
 REPLICA, RUNNING_STATES = "replica", ("running", "streaming")
 
 
-def decide(this_host: HostIdentity, view: Snapshot, fence: Fence | None, observations: Observations) -> Decision:
+def decide(this_host: HostIdentity, snapshot: Snapshot, fence: Fence | None, observations: Observations) -> Decision:
     """Return this host's next step. Call it again after every step, with a fresh snapshot."""
     if fence:
-        return _decide_with_fence(this_host, view, fence, observations)
-    if (promise := view.promises.get(this_host.name, MISSING_KEY)).leader_name:
+        return _decide_with_fence(this_host, snapshot, fence, observations)
+    if (promise := snapshot.promises.get(this_host.name, MISSING_KEY)).leader_name:
         target, revision = promise.leader_name, promise.leader_revision
         if target not in this_host.hosts:
             return _retract_or_unfence(this_host, Fence(target, revision), promise, f"{target} has left the database")
         # A promise without a fence means that the fence's state file was lost. The promise must still be kept.
         return Decision("fence", f"a promise to fence {target} stands without a fence", None, target, revision)
-    if view.leader is None:
+    if snapshot.leader is None:
         return Decision("rest", "there is no leader: the database runs its own election")
-    if view.leader.name == this_host.name:
-        return _decide_as_leader(this_host, view, observations)
-    return _decide_as_replica(this_host, view, observations)
+    if snapshot.leader.name == this_host.name:
+        return _decide_as_leader(this_host, snapshot, observations)
+    return _decide_as_replica(this_host, snapshot, observations)
 
 
 # The leader's own host
 
 
-def _decide_as_leader(this_host: HostIdentity, view: Snapshot, observations: Observations) -> Decision:
+def _decide_as_leader(this_host: HostIdentity, snapshot: Snapshot, observations: Observations) -> Decision:
     """Answer the peers' doubts through the dcs to prove that this host is alive. Resign if it stays isolated."""
-    leader, answer = view.leader, view.answers.get(this_host.name, MISSING_KEY)
-    doubts = _current_doubts(this_host, view)
+    leader, answer = snapshot.leader, snapshot.answers.get(this_host.name, MISSING_KEY)
+    doubts = _current_doubts(this_host, snapshot)
     if leader is None or not doubts:
         return Decision("rest", "this host leads and nobody doubts it")
-    if observations.is_isolated and _is_stuck(this_host, view, doubts):
+    if observations.is_isolated and _is_stuck(this_host, snapshot, doubts):
         return _resign(
-            this_host, view, f"reaches the dcs, but not {_join_names(doubts)}, without which no commit completes"
+            this_host, snapshot, f"reaches the dcs, but not {_join_names(doubts)}, without which no commit completes"
         )
     if answer.revision > max(doubt.revision for doubt in doubts.values()):
         return Decision("rest", "this host leads and has answered all doubts")
@@ -77,18 +77,18 @@ def _decide_as_leader(this_host: HostIdentity, view: Snapshot, observations: Obs
     )
 
 
-def _resign(this_host: HostIdentity, view: Snapshot, reason: str) -> Decision:
+def _resign(this_host: HostIdentity, snapshot: Snapshot, reason: str) -> Decision:
     """Decide to kill the database and withdraw the answer, so that the peers depose this leader like a dead one."""
-    answer = view.answers.get(this_host.name, MISSING_KEY)
+    answer = snapshot.answers.get(this_host.name, MISSING_KEY)
     if answer.revision <= 0:
         return Decision("rest", f"the leader here {reason}: it is to be deposed")
     return Decision("resign", reason, _delete_key(f"our:{ANSWERS}{this_host.name}", answer.revision))
 
 
-def _is_stuck(this_host: HostIdentity, view: Snapshot, doubts: dict[str, WatcherKey]) -> bool:
+def _is_stuck(this_host: HostIdentity, snapshot: Snapshot, doubts: dict[str, WatcherKey]) -> bool:
     """Return whether a majority doubts the leader, and no commit can be acknowledged without the doubters."""
-    sync = view.sync
-    if sync is None or _reason_to_await_lease(this_host, view):
+    sync = snapshot.sync
+    if sync is None or _reason_to_await_lease(this_host, snapshot):
         return False
     doubting_voters = sum(name in doubts for name in sync.voters)
     return doubting_voters >= fences_needed(sync) and len(doubts) > len(this_host.hosts) // 2
@@ -97,17 +97,17 @@ def _is_stuck(this_host: HostIdentity, view: Snapshot, doubts: dict[str, Watcher
 # The other hosts, while they stream or follow
 
 
-def _decide_as_replica(this_host: HostIdentity, view: Snapshot, observations: Observations) -> Decision:
-    leader = view.leader
+def _decide_as_replica(this_host: HostIdentity, snapshot: Snapshot, observations: Observations) -> Decision:
+    leader = snapshot.leader
     assert leader is not None
-    doubt = view.doubts.get(this_host.name, MISSING_KEY)
+    doubt = snapshot.doubts.get(this_host.name, MISSING_KEY)
     has_doubted = doubt.leader_name == leader.name and doubt.leader_revision == leader.revision
     if leader.name not in observations.silent_hosts:
         if doubt.leader_name:
             txn = _delete_key(f"our:{DOUBTS}{this_host.name}", doubt.revision)
             return Decision("withdraw", f"{doubt.leader_name} is reachable again", txn)
         return Decision("rest", f"{leader.name} leads and is reachable")
-    if reason := _reason_to_await_lease(this_host, view):
+    if reason := _reason_to_await_lease(this_host, snapshot):
         return Decision("rest", reason)
     if not has_doubted:
         txn = Txn(
@@ -116,22 +116,22 @@ def _decide_as_replica(this_host: HostIdentity, view: Snapshot, observations: Ob
             uses_lease=True,
         )
         return Decision("doubt", f"{leader.name}, which leads, gives no sign of life here", txn)
-    if reason := _reason_to_wait(this_host, view, observations):
+    if reason := _reason_to_wait(this_host, snapshot, observations):
         return Decision("rest", reason)
-    if this_host.name in _voters(view):
+    if this_host.name in _voters(snapshot):
         reason = (
-            f"{_join_names(_current_doubts(this_host, view))} agree that {leader.name} is gone: "
+            f"{_join_names(_current_doubts(this_host, snapshot))} agree that {leader.name} is gone: "
             "fencing it before it is deposed"
         )
         return Decision("fence", reason, None, leader.name, leader.revision)
-    return _depose(this_host, view)
+    return _depose(this_host, snapshot)
 
 
-def _reason_to_await_lease(this_host: HostIdentity, view: Snapshot) -> str:
+def _reason_to_await_lease(this_host: HostIdentity, snapshot: Snapshot) -> str:
     """Return why failover must wait for the leader's lease to expire, or "" if early failover is possible."""
-    leader, sync = view.leader, view.sync
+    leader, sync = snapshot.leader, snapshot.sync
     name = leader.name if leader else ""
-    if view.is_paused:
+    if snapshot.is_paused:
         return f"{name} is silent, but an operator has paused automatic failover"
     if not this_host.is_synchronous:
         return f"{name} is silent, but commits wait for no replica: failover is safe only after its lease expires"
@@ -142,12 +142,12 @@ def _reason_to_await_lease(this_host: HostIdentity, view: Snapshot) -> str:
     return ""
 
 
-def _reason_to_wait(this_host: HostIdentity, view: Snapshot, observations: Observations) -> str:
+def _reason_to_wait(this_host: HostIdentity, snapshot: Snapshot, observations: Observations) -> str:
     """Return why the leader's silence is not yet enough to act on, or "" if it is."""
-    leader = view.leader
+    leader = snapshot.leader
     assert leader is not None
-    doubts = _current_doubts(this_host, view)
-    answer = view.answers.get(leader.name, MISSING_KEY)
+    doubts = _current_doubts(this_host, snapshot)
+    answer = snapshot.answers.get(leader.name, MISSING_KEY)
     if leader.name not in observations.gone_hosts or not observations.is_answer_overdue:
         return f"{leader.name} is doubted: it may still answer"
     if len(doubts) <= len(this_host.hosts) // 2:
@@ -159,10 +159,10 @@ def _reason_to_wait(this_host: HostIdentity, view: Snapshot, observations: Obser
     return ""
 
 
-def _current_doubts(this_host: HostIdentity, view: Snapshot) -> dict[str, WatcherKey]:
+def _current_doubts(this_host: HostIdentity, snapshot: Snapshot) -> dict[str, WatcherKey]:
     """Return the doubts about the current leader at the current revision of its key, by host."""
-    leader = view.leader
-    host_doubts = {name: doubt for name, doubt in sorted(view.doubts.items()) if name in this_host.hosts}
+    leader = snapshot.leader
+    host_doubts = {name: doubt for name, doubt in sorted(snapshot.doubts.items()) if name in this_host.hosts}
     return {
         name: doubt
         for name, doubt in host_doubts.items()
@@ -170,28 +170,30 @@ def _current_doubts(this_host: HostIdentity, view: Snapshot) -> dict[str, Watche
     }
 
 
-def _voters(view: Snapshot) -> tuple[str, ...]:
-    return view.sync.voters if view.sync else ()
+def _voters(snapshot: Snapshot) -> tuple[str, ...]:
+    return snapshot.sync.voters if snapshot.sync else ()
 
 
 # Hosts that have fenced
 
 
-def _decide_with_fence(this_host: HostIdentity, view: Snapshot, fence: Fence, observations: Observations) -> Decision:
+def _decide_with_fence(
+    this_host: HostIdentity, snapshot: Snapshot, fence: Fence, observations: Observations
+) -> Decision:
     """Return the next step while a fence stands: promise it, depose the leader, or lift it."""
-    promise = view.promises.get(this_host.name, MISSING_KEY)
-    leader = view.leader
+    promise = snapshot.promises.get(this_host.name, MISSING_KEY)
+    leader = snapshot.leader
     if leader is not None and (leader.name, leader.revision) == (fence.target, fence.leader_revision):
-        return _decide_before_deposing(this_host, view, fence, observations, promise)
+        return _decide_before_deposing(this_host, snapshot, fence, observations, promise)
     if leader is None:
         return Decision("rest", f"the fence against {fence.target} stands: nobody leads yet")
-    if reason := _reason_to_unfence(this_host, view, fence):
+    if reason := _reason_to_unfence(this_host, snapshot, fence):
         return _retract_or_unfence(this_host, fence, promise, reason)
     return Decision("rest", f"the fence against {fence.target} stands until it is back as a replica of {leader.name}")
 
 
 def _decide_before_deposing(
-    this_host: HostIdentity, view: Snapshot, fence: Fence, observations: Observations, promise: WatcherKey
+    this_host: HostIdentity, snapshot: Snapshot, fence: Fence, observations: Observations, promise: WatcherKey
 ) -> Decision:
     leader_guard = Compare("db:leader", fence.leader_revision)
     if fence.target not in observations.silent_hosts:
@@ -200,10 +202,10 @@ def _decide_before_deposing(
         return _retract_or_unfence(
             this_host, fence, promise, f"{fence.target} could not be deposed in time", leader_guard
         )
-    if reason := _reason_to_await_lease(this_host, view) or _reason_to_wait(this_host, view, observations):
+    if reason := _reason_to_await_lease(this_host, snapshot) or _reason_to_wait(this_host, snapshot, observations):
         return Decision("rest", reason)
     if (promise.leader_name, promise.leader_revision) == (fence.target, fence.leader_revision):
-        return _depose(this_host, view)
+        return _depose(this_host, snapshot)
     if not observations.is_fence_verified:
         reason = f"the fence against {fence.target} is not verified yet"
         return Decision("fence", reason, None, fence.target, fence.leader_revision)
@@ -213,14 +215,14 @@ def _decide_before_deposing(
     return Decision("promise", f"this host's database can no longer reach {fence.target}", txn)
 
 
-def _depose(this_host: HostIdentity, view: Snapshot) -> Decision:
+def _depose(this_host: HostIdentity, snapshot: Snapshot) -> Decision:
     """Depose the leader when so many voters have promised that the others cannot acknowledge a commit."""
-    leader, sync = view.leader, view.sync
+    leader, sync = snapshot.leader, snapshot.sync
     assert leader is not None
     assert sync is not None
     promises = {
         name: promise
-        for name, promise in sorted(view.promises.items())
+        for name, promise in sorted(snapshot.promises.items())
         if name in sync.voters and (promise.leader_name, promise.leader_revision) == (leader.name, leader.revision)
     }
     if len(promises) < fences_needed(sync):
@@ -258,18 +260,18 @@ def narrow_sync_key(sync: SyncKey, fencing_voters: tuple[str, ...]) -> str:
     return json.dumps(sync_value | {"sync_standby": ",".join(sorted(fencing_voters))}, separators=(",", ":"))
 
 
-def _reason_to_unfence(this_host: HostIdentity, view: Snapshot, fence: Fence) -> str:
+def _reason_to_unfence(this_host: HostIdentity, snapshot: Snapshot, fence: Fence) -> str:
     """Return why the fenced host is now harmless, or "" if it may still be a leader on the old timeline."""
-    leader = view.leader
+    leader = snapshot.leader
     assert leader is not None
-    target_state, own_state = view.members.get(fence.target), view.members.get(this_host.name)
+    target_state, own_state = snapshot.members.get(fence.target), snapshot.members.get(this_host.name)
     if target_state is None or own_state is None:
         return ""
     if leader.name == fence.target:
         # The fenced host has retaken the leader key. If this host had followed another leader in between, it would
         # be on a later timeline.
         return f"{fence.target} leads again" if target_state.timeline >= own_state.timeline else ""
-    leader_state = view.members.get(leader.name)
+    leader_state = snapshot.members.get(leader.name)
     # The member key must be newer than the new leader key, and so newer than any promise under the old one.
     is_fresh = target_state.revision > leader.revision
     if (
@@ -305,17 +307,17 @@ def _encode_record(leader_name: str, leader_revision: int) -> str:
     return json.dumps({"about": leader_name, "under": leader_revision}, separators=(",", ":"))
 
 
-def determine_role(this_host: HostIdentity, view: Snapshot, observed_at: float) -> DatabaseRole:
+def determine_role(this_host: HostIdentity, snapshot: Snapshot, observed_at: float) -> DatabaseRole:
     """Return the role of this host's database in a snapshot taken at monotonic time ``observed_at``."""
-    leader, sync = view.leader, view.sync
+    leader, sync = snapshot.leader, snapshot.sync
     is_leader = leader is not None and leader.name == this_host.name
-    voters = _voters(view)
+    voters = _voters(snapshot)
     # A commit waits for all voters except ``quorum`` of them. So with a quorum of 0, every voter is needed for
     # commits.
     is_dispensable = (
         bool(voters) if is_leader else this_host.name not in voters or (sync is not None and sync.quorum > 0)
     )
-    return DatabaseRole(leader.name if leader else "", is_leader, is_dispensable, view.is_paused, observed_at)
+    return DatabaseRole(leader.name if leader else "", is_leader, is_dispensable, snapshot.is_paused, observed_at)
 
 
 def _join_names(records: dict[str, WatcherKey]) -> str:

@@ -29,10 +29,11 @@ DEPOSED_GRACE_S = 1.0
 # If clients have been blocked for this long, no peer was reached and this host was not paused, the peers are electing
 # a new leader. The database is then stopped.
 STOP_AFTER_S = 0.5
-# A leader that reaches the dcs but no majority resigns after 3 s in total, which is more than a transient fault.
+# A leader that reaches the dcs but no majority of the hosts resigns after 3 s. Transient faults are shorter.
+# The first NO_MAJORITY_S of that time pass before the loss of the majority is noticed.
 ISOLATED_S = 3.0 - NO_MAJORITY_S
-# The role and state in which a former leader may serve clients again: it has rolled back the commits that only it
-# had, and its reads are not stale for long.
+# The role and state in which a former leader may serve clients again. As a streaming replica it has discarded the
+# commits that only it had, and it catches up with the new leader.
 STREAMING_REPLICA = ("replica", "streaming")
 
 
@@ -87,11 +88,8 @@ class SelfFencing:
         if self.is_deposed and self.is_enabled and 0.0 < self.stop_at <= now:
             self.stop_at = 0.0
             self._stop("the dcs says that this host no longer leads, but its database was not stopped")
-        if (
-            self.blocked_since
-            and self.pauses_at_block == self.heartbeats.pause_count
-            and now - self.blocked_since >= self._stop_delay_s()
-        ):
+        is_blocked_without_pause = self.blocked_since and self.pauses_at_block == self.heartbeats.pause_count
+        if is_blocked_without_pause and now - self.blocked_since >= self._stop_delay_s():
             self.pauses_at_block = -1
             if not self.heartbeats.reached_since(self.blocked_since):
                 self._stop("no peer is reachable any more")
@@ -112,9 +110,8 @@ class SelfFencing:
         A host that receives datagrams but cannot send them notices its isolation `LISTED_WITHIN_S` later, so its
         delay is shorter by that time.
         """
-        can_only_receive = any(
-            received_at > self.blocked_since for received_at in self.heartbeats.received_at.values()
-        )
+        receive_times = self.heartbeats.received_at.values()
+        can_only_receive = any(received_at > self.blocked_since for received_at in receive_times)
         return STOP_AFTER_S - LISTED_WITHIN_S if can_only_receive else STOP_AFTER_S
 
     def _block_clients(self, now: float) -> None:

@@ -22,7 +22,8 @@ from .self_fencing import SelfFencing
 from .settings import RUNTIME_DIR, WatcherSettings
 from .values import Decision, Fence, HostIdentity, Observations, Snapshot
 
-# The dcs is read every 2 s normally, and almost continuously while a decision is pending.
+# The dcs is normally read every 2 s, and almost continuously while a decision is pending. When idle, the loop wakes
+# up every TICK_S to see whether a decision has become pending.
 IDLE_POLL_S, BUSY_POLL_S, TICK_S = 2.0, 0.03, 0.2
 # A doubted leader has this long to answer through the dcs after the doubt was written.
 ANSWER_TIMEOUT_S = 0.3
@@ -87,10 +88,10 @@ class Watcher:
             self.wake_event.wait(BUSY_POLL_S if self._is_busy() else TICK_S)
             self._run_once()
         deadline = time.monotonic() + SHUTDOWN_TIMEOUT_S
-        while (
-            self.fence and time.monotonic() < deadline and self._step(Observations()).action in ("retract", "unfence")
-        ):
-            continue
+        # Without observations, the fenced host counts as reachable, so a fence that deposed nobody is lifted.
+        while self.fence and time.monotonic() < deadline:
+            if self._step(Observations()).action not in ("retract", "unfence"):
+                break
         if self.fence:
             self.log(f"this service stops; the fence against {self.fence.target} stays, because it deposed a leader")
 
@@ -203,14 +204,13 @@ class Watcher:
         address = self.settings.hosts[decision.target]
         self.heartbeats.fenced_peer = decision.target
         fencing.enforce(address, self.settings.database)
-        self.is_fence_verified = fencing.stop_receivers(
-            self.settings.database.receiver_title
-        ) and fencing.is_enforced(address)
+        have_receivers_stopped = fencing.stop_receivers(self.settings.database.receiver_title)
+        self.is_fence_verified = have_receivers_stopped and fencing.is_enforced(address)
         self.fence_checked_at = time.monotonic()
         self.wake_event.set()
 
     def _resign(self, decision: Decision) -> None:
-        """Kill the local database before letting the peers depose it, as a running one would retake its key."""
+        """Kill the local database, and then let the peers depose it. A running database would take the key back."""
         pid = self.local.pid
         if pid == 0 or kill_database(self.local, pid, PEERS_CHECK, decision.reason):
             self._transact(decision)
@@ -252,29 +252,28 @@ class Watcher:
         - ``fence.under``: the revision of the leader key when the fence was raised.
         - ``fence.used``: whether the fenced host has lost the leader key since then.
         """
-        fence = self.fence
-        return {
-            "at": time.time(),
-            "name": self.this_host.name,
-            "leader": self.view.leader.name if self.view.leader else "",
-            "acts": not self.view.is_paused and self.this_host.is_synchronous,
-            "silent": sorted(self.heartbeats.silent_peers(DOUBT_S)),
-            "dcs_silent_s": round(time.monotonic() - self.dcs_silent_since, 1) if self.dcs_silent_since else 0,
-            "self_fenced_s": round(time.monotonic() - self.self_fencing.blocked_since, 1)
-            if self.self_fencing.blocked_since
-            else 0,
-            "why": self.last_reason,
-            **hang_status(self.local),
-            "fence": {
-                "against": fence.target,
-                "under": fence.leader_revision,
+        leader, fence_status = self.view.leader, None
+        if self.fence:
+            fence_status = {
+                "against": self.fence.target,
+                "under": self.fence.leader_revision,
                 "since": format_time(self.fenced_since),
                 "owner": f"holdfast-watch on {self.this_host.name}",
                 "limit_s": FENCE_TIMEOUT_S,
-                "used": not (self.view.leader and self.view.leader.revision == fence.leader_revision),
+                "used": not (leader and leader.revision == self.fence.leader_revision),
             }
-            if fence
-            else None,
+        now, blocked_since = time.monotonic(), self.self_fencing.blocked_since
+        return {
+            "at": time.time(),
+            "name": self.this_host.name,
+            "leader": leader.name if leader else "",
+            "acts": not self.view.is_paused and self.this_host.is_synchronous,
+            "silent": sorted(self.heartbeats.silent_peers(DOUBT_S)),
+            "dcs_silent_s": round(now - self.dcs_silent_since, 1) if self.dcs_silent_since else 0,
+            "self_fenced_s": round(now - blocked_since, 1) if blocked_since else 0,
+            "why": self.last_reason,
+            **hang_status(self.local),
+            "fence": fence_status,
         }
 
     def _metrics(self) -> list[tuple[str, str, float]]:
