@@ -14,11 +14,9 @@ from holdfast.model.terms import EdgeTerms
 
 UNIT = "keepalived.service"
 CONFIG = "/etc/keepalived/keepalived.conf"
-INTERFACE_SCRIPT, RELEASE_SCRIPT, PROBE_SCRIPT = (
-    f"{LIBRARY}/vip-interface",
-    f"{LIBRARY}/vip-release",
-    f"{LIBRARY}/vip-probe",
-)
+INTERFACE_SCRIPT = f"{LIBRARY}/vip-interface"
+RELEASE_SCRIPT = f"{LIBRARY}/vip-release"
+PROBE_SCRIPT = f"{LIBRARY}/vip-probe"
 # A separate service that runs keepalived's health checks.
 PACKAGE = "vip_watch"
 WATCH_UNIT, WATCH_SETTINGS_FILE = "vip-watch.service", "/etc/holdfast/vip.json"
@@ -31,15 +29,15 @@ VRRP_PROTOCOL, PEER_PORT = 112, 7905
 # lost every other second.
 ADVERT_INTERVAL_S = 0.02
 SILENT_ADVERTS, STEP_ADVERTS = 12, 4
-# How long no host has the address after its holder died; measured: 0.5 to 0.8 s.
+# The time without a holder after the holder has died. It was measured at 0.5 to 0.8 s.
 MOVE_S = 1.0
-# Further time until the provider is called: the new holder first confirms its role and asks where the address is.
+# The further delay before the new holder calls the provider. It first confirms its role and locates the address.
 PROVIDER_CALL_DELAY_S = 2.0
 # A host that has been silent this long no longer counts as an edge host. A host that gave up the address because
 # another seemed to hold it tries again after this time.
 PEER_MEMORY_S = 90.0
-# Interval of the holder's gratuitous ARP, by rank. Two holders that are cut off from each other, but not from
-# clients, must not announce in step: the wrong one could then always announce last.
+# The interval of the holder's gratuitous ARP, by the host's rank. The intervals differ because two holders may be cut
+# off from each other, but not from clients. With equal intervals, the wrong one could always announce itself last.
 ARP_INTERVALS_S = (2, 3, 5, 7, 11)
 # The first host's VRRP priority, the holder's bonus, and the penalty for a failed check. With these values a holder
 # always outranks a host that returns. A healthy host has a priority of at least 20, and a failing one at most 20.
@@ -103,7 +101,7 @@ def build(context: Context) -> tuple[Part, ...]:
             CONFIG, render(__package__, "keepalived.conf.j2", **values), mode=0o640, unit=UNIT, effect=Effect.RELOAD
         ),
         systemd_drop_in(UNIT, render(__package__, "keepalived.service.j2", **values)),
-        # The tool writes the file that the configuration includes, then has keepalived check both.
+        # The script writes the file that the configuration includes, and then has keepalived check both files.
         Unit(UNIT, verify=(INTERFACE_SCRIPT, "verify")),
         *_build_watch(context, values),
     )
@@ -115,7 +113,7 @@ def _build_watch(context: Context, values: dict[str, object]) -> tuple[Part, ...
     unit_text = render(
         __package__, "watch.service.j2", library=LIBRARY, name=PACKAGE, settings=WATCH_SETTINGS_FILE, **values
     )
-    # A restart is harmless at any time: the address does not move.
+    # vip-watch can be restarted at any time without moving the address.
     return (
         Package("python3"),
         *program_parts(__package__, PACKAGE, unit=WATCH_UNIT, effect=Effect.RELOAD),

@@ -80,6 +80,5 @@ def _block_announcements(context: Context) -> Injection:
 
 def read_announcement_filter(output: Output) -> str:
     """Report the dropped announcements. Only a new holder sends any, so the table's existence is enough."""
-    return read_dropped_packets(output) or (
-        "outgoing announcements are blocked" if output.exit_code == 0 and _TABLE in output.stdout else ""
-    )
+    has_table = output.exit_code == 0 and _TABLE in output.stdout
+    return read_dropped_packets(output) or ("outgoing announcements are blocked" if has_table else "")

@@ -63,13 +63,13 @@ class HealthStreak:
 
     def __init__(self, fall: int, rise: int) -> None:
         self.is_healthy = True
-        self._needed = {True: fall, False: rise}
+        self._results_needed = {True: fall, False: rise}
         self._contrary_results = 0
 
     def record(self, success: bool) -> bool:
         """Record the result of a check; return whether the health state has changed."""
         self._contrary_results = 0 if success == self.is_healthy else self._contrary_results + 1
-        if self._contrary_results < self._needed[self.is_healthy]:
+        if self._contrary_results < self._results_needed[self.is_healthy]:
             return False
         self.is_healthy, self._contrary_results = success, 0
         return True
@@ -163,9 +163,9 @@ def track_holder(pipe: Path, holder_file: Path, holder_state: HolderState) -> No
     with os.fdopen(os.open(pipe, os.O_RDWR)) as lines:
         write_flag(holder_file, holder_state.held_s() is not None)
         for line in lines:
-            if (held := parse_holder_event(line)) is not None:
-                holder_state.record(held)
-                write_flag(holder_file, held)
+            if (is_holder := parse_holder_event(line)) is not None:
+                holder_state.record(is_holder)
+                write_flag(holder_file, is_holder)
 
 
 def report_yield(folder: Path, reason: str) -> None:
@@ -190,13 +190,12 @@ def start_vital_thread(work: Callable[[], None]) -> None:
 
 
 def make_gateway(settings: VipWatchSettings) -> Gateway:
-    """Return the gateway witness that suits the network."""
+    """Return the kind of `Gateway` that suits the network."""
     own_address = settings.hosts[settings.host]
     uplink = Uplink(time.monotonic()) if settings.apart else None
     if settings.moved_within_s:
-        return RoutedGateway(
-            own_address, settings.vip, settings.moved_within_s, uplink, partial(is_local_address, settings.vip)
-        )
+        is_vip_local = partial(is_local_address, settings.vip)
+        return RoutedGateway(own_address, settings.vip, settings.moved_within_s, uplink, is_vip_local)
     return Gateway(own_address, settings.vip, settings.memory_s, uplink)
 
 
@@ -205,18 +204,16 @@ def main(settings: VipWatchSettings) -> None:
     folder = Path(settings.folder)
     start_vital_thread(lambda: check_edge_forever(settings))
     holder_file = folder / "holder"
-    holder_state = HolderState(
-        settings.vip, bool(settings.moved_within_s) and holder_file.exists() and holder_file.read_text() == "0\n"
-    )
+    was_standby = bool(settings.moved_within_s) and holder_file.exists() and holder_file.read_text() == "0\n"
+    holder_state = HolderState(settings.vip, was_standby)
     own_name, hosts = settings.host, settings.hosts
     if len(hosts) > 1:
         memory_s, peer_names = settings.memory_s, [host for host in hosts if host != own_name]
         gateway = make_gateway(settings)
         peers = Peers(own_name, peer_names, holder_state.held_s, memory_s, gateway)
         sockets = PeerSockets(peers, hosts, settings.peer_port, settings.router, open_advert_socket(), Pings(gateway))
-        start_vital_thread(
-            lambda: poll_peers_forever(sockets, partial(report_yield, folder), partial(write_flag, folder / "alone"))
-        )
+        report_alone = partial(write_flag, folder / "alone")
+        start_vital_thread(lambda: poll_peers_forever(sockets, partial(report_yield, folder), report_alone))
     track_holder(folder / "news", holder_file, holder_state)
 
 

@@ -15,12 +15,12 @@ from pathlib import Path
 
 ROUTES = Path("/proc/net/route")
 _ECHO_REQUEST, _ECHO_REPLY, _ICMP_HEADER = 8, 0, struct.Struct("!BBHHH")
-# This many replies to the floating address may be lost by chance, on top of the general packet loss.
+# This many replies to the floating address may be lost by chance, in addition to the general packet loss.
 TOLERATED_LOSSES = 5
 REPLY_TIMEOUT_S = 0.5
 # The ping interval in normal operation. These pings establish whether the gateway answers pings at all.
 IDLE_PING_INTERVAL_S = 5.0
-# Another host takes over within this time after this host became isolated. Replies lost later have another cause.
+# After this host becomes isolated, another host takes over within this time. Later losses have another cause.
 TAKEOVER_S = 10.0
 # The ping interval if visitors arrive on a separate interface, the uplink.
 UPLINK_PING_INTERVAL_S = 0.5
@@ -103,34 +103,27 @@ class Gateway:
             return GatewayVerdict.UNKNOWN
         if own_reply_s < max(since_s, now_s - REPLY_TIMEOUT_S):
             # If the gateway fell silent long after the peers did, that is a second, unrelated failure.
-            return (
-                GatewayVerdict.SILENT
-                if own_reply_s < self.last_peer_contact_s + REPLY_TIMEOUT_S + 1
-                else GatewayVerdict.UNKNOWN
-            )
+            fell_silent_with_peers = own_reply_s < self.last_peer_contact_s + REPLY_TIMEOUT_S + 1
+            return GatewayVerdict.SILENT if fell_silent_with_peers else GatewayVerdict.UNKNOWN
         return GatewayVerdict.WELL
 
     def verdict(self, now_s: float, since_s: float, held_s: float | None) -> GatewayVerdict:
         """Return the current verdict of the witness. Only replies after ``since_s`` count."""
         if (verdict := self.reachability(now_s, since_s)) is not GatewayVerdict.WELL:
             return verdict
-        vip_reply_s = self.last_reply_s[self.vip]
-        # One reply while this host was the holder proves that the gateway answers the floating address at all.
-        if (
-            held_s is not None
-            and now_s - held_s < vip_reply_s
-            and now_s - max(self.last_peer_contact_s, now_s - held_s) < TAKEOVER_S
-        ):
-            lost_replies = {
-                address: sent_count - self.replies[address] for address, sent_count in self.pings_sent.items()
-            }
-            if lost_replies[self.vip] > 2 * lost_replies[self.own_address] + TOLERATED_LOSSES:
+        if held_s is not None:
+            held_since_s = now_s - held_s
+            # One reply while this host was the holder proves that the gateway answers the floating address at all.
+            answers_vip = self.last_reply_s[self.vip] > held_since_s
+            is_takeover_possible = now_s - max(self.last_peer_contact_s, held_since_s) < TAKEOVER_S
+            losses = {address: count - self.replies[address] for address, count in self.pings_sent.items()}
+            loses_vip_replies = losses[self.vip] > 2 * losses[self.own_address] + TOLERATED_LOSSES
+            if answers_vip and is_takeover_possible and loses_vip_replies:
                 self.takeover_seen_s = now_s
-        return (
-            GatewayVerdict.ELSEWHERE
-            if self.takeover_seen_s and now_s - self.takeover_seen_s < self.takeover_memory_s
-            else GatewayVerdict.WELL
-        )
+        return GatewayVerdict.ELSEWHERE if self._remembers_takeover(now_s) else GatewayVerdict.WELL
+
+    def _remembers_takeover(self, now_s: float) -> bool:
+        return bool(self.takeover_seen_s) and now_s - self.takeover_seen_s < self.takeover_memory_s
 
 
 class RoutedGateway(Gateway):
@@ -155,26 +148,22 @@ class RoutedGateway(Gateway):
         """Return the ping to the gateway, plus one to the floating address while no adverts arrive."""
         # If the address is configured on this host, as some providers advise, the host would answer its own ping.
         should_ping_vip = misses_adverts and not self.is_vip_local()
-        return super().pings_to_send(gateway, False, misses_adverts) | (
-            {self.vip: ("", self.vip)} if should_ping_vip else {}
-        )
+        pings = super().pings_to_send(gateway, False, misses_adverts)
+        return pings | {self.vip: ("", self.vip)} if should_ping_vip else pings
 
     def verdict(self, now_s: float, since_s: float, held_s: float | None) -> GatewayVerdict:
         """Return the current verdict, from the replies of the gateway and of the floating address."""
-        last_served_s = self.last_reply_s[self.vip]
-        if (
-            held_s is None
-            and last_served_s > self.last_peer_contact_s
-            and now_s - last_served_s < self.takeover_memory_s
-        ):
+        vip_reply_s = self.last_reply_s[self.vip]
+        is_vip_answering = vip_reply_s > self.last_peer_contact_s and now_s - vip_reply_s < self.takeover_memory_s
+        if held_s is None and is_vip_answering:
             return GatewayVerdict.ELSEWHERE
         if held_s is not None and now_s - held_s < self.last_peer_contact_s:
             self.takeover_seen_s = self.last_peer_contact_s
         # An isolated holder cannot see whether a peer takes over. So there is no verdict until a move could be
         # complete, and until then the majority of hosts decides.
-        in_doubt = self.takeover_seen_s and now_s - self.takeover_seen_s < self.takeover_memory_s
         verdict = self.reachability(now_s, since_s)
-        return GatewayVerdict.UNKNOWN if in_doubt and verdict is GatewayVerdict.WELL else verdict
+        is_in_doubt = verdict is GatewayVerdict.WELL and self._remembers_takeover(now_s)
+        return GatewayVerdict.UNKNOWN if is_in_doubt else verdict
 
 
 class Pings:
@@ -216,23 +205,20 @@ class Pings:
         for name, sock in self.sockets.items():
             with suppress(OSError):
                 while data := sock.recv(512):
-                    # Padded, because anyone can send a truncated packet.
-                    kind, _, _, identifier, _ = _ICMP_HEADER.unpack_from(
-                        data + bytes(_ICMP_HEADER.size), 4 * (data[0] & 15)
-                    )
-                    sender = socket.inet_ntoa(data[12:16])
-                    if (kind, identifier) == (_ECHO_REQUEST, self.identifier) and name == self.gateway.vip:
-                        # A provider's NAT led the ping back to this host, so the reply will be its own.
-                        self.looped_back_s = now_s
-                    elif (kind, identifier) == (_ECHO_REPLY, self.identifier) and self._is_valid_reply(
-                        name, sender, now_s
-                    ):
-                        self.gateway.record_reply(name, now_s)
+                    self._handle_packet(name, data, now_s)
 
-    def _is_valid_reply(self, name: str, sender: str, now_s: float) -> bool:
-        return sender == self.targets[name] and (
-            sender == self.gateway_address or now_s - self.looped_back_s > REPLY_TIMEOUT_S
-        )
+    def _handle_packet(self, name: str, packet: bytes, now_s: float) -> None:
+        # The packet is padded, because anyone can send a truncated one.
+        ip_header_bytes = 4 * (packet[0] & 15)
+        kind, _, _, identifier, _ = _ICMP_HEADER.unpack_from(packet + bytes(_ICMP_HEADER.size), ip_header_bytes)
+        sender = socket.inet_ntoa(packet[12:16])
+        if (kind, identifier) == (_ECHO_REQUEST, self.identifier) and name == self.gateway.vip:
+            # A provider's NAT has led the ping back to this host, so this host will answer it itself.
+            self.looped_back_s = now_s
+        elif (kind, identifier, sender) == (_ECHO_REPLY, self.identifier, self.targets[name]):
+            is_from_this_host = sender != self.gateway_address and now_s - self.looped_back_s <= REPLY_TIMEOUT_S
+            if not is_from_this_host:
+                self.gateway.record_reply(name, now_s)
 
 
 def make_echo_request(identifier: int) -> bytes:

@@ -23,10 +23,11 @@ UPLINK_HEALTHY_SUFFIX = " +uplink"
 # must have its peers' answers by then. It reads adverts in batches, to avoid waking up for each. If none came between
 # two reads (0.08 to 0.12 s after the last advert), it queries the peers, and decides 0.05 s later.
 ADVERT_POLL_S, ADVERT_SILENCE_S = 0.04, 0.07
-# A host reports a holder only this long after its last advert, so it forgets a dead one before a standby decides.
+# A host reports a holder for only this long after the holder's last advert. So it has forgotten a dead holder by the
+# time that a standby decides.
 ADVERT_VALID_S = 0.08
-# How long a host waits for answers after its `Situation` has changed. A holder waits longer, and so gives up a little
-# later than a standby takes over: both of its peers may be busy, and a slow link has a round trip of 0.4 s.
+# How long a host waits for answers after its `Situation` has changed. A holder waits longer, because its peers may
+# be busy, and a slow link has a round trip of 0.4 s. So it gives up a little later than a standby takes over.
 HOLDER_GRACE_S, STANDBY_GRACE_S = 0.9, 0.05
 # How long a standby relies on a peer's answer.
 ANSWER_VALID_S = 0.25
@@ -97,9 +98,8 @@ class Peers:
     def make_answer(self, now_s: float) -> str:
         """Return this host's answer to a query."""
         uplink = self.gateway.uplink
-        return format_answer(self.observed_holders(now_s)) + (
-            UPLINK_HEALTHY_SUFFIX if uplink and uplink.is_healthy(now_s) else ""
-        )
+        suffix = UPLINK_HEALTHY_SUFFIX if uplink and uplink.is_healthy(now_s) else ""
+        return format_answer(self.observed_holders(now_s)) + suffix
 
     def observed_holders(self, now_s: float) -> dict[str, float]:
         """Return the holders that this host observes directly, including itself, and for how long each has held."""
@@ -126,32 +126,19 @@ class Peers:
             situation = Situation.SILENT if is_silent else Situation.HEARS
         if situation is not self.situation:
             self.situation, self.situation_since_s, self.answers = situation, now_s, {}
-        grace_s = {Situation.HEARS: 0.0, Situation.SILENT: STANDBY_GRACE_S, Situation.HOLDS: HOLDER_GRACE_S}[
-            situation
-        ]
-        if now_s - self.situation_since_s < grace_s:
+        grace_periods_s = {Situation.HEARS: 0.0, Situation.SILENT: STANDBY_GRACE_S, Situation.HOLDS: HOLDER_GRACE_S}
+        if now_s - self.situation_since_s < grace_periods_s[situation]:
             return None
         answers = self._recent_answers(now_s)
-        gateway_verdict = (
-            GatewayVerdict.UNKNOWN if answers else self.gateway.verdict(now_s, self.situation_since_s, held_s)
-        )
-        view = EdgeView(
-            held_s,
-            not is_silent,
-            answers,
-            self._count_known_hosts(now_s),
-            gateway_verdict,
-            self._peers_with_better_uplink(now_s),
-        )
+        verdict = GatewayVerdict.UNKNOWN if answers else self.gateway.verdict(now_s, self.situation_since_s, held_s)
+        host_count, better_peers = self._count_known_hosts(now_s), self._peers_with_better_uplink(now_s)
+        view = EdgeView(held_s, not is_silent, answers, host_count, verdict, better_peers)
         return reason_to_yield(self.own_name, view)
 
     def _peers_with_better_uplink(self, now_s: float) -> tuple[str, ...]:
-        is_uplink_lost = self.gateway.uplink and self.gateway.uplink.is_lost(now_s)
-        return tuple(
-            peer
-            for peer, at_s in sorted(self.healthy_uplink_s.items())
-            if is_uplink_lost and now_s - at_s < MAX_GAP_S
-        )
+        if not (self.gateway.uplink and self.gateway.uplink.is_lost(now_s)):
+            return ()
+        return tuple(peer for peer, at_s in sorted(self.healthy_uplink_s.items()) if now_s - at_s < MAX_GAP_S)
 
     def _recent_answers(self, now_s: float) -> Mapping[str, Mapping[str, float]]:
         max_age_s = HOLDER_GRACE_S if self.situation is Situation.HOLDS else ANSWER_VALID_S
@@ -166,11 +153,8 @@ class Peers:
             return IDLE_QUERY_S
         if self.has_recent_answer(now_s) and self.situation is Situation.HOLDS:
             return HOLDER_QUERY_S
-        return (
-            FAST_QUERY_S
-            if now_s - max(self.situation_since_s, self.gateway.last_peer_contact_s) < FAST_QUERY_PERIOD_S
-            else SLOW_QUERY_S
-        )
+        unanswered_for_s = now_s - max(self.situation_since_s, self.gateway.last_peer_contact_s)
+        return FAST_QUERY_S if unanswered_for_s < FAST_QUERY_PERIOD_S else SLOW_QUERY_S
 
     def has_recent_answer(self, now_s: float) -> bool:
         """Return whether any peer has answered recently."""
@@ -287,7 +271,8 @@ def poll_peers_forever(
     The callbacks are called on each change. ``report`` gets the reason to yield the address, or "" if there is none.
     ``report_alone`` gets whether no peer answers.
     """
-    peers, last_query_s, reported_reason, last_loop_s, is_alone = sockets.peers, 0.0, "", time.monotonic(), False
+    peers, reported_reason, is_alone = sockets.peers, "", False
+    last_query_s, last_loop_s = 0.0, time.monotonic()
     while True:
         now_s = time.monotonic()
         sockets.read_pending()
@@ -303,8 +288,5 @@ def poll_peers_forever(
             sockets.query_peers()
             last_query_s = now_s
         last_loop_s = now_s
-        sockets.serve(
-            min(
-                ADVERT_POLL_S if peers.situation is Situation.HEARS else HOLDER_QUERY_S, peers.query_interval_s(now_s)
-            )
-        )
+        max_wait_s = ADVERT_POLL_S if peers.situation is Situation.HEARS else HOLDER_QUERY_S
+        sockets.serve(min(max_wait_s, peers.query_interval_s(now_s)))

@@ -37,10 +37,8 @@ def reason_to_yield(own_name: str, view: EdgeView) -> str:
     While adverts arrive, keepalived decides correctly by itself, unless the uplink is dead but still has a carrier.
     """
     if view.peers_with_uplink:
-        return (
-            f"the gateway does not answer this host, but it answers {view.peers_with_uplink[0]}: "
-            "visitors cannot get here"
-        )
+        peer = view.peers_with_uplink[0]
+        return f"the gateway does not answer this host, but it answers {peer}: visitors cannot get here"
     if view.held_s is None and view.receives_adverts:
         return ""
     if reason := _isolation_reason(view):
@@ -58,19 +56,17 @@ def reason_to_yield(own_name: str, view: EdgeView) -> str:
 
 
 def _isolation_reason(view: EdgeView) -> str:
-    if not view.peer_reports and view.gateway_verdict is not GatewayVerdict.UNKNOWN:
-        return {
-            GatewayVerdict.SILENT: "this host reaches neither another edge host nor the gateway: it is cut off",
-            GatewayVerdict.ELSEWHERE: (
-                "this host reaches no other edge host, and the gateway routes the address elsewhere"
-            ),
-        }.get(view.gateway_verdict, "")
+    if not view.peer_reports:
+        match view.gateway_verdict:
+            case GatewayVerdict.SILENT:
+                return "this host reaches neither another edge host nor the gateway: it is cut off"
+            case GatewayVerdict.ELSEWHERE:
+                return "this host reaches no other edge host, and the gateway routes the address elsewhere"
+            case GatewayVerdict.WELL:
+                return ""
     # Without a verdict from the gateway, a host may serve if it is among at least half of the hosts. Exactly half is
     # enough, because two holders are better than none.
     reached_count, peer_count = len(view.peer_reports), view.host_count - 1
-    in_minority = 2 * (1 + reached_count) < view.host_count
-    return (
-        f"this host reaches only {reached_count} of {peer_count} other edge hosts: it is cut off"
-        if in_minority
-        else ""
-    )
+    if 2 * (1 + reached_count) < view.host_count:
+        return f"this host reaches only {reached_count} of {peer_count} other edge hosts: it is cut off"
+    return ""
