@@ -16,10 +16,10 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules
     """Return an engine's rules, extended by the checks and weaknesses that follow from its guarantees."""
 
     def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-        provided = guarantees(spec, layer)
+        engine_guarantees = guarantees(spec, layer)
         findings = (
-            *_find_durability_weaknesses(spec, provided),
-            *_find_isolation_weaknesses(spec, layer, provided),
+            *_find_durability_weaknesses(spec, engine_guarantees),
+            *_find_isolation_weaknesses(spec, layer, engine_guarantees),
             *engine_rules.weaknesses(spec, layer),
         )
         if not spec.of_kind("backup"):
@@ -29,22 +29,23 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules
         return tuple(replace(finding, message=prefix + finding.message) for finding in findings)
 
     def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-        provided = guarantees(spec, layer)
+        engine_guarantees = guarantees(spec, layer)
         return (
             *engine_rules.check(spec, layer),
-            *_check_rto(spec, provided),
-            *_check_migration_guard(spec, layer, provided),
-            *_check_isolation(spec, layer, provided),
+            *_check_rto(spec, engine_guarantees),
+            *_check_migration_guard(spec, layer, engine_guarantees),
+            *_check_isolation(spec, layer, engine_guarantees),
         )
 
     return replace(engine_rules, check=check, weaknesses=weaknesses, guarantees=guarantees)
 
 
-def _check_rto(spec: Spec, provided: Guarantees) -> Iterator[Problem]:
-    failover_s, promised_s = provided.failover_s, spec.promises.rto_s
-    if len(provided.data_hosts) > 1 and promised_s < failover_s:
+def _check_rto(spec: Spec, engine_guarantees: Guarantees) -> Iterator[Problem]:
+    failover_s, promised_s = engine_guarantees.failover_s, spec.promises.rto_s
+    if len(engine_guarantees.data_hosts) > 1 and promised_s < failover_s:
         message = f"rto is {promised_s:g} s, but writes stop for up to {failover_s:g} s when the leader's host dies"
-        yield Problem(("promises", "rto"), message, f"promise {failover_s:g}s or more{provided.failover_advice}")
+        hint = f"promise {failover_s:g}s or more{engine_guarantees.failover_advice}"
+        yield Problem(("promises", "rto"), message, hint)
 
 
 def _check_migration_guard(spec: Spec, database: Layer, engine_guarantees: Guarantees) -> Iterator[Problem]:
@@ -62,42 +63,39 @@ def _applications_using(spec: Spec, database: Layer) -> list[Layer]:
     return [app for app in spec.of_kind("app") if getattr(app.options, "database", "") in ("", database.name)]
 
 
-def _describe_missing_isolation(spec: Spec, database: Layer, provided: Guarantees) -> str:
+def _describe_missing_isolation(spec: Spec, database: Layer, engine_guarantees: Guarantees) -> str:
     """Return a message naming the applications that share a database without isolation, or "" if none do."""
     names = [app.name for app in _applications_using(spec, database)]
-    reason = provided.missing_features.get(Feature.ISOLATION)
+    reason = engine_guarantees.missing_features.get(Feature.ISOLATION)
     if not reason or len(names) < 2:
         return ""
     subject = f"{len(names)} applications" if len(names) > 3 else " and ".join(names)
     return f"{subject} share {database.name}. {reason}".removesuffix(".")
 
 
-def _check_isolation(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Problem]:
-    message = _describe_missing_isolation(spec, database, provided)
+def _check_isolation(spec: Spec, database: Layer, engine_guarantees: Guarantees) -> Iterator[Problem]:
+    message = _describe_missing_isolation(spec, database, engine_guarantees)
     if message and not getattr(database.options, "mutual_trust", False):
         hint = "write mutual_trust: true to accept that, or give all but one another database (or database: none)"
         yield Problem(("layers", database.name), message, hint, on_key=True)
 
 
-def _find_isolation_weaknesses(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Finding]:
-    if message := _describe_missing_isolation(spec, database, provided):
+def _find_isolation_weaknesses(spec: Spec, database: Layer, engine_guarantees: Guarantees) -> Iterator[Finding]:
+    if message := _describe_missing_isolation(spec, database, engine_guarantees):
         yield Finding(message, f"layers.{database.name}", "give sites of different owners a cluster each")
 
 
-def _find_durability_weaknesses(spec: Spec, provided: Guarantees) -> Iterator[Finding]:
-    zones = {spec.host(name).zone for name in provided.data_hosts}
-    if len(provided.data_hosts) == 1:
-        (host,) = provided.data_hosts
+def _find_durability_weaknesses(spec: Spec, engine_guarantees: Guarantees) -> Iterator[Finding]:
+    zones = {spec.host(name).zone for name in engine_guarantees.data_hosts}
+    if len(engine_guarantees.data_hosts) == 1:
+        (host,) = engine_guarantees.data_hosts
         message = f"the database runs on {host} only: losing it stops all reads and writes and may lose the data"
         yield Finding(message, host, "give the database three hosts")
     elif len(zones) == 1:
         zone = zones.pop()
         yield Finding(f"all copies of the database are in zone {zone}", zone, "move a database host to another zone")
-    if (
-        spec.promises.durability is not Durability.AVAILABILITY
-        and Feature.DURABILITY_MODES in provided.missing_features
-    ):
-        explanation = provided.missing_features[Feature.DURABILITY_MODES]
+    explanation = engine_guarantees.missing_features.get(Feature.DURABILITY_MODES)
+    if explanation is not None and spec.promises.durability is not Durability.AVAILABILITY:
         message = f"durability {spec.promises.durability} has no effect. {explanation}"
         yield Finding(message.removesuffix("."), "promises", "choose durability availability, or another engine")
 

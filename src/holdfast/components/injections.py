@@ -1,6 +1,7 @@
 """Fault injections for any engine, run over SSH: kill, hang or stop a unit, swap a file, drop packets.
 
-The functions run nothing: they return commands. The commands that heal (undo) a fault can run at any time, and twice.
+The functions run nothing: they return commands. The commands that heal (undo) a fault are safe to run at any time,
+and more than once.
 """
 
 import json
@@ -12,7 +13,7 @@ from holdfast.model.probes import Output
 from holdfast.model.quoting import shell_argv
 
 InjectionFactory = Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]
-# systemd logs an exit a moment after it happens; older entries belong to another drill.
+# The command that prints the journal of the current fault. Entries older than 20 s belong to another drill.
 _RECENT_JOURNAL = ("journalctl", "--quiet", "--no-pager", "--output=cat", "--since=-20s")
 _PRINT_PROCESS_STATES = """
 group=$(systemctl show --property=ControlGroup --value "$1")
@@ -206,8 +207,8 @@ def read_dropped_packets(output: Output) -> str:
     if output.exit_code:
         return ""
     rules = [item["rule"]["expr"] for item in json.loads(output.stdout)["nftables"] if "rule" in item]
-    dropped = sum(part["counter"]["packets"] for rule in rules for part in rule if "counter" in part)
-    return f"{dropped:,} packets dropped" if dropped else ""
+    packet_count = sum(part["counter"]["packets"] for rule in rules for part in rule if "counter" in part)
+    return f"{packet_count:,} packets dropped" if packet_count else ""
 
 
 def expect_output(marker: str, description: str) -> Callable[[Output], str]:

@@ -25,7 +25,7 @@ component = Component(
         expel=expel,
     ),
     rules=Rules(check=check, weaknesses=weaknesses, outage=outage),
-    # The leader is restarted last: each restart of a leader causes an election, so there is one instead of three.
+    # Each restart of a leader causes an election. So the leader is restarted last, which causes only one election.
     leading=Leading(roles=("leader",), violations=violations, irreplaceable_reason=irreplaceable),
     drills=Drills(faults=faults),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),

@@ -22,11 +22,11 @@ def client_layers(spec: Spec) -> tuple[Layer, ...]:
     return tuple(layer for layer in spec.of_kind("app") if layer.options.needs_dcs)
 
 
-def broker_parts(context: Context, member: str, member_tls: str) -> Iterator[Part]:
+def broker_parts(context: Context, etcd_endpoint: str, etcd_tls_folder: str) -> Iterator[Part]:
     """Yield the broker's parts for one host. A change to them never restarts etcd.
 
-    ``member`` is the endpoint of the local etcd member, and ``etcd_tls_folder`` the folder with the certificates
-    for it.
+    ``etcd_endpoint`` is the address of the local etcd member, and ``etcd_tls_folder`` holds the certificates for
+    connecting to it.
     """
     spec, certificate_secret = context.spec, f"pki/{PURPOSE}/{context.host.name}"
     if not client_layers(spec):
@@ -34,8 +34,8 @@ def broker_parts(context: Context, member: str, member_tls: str) -> Iterator[Par
     settings = {
         "listen": (context.host.address, PORT),
         "tls": FOLDER,
-        "member": member,
-        "member_tls": member_tls,
+        "member": etcd_endpoint,
+        "member_tls": etcd_tls_folder,
         "locks": {layer.name: _build_grant(spec, layer) for layer in client_layers(spec)},
     }
     program_file = File(f"{LIBRARY}/etcd-locks", program_source(__package__, "locks"), mode=0o755)

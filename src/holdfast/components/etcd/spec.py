@@ -21,8 +21,8 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
         # A third member breaks ties.
         return spec.spread_over_zones(client_hosts, (host.name for host in spec.hosts), _SMALL_CLUSTER_SIZE)
     # Of four hosts, use three, because the number of members must be odd.
-    size = _SMALL_CLUSTER_SIZE if len(client_hosts) == _SMALL_CLUSTER_SIZE + 1 else _LARGE_CLUSTER_SIZE
-    return _spread_over_zones(spec, client_hosts, size)
+    member_count = _SMALL_CLUSTER_SIZE if len(client_hosts) == _SMALL_CLUSTER_SIZE + 1 else _LARGE_CLUSTER_SIZE
+    return _spread_over_zones(spec, client_hosts, member_count)
 
 
 def _client_layers(spec: Spec) -> tuple[Layer, ...]:
@@ -63,9 +63,8 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
             f"etcd has one member ({members[0]}): "
             f"losing it ends every automatic failover of {_describe_clients(spec)}"
         )
-        yield Finding(
-            message, members[0], "give the database three hosts, or list three hosts under layers.dcs.hosts"
-        )
+        remedy = "give the database three hosts, or list three hosts under layers.dcs.hosts"
+        yield Finding(message, members[0], remedy)
     elif majority := spec.majority_zone(members):
         zone, names = majority
         message = f"{' and '.join(names)} share zone {zone}: losing it loses the etcd quorum"

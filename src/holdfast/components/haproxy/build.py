@@ -39,7 +39,7 @@ CHECK_TIMEOUT_S = 2
 LEADER_WAIT_MS = 5000
 # The number of sessions that each database server keeps free for its own programs, backups and administrators.
 RESERVED_SESSIONS = 10
-# The lowest session limit that a host gets. Less would be too little for a typical connection pool.
+# The lowest session limit that a host gets. A typical connection pool needs this many sessions.
 MIN_SESSIONS = 10
 
 
@@ -140,6 +140,7 @@ def _caches(spec: Spec, host: str = "") -> tuple[Layer, ...]:
     if host and host not in spec.hosts_of("app"):
         return ()
     caches = (layer for layer in spec.of_kind("cache") if not isinstance(layer.options, ShardedOptions))
+    # A cache that belongs to one application is used only on that application's hosts.
     return tuple(layer for layer in caches if not host or not layer.owner or host in spec.layers[layer.owner].hosts)
 
 
@@ -174,6 +175,12 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host's router."""
     is_edge = web.is_edge(context.spec, context.host)
+    leave_program = web.LEAVE_PROGRAM if is_edge else ""
+    drop_in = render(
+        __package__, "haproxy.service.j2", run=web.RUN_DIR, inside=web.CHROOT_RUN_DIR, leave=leave_program
+    )
+    # An interrupted apply may have left a server drained. With this step, the next apply undrains it first.
+    undrain_step = Step("all servers in use", (web.DRAIN_PROGRAM, "back-all"), (web.DRAIN_PROGRAM, "none-out"))
     return (
         Package("haproxy"),
         Package("curl"),
@@ -184,24 +191,10 @@ def build(context: Context) -> tuple[Part, ...]:
         *((_servers_program(context),) if context.spec.of_kind("edge") else ()),
         *(_drain_parts() if is_edge else ()),
         File(CONFIG, _configuration(context), mode=0o600, unit=UNIT, effect=Effect.RELOAD, sensitive=True),
-        systemd_drop_in(
-            UNIT,
-            render(
-                __package__,
-                "haproxy.service.j2",
-                run=web.RUN_DIR,
-                inside=web.CHROOT_RUN_DIR,
-                leave=web.LEAVE_PROGRAM if is_edge else "",
-            ),
-        ),
+        systemd_drop_in(UNIT, drop_in),
         Unit(UNIT, verify=("haproxy", "-c", "-q", "-f", CONFIG)),
         *_relay_parts(context),
-        # An interrupted apply may have left a server drained; the next apply undrains it first.
-        *(
-            (Step("all servers in use", (web.DRAIN_PROGRAM, "back-all"), (web.DRAIN_PROGRAM, "none-out")),)
-            if is_edge
-            else ()
-        ),
+        *((undrain_step,) if is_edge else ()),
     )
 
 
@@ -231,27 +224,25 @@ def _servers_program(context: Context) -> File:
 
 def _drain_parts() -> tuple[Part, ...]:
     """Return the programs that drain application servers."""
+    leave_script = render(__package__, "leave.sh.j2", sockets=web.SOCKETS)
+    drain_script = render(__package__, "drain.sh.j2", drained=web.DRAINED_DIR, changing=web.CHANGING_FLAG)
     return (
-        # For waiting until connections have ended.
+        # The scripts use ss to wait until connections have ended.
         Package("iproute2"),
-        File(web.LEAVE_PROGRAM, render(__package__, "leave.sh.j2", sockets=web.SOCKETS), mode=0o755),
-        File(
-            web.DRAIN_PROGRAM,
-            render(__package__, "drain.sh.j2", drained=web.DRAINED_DIR, changing=web.CHANGING_FLAG),
-            mode=0o755,
-        ),
+        File(web.LEAVE_PROGRAM, leave_script, mode=0o755),
+        File(web.DRAIN_PROGRAM, drain_script, mode=0o755),
     )
 
 
-def _tls_file(name: str, content: str, *, secret: bool = False) -> File:
-    mode = 0o600 if secret else 0o644
-    return File(f"{TLS_DIR}/{name}", content, mode=mode, unit=UNIT, effect=Effect.RELOAD, sensitive=secret)
+def _tls_file(name: str, content: str, *, is_secret: bool = False) -> File:
+    mode = 0o600 if is_secret else 0o644
+    return File(f"{TLS_DIR}/{name}", content, mode=mode, unit=UNIT, effect=Effect.RELOAD, sensitive=is_secret)
 
 
 def _metrics_tls_files(host: str) -> tuple[File, ...]:
     """Return the certificate of the metrics endpoint, and the CA of its clients. Health checks need neither."""
     pem = f"{value_mark(f'pki/host/{host}.crt')}\n{value_mark(f'pki/host/{host}.key')}\n"
-    return _tls_file("host.pem", pem, secret=True), _tls_file("clients.crt", value_mark("pki/ca/metrics.crt"))
+    return _tls_file("host.pem", pem, is_secret=True), _tls_file("clients.crt", value_mark("pki/ca/metrics.crt"))
 
 
 def _sessions_program(spec: Spec) -> str:
@@ -286,6 +277,7 @@ def _configuration(context: Context) -> str:
 
 def _web_configuration(context: Context) -> str:
     applications = web.applications(context)
+    servers = (server for application in applications for server in application.servers)
     return render(
         __package__,
         "web.cfg.j2",
@@ -297,9 +289,7 @@ def _web_configuration(context: Context) -> str:
         sockets=web.SOCKETS,
         edge=web.is_edge(context.spec, context.host),
         applications=applications,
-        hosts=dict(
-            sorted((server.host, server.address) for application in applications for server in application.servers)
-        ),
+        hosts=dict(sorted((server.host, server.address) for server in servers)),
     )
 
 

@@ -27,7 +27,7 @@ def read_haproxy(output: Output, multi_writer_backends: Collection[str] = ()) ->
         if problem := _describe_problem(backend, servers_in_use, len(backends[backend])):
             problems.append(problem)
     facts = {_display_name(backend): ", ".join(servers) for backend, servers in up_servers.items()}
-    # Not a fault of the balancer: the application's own probe reports the problem.
+    # An unavailable application server is only a fact here. The application's own probe reports it as a problem.
     if unavailable_servers := _unavailable_web_servers(rows):
         facts["out of use"] = unavailable_servers
     return Reading(State.DEGRADED if problems else State.OK, reason="; ".join(problems), facts=facts)

@@ -1,8 +1,10 @@
 """Load balancing: the application servers that an edge host chooses from, and the health that each host reports."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from holdfast.model.component import Binding, Context, Declaration, Drain, Need, Offer, Peer
+from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.parts import escape_marks
 from holdfast.model.spec import Host, Spec
@@ -27,7 +29,7 @@ DRAINED_DIR = f"{RUN_DIR}/drained"
 CHANGING_FLAG = f"{RUN_DIR}/changing"
 # Sends a command to the balancer. A failure is ignored, because a balancer that does not run gets no requests.
 _ADMIN_SCRIPT = 'echo "$0" | socat - UNIX-CONNECT:/run/haproxy/admin.sock || true'
-# Some programs recognise headers only in this spelling. The balancer would lowercase all names.
+# Some programs recognise headers only in this spelling. By default the balancer would lowercase all header names.
 HEADER_SPELLINGS = (
     *("Accept", "Accept-Language", "Authorization", "Connection", "Content-Length", "Content-Type", "Cookie", "Host"),
     *("Origin", "Referer", "Sec-Fetch-Dest", "Sec-Fetch-Mode", "Sec-Fetch-Site", "Upgrade", "User-Agent"),
@@ -97,14 +99,13 @@ def servers_by_name(context: Context) -> dict[str, Binding[HttpTerms]]:
 
 def applications(context: Context) -> tuple[Application, ...]:
     """Return the applications that this host is bound to, sorted by name."""
-    bindings = servers_by_name(context)
-    return tuple(
-        _application(context, [pair for pair in bindings.items() if pair[1].server.component == name])
-        for name in sorted({binding.server.component for binding in bindings.values()})
+    bindings_by_application = group_by_key(
+        (binding.server.component, (name, binding)) for name, binding in servers_by_name(context).items()
     )
+    return tuple(_application(context, bindings_by_application[name]) for name in sorted(bindings_by_application))
 
 
-def _application(context: Context, bindings: list[tuple[str, Binding[HttpTerms]]]) -> Application:
+def _application(context: Context, bindings: Sequence[tuple[str, Binding[HttpTerms]]]) -> Application:
     web_servers = tuple(
         WebServer(name, binding.host.name, binding.host.address, binding.offer.port) for name, binding in bindings
     )
@@ -125,12 +126,11 @@ def drain(context: Context, server: Member) -> Drain | None:
 
     Returns None if ``server`` is not an application, or this is not an edge host.
     """
-    named_binding = next((pair for pair in servers_by_name(context).items() if pair[1].server == server), None)
-    if named_binding is None or not is_edge(context.spec, context.host):
-        return None
-    name, binding = named_binding
-    address = f"{binding.host.address}:{binding.offer.port}"
-    return Drain((DRAIN_PROGRAM, "out", name, address), (DRAIN_PROGRAM, "back", name), settle_s=0)
+    for name, binding in servers_by_name(context).items():
+        if binding.server == server and is_edge(context.spec, context.host):
+            address = f"{binding.host.address}:{binding.offer.port}"
+            return Drain((DRAIN_PROGRAM, "out", name, address), (DRAIN_PROGRAM, "back", name), settle_s=0)
+    return None
 
 
 def drain_host(context: Context) -> Drain | None:

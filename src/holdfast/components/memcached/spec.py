@@ -43,11 +43,10 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     message = f"layer {layer.name} keeps no copies: losing or restarting a server loses {lost_keys}"
     remedy = "store only data there that the application can recreate"
     data_loss = Finding(message, ", ".join(layer.hosts), remedy, severity=Severity.LOW)
-    options = {other.name: other.options for other in spec.layers.values()}
     applications = [
-        name
-        for name, layer_options in options.items()
-        if isinstance(layer_options, ApplicationOptions) and layer_options.uses_cache(layer.name)
+        other.name
+        for other in spec.layers.values()
+        if isinstance(other.options, ApplicationOptions) and other.options.uses_cache(layer.name)
     ]
     if len(applications) < 2:
         return (data_loss,)

@@ -7,7 +7,7 @@ from holdfast.model.spec import Host
 from holdfast.model.templates import program_source, render
 
 AUTHORITY = "/etc/holdfast/ca.crt"
-# The CAs of all certificates that the host renews.
+# The file with the CAs of all certificates that the host renews.
 AUTHORITIES = "/etc/holdfast/authorities.crt"
 CERTIFICATES = "/var/lib/holdfast/certificates"
 PROBE, RENEW = f"{LIBRARY}/pki-probe", f"{LIBRARY}/pki-renew"

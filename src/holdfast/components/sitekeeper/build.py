@@ -23,15 +23,8 @@ AS_SERVICE_USER = ("setpriv", f"--reuid={NAME}", f"--regid={NAME}", "--clear-gro
 STATE_DIRS = (f"/var/lib/{NAME}", f"/run/{NAME}")
 # The command that opens the gate. The service then leaves it open, unless the term names the other site. The command
 # does nothing on a host that has not finished joining, which may have neither the folder nor the user.
-OPEN_GATE = (
-    "sh",
-    "-c",
-    f'[ -e {IN_CHARGE} ] || [ ! -d /run/{NAME} ] || "$@"',
-    "sh",
-    *AS_SERVICE_USER,
-    "touch",
-    IN_CHARGE,
-)
+_RUN_IF_GATE_CLOSED = f'[ -e {IN_CHARGE} ] || [ ! -d /run/{NAME} ] || "$@"'
+OPEN_GATE = ("sh", "-c", _RUN_IF_GATE_CLOSED, "sh", *AS_SERVICE_USER, "touch", IN_CHARGE)
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:

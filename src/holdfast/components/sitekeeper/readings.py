@@ -58,20 +58,16 @@ def read_site(
         reason = "serves nothing until most hosts of both sites confirm that this one is in charge"
         remedy = f"if the other site is off: holdfast site switch {site} --lost OTHER"
         return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
-    # Only a warning: changes to the site in charge must remain possible without the standby.
-    warnings = (
-        {Code.STANDBY_SITE_NOT_READY: f"the standby site is not ready: {standby_problems}"}
-        if standby_problems
-        else {}
-    )
+    # This is only a warning, because changes to the site in charge must remain possible without the standby.
+    warning = f"the standby site is not ready: {standby_problems}"
+    warnings = {Code.STANDBY_SITE_NOT_READY: warning} if standby_problems else {}
     return Reading(State.OK, "active host" if is_active_site else "standby host", facts=facts, warnings=warnings)
 
 
 def _lag_facts(view: SiteView, standby_layers: Layers) -> Iterator[tuple[str, str]]:
     for layer, hosts in standby_layers.items():
-        if replayed_until := max(
-            (report.complete_until for report in view.reports(layer, hosts).values()), default=0.0
-        ):
+        reports = view.reports(layer, hosts).values()
+        if replayed_until := max((report.complete_until for report in reports), default=0.0):
             yield site_state.COMPLETE_UNTIL_PREFIX + layer, f"{replayed_until:.3f}"
             yield site_state.BEHIND_PREFIX + layer, f"{max(view.at - replayed_until, 0.0):.1f}"
 

@@ -31,7 +31,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offer the cache on data hosts, and declare the replication and sentinel connections between peers."""
     # Small packets between members are sent twice, to survive packet loss. Clients use the server's port too, and
-    # duplicating their packets would halve the cache's speed, so on that port only the engine's user is affected.
+    # duplicating their packets would halve the cache's speed. So on that port only Valkey's own packets are doubled.
     names = names_of(layer)
     replication = Peer(names.port, "replication, and sentinels watching", twice=True, sender=USER)
     peers = (replication, Peer(names.sentinel_port, "sentinels voting", twice=True))
@@ -40,9 +40,9 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 
 def _cache_terms(names: CacheNames) -> CacheTerms:
-    # Deleting a missing key changes nothing, but succeeds only on a primary that accepts writes:
-    # a replica refuses, and so does a primary that was cut off or replaced and has no replica left.
-    # QUIT is sent along, so that a refusal ends the connection at once and not at the checker's timeout.
+    # The router's health check deletes a missing key. That changes nothing, but succeeds only on a primary that
+    # accepts writes. A replica refuses it, and so does a primary that has lost all its replicas. After a refusal,
+    # QUIT ends the connection at once, so that the check does not wait for its timeout.
     checks = ((f"AUTH probe {value_mark(names.secret('probe'))}", "+OK"), (f"DEL {CHECK_KEY}\r\nQUIT", ":0"))
     return CacheTerms(scheme="rediss", user="app", secret=names.secret("app"), checks=checks)
 

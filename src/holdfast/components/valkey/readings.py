@@ -36,16 +36,14 @@ def _read_progress(info: dict[str, str], done_field: str, total_field: str) -> P
 def _read_primary(info: dict[str, str]) -> Reading:
     # min_slaves_good_slaves appears only when writes depend on replicas.
     good_replicas = info.get("min_slaves_good_slaves", "")
-    reported_facts = {"replicas": info.get("connected_slaves", "0"), "offset": info.get("master_repl_offset", "")}
-    reported_facts["accepts_writes"] = "no" if good_replicas == "0" else "yes"
+    facts = {"replicas": info.get("connected_slaves", "0"), "offset": info.get("master_repl_offset", "")}
+    facts["accepts_writes"] = "no" if good_replicas == "0" else "yes"
     if good_replicas == "0":
-        return Reading(
-            State.DEGRADED, PRIMARY, "no replica follows: it refuses writes until one does", reported_facts
-        )
+        return Reading(State.DEGRADED, PRIMARY, "no replica follows: it refuses writes until one does", facts)
     warnings = by_code(
         [(Code.CACHE_EVICTED_QUEUE, _eviction_warning(info)), (Code.CACHE_NEARLY_FULL, _nearly_full_warning(info))]
     )
-    return Reading(State.OK, PRIMARY, facts=reported_facts, warnings=warnings)
+    return Reading(State.OK, PRIMARY, facts=facts, warnings=warnings)
 
 
 def _eviction_warning(info: dict[str, str]) -> str:
@@ -70,21 +68,17 @@ def _nearly_full_warning(info: dict[str, str]) -> str:
 
 def _read_replica(info: dict[str, str]) -> Reading:
     primary = info.get("master_host", "")
-    reported_facts = {"primary": primary, "offset": info.get("slave_repl_offset", "")}
+    facts = {"primary": primary, "offset": info.get("slave_repl_offset", "")}
     if info.get("master_sync_in_progress") == "1":
         progress = _read_progress(info, "master_sync_read_bytes", "master_sync_total_bytes")
-        return Reading(
-            State.STARTING, REPLICA, f"it is copying the data of {primary}", reported_facts, progress=progress
-        )
+        return Reading(State.STARTING, REPLICA, f"it is copying the data of {primary}", facts, progress=progress)
     if info.get("master_link_status") != "up":
         down_s = info.get("master_link_down_since_seconds", "?")
-        return Reading(
-            State.DEGRADED, REPLICA, f"no connection to the primary {primary} for {down_s} s", reported_facts
-        )
+        return Reading(State.DEGRADED, REPLICA, f"no connection to the primary {primary} for {down_s} s", facts)
     if info.get("slave_priority") == "0":
         reason = "it cannot be promoted until it has saved its first copy"
-        return Reading(State.STARTING, REPLICA, reason, reported_facts, progress=Progress())
-    return Reading(State.OK, REPLICA, facts=reported_facts)
+        return Reading(State.STARTING, REPLICA, reason, facts, progress=Progress())
+    return Reading(State.OK, REPLICA, facts=facts)
 
 
 def read_sentinel(output: Output) -> Reading:

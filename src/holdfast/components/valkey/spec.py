@@ -85,11 +85,9 @@ def sentinel_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
     These are the layer's data hosts. Two data hosts get a third sentinel in another zone, because two sentinels
     lose their majority when one fails. A single data host cannot fail over, so it gets none.
     """
-    return (
-        spec.spread_over_zones(layer.hosts, (host.name for host in spec.hosts), SENTINEL_COUNT)
-        if len(layer.hosts) > 1
-        else ()
-    )
+    if len(layer.hosts) <= 1:
+        return ()
+    return spec.spread_over_zones(layer.hosts, (host.name for host in spec.hosts), SENTINEL_COUNT)
 
 
 def quorum(spec: Spec, layer: Layer) -> int:
@@ -100,8 +98,8 @@ def quorum(spec: Spec, layer: Layer) -> int:
 def min_replicas(layer: Layer) -> int:
     """Return how many replicas must follow for the primary to accept writes.
 
-    Normally one, so that an isolated primary stops accepting writes that would be lost. With two data hosts,
-    losing either would then stop all writes, so availability takes precedence there.
+    Normally one replica must follow, so that an isolated primary stops accepting writes that would be lost. With two
+    data hosts, that rule would stop all writes whenever either host is lost, so no replica is required there.
     """
     return 1 if len(layer.hosts) >= 3 else 0
 
@@ -142,8 +140,8 @@ def _redundancy_findings(spec: Spec, layer: Layer) -> Iterator[Finding]:
         yield Finding(description, ", ".join(data_hosts), "add a third cache host", severity=Severity.LOW)
 
 
-def _cache_outage(seconds: float, description: str, lost: str = "") -> Outage:
-    return Outage(seconds, description, lost, Impact.CACHE)
+def _cache_outage(seconds: float, description: str, lost_data: str = "") -> Outage:
+    return Outage(seconds, description, lost_data, Impact.CACHE)
 
 
 def outage(context: Context, loss: Loss) -> Outage:

@@ -48,7 +48,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *map(Package, ("iproute2", "iputils-ping", "wireguard-go", "wireguard-tools")),
         File(PROGRAM, program_source(__package__, "tunnel"), mode=0o755, early=True),
         KeyPair(_public_keys_name(context.host), generate_argv=(PROGRAM, make_verb), show_argv=(PROGRAM, "show")),
-        # Never a restart: that would cut the host off.
+        # A change only reloads the unit, because a restart would cut the host off.
         File(SETTINGS, json.dumps(tunnel_settings(context), indent=2) + "\n", unit=UNIT, effect=Effect.RELOAD),
         File(f"/etc/systemd/system/{UNIT}", unit, unit=UNIT, effect=Effect.RELOAD),
         Unit(UNIT),
@@ -71,7 +71,8 @@ def _switch_phase_parts() -> tuple[Part, ...]:
     The follower unit notices when a peer starts to use its new key. No host switches before it runs on all hosts.
     """
     follower = running_unit(FOLLOWER_UNIT, render(__package__, "follow.service.j2", program=PROGRAM, tunnel=UNIT))
-    # The effect RESTART makes hosts switch one at a time. Two handshakes at once may both be delayed by 5 s.
+    # The effect RESTART makes hosts switch one at a time. If two switched at once, their handshakes could collide and
+    # be delayed by 5 s.
     switch = Step(
         "use the new key", (PROGRAM, "switch"), ("test", "!", "-e", f"{KEYS_FOLDER}/next"), Effect.RESTART, 120
     )
@@ -90,7 +91,7 @@ def tunnel_settings(context: Context) -> dict[str, object]:
         "routes": [str(other_site.network)] if other_site else [],
         # Keys are generated after planning, so this flag lets the plan show that the file will change.
         "rotating": spec.rotation.overlaps,
-        # Includes the host's own keys, so that new ones trigger a reload.
+        # This entry includes the host's own public keys, so that a new key triggers a reload.
         "host": _host_settings(context.host),
         "peers": [_host_settings(host) for host in hosts if host != context.host],
     }

@@ -34,7 +34,10 @@ ANNOUNCE_ERRORS = (HostError, LookupError, TypeError, ValueError)
 
 
 def current_claim(settings: AnnouncerSettings) -> str | None:
-    """Return the current term ("" without sites) if traffic belongs on this host, else None."""
+    """Return the term in which traffic belongs on this host; None if it does not belong here.
+
+    The term is "" if the role of this host's site does not matter.
+    """
     try:
         if settings.holder_file and not holds_address(settings):
             return None
@@ -60,7 +63,8 @@ def provider_api(settings: AnnouncerSettings) -> Hetzner | DigitalOcean:
 def must_not_reclaim(settings: AnnouncerSettings, done_file: Path) -> bool:
     """Return whether this host must not take the address back yet.
 
-    That is so if it is isolated and had the address recently: if the address has gone, a live host has taken it.
+    That is the case if this host is isolated and had the address recently. If the address has moved away since then,
+    a host that is alive must have taken it.
     """
     alone_file = Path(settings.alone_file)
     is_alone = alone_file.exists() and alone_file.read_text().strip() == "1"
@@ -87,7 +91,8 @@ def address_stays(settings: AnnouncerSettings, term: str) -> bool:
 def bring_address_here(settings: AnnouncerSettings, term: str, is_new_claim: bool, may_move: bool) -> None:
     """Move the address here if it is elsewhere, and wait until it has arrived. Raises one of `ANNOUNCE_ERRORS`."""
     mover = make_mover(settings, term)
-    if mover.is_here() and (not (is_new_claim and settings.holder_file) or address_stays(settings, term)):
+    is_new_holder = is_new_claim and settings.holder_file
+    if mover.is_here() and (not is_new_holder or address_stays(settings, term)):
         return
     if not may_move:
         raise HostError("another host has taken the address, and this host is isolated: not reclaiming it yet")
@@ -116,9 +121,8 @@ def announce(settings: AnnouncerSettings, term: str | None) -> None:
     done_file, fingerprint = Path(settings.state_dir, "done"), f"{term} {settings}"
     is_new_claim = not done_file.exists() or done_file.read_text() != fingerprint
     if term is not None and (is_new_claim or settings.holder_file or settings.can_locate_address):
-        bring_address_here(
-            settings, term, is_new_claim, may_move=is_new_claim or not must_not_reclaim(settings, done_file)
-        )
+        may_move = is_new_claim or not must_not_reclaim(settings, done_file)
+        bring_address_here(settings, term, is_new_claim, may_move)
     if term is None or current_claim(settings) != term:
         done_file.unlink(missing_ok=True)
         return

@@ -20,10 +20,8 @@ class Hook:
 
     def is_here(self) -> bool:
         """Return whether traffic is known to come here. The user's command exits with 0 for yes and 1 for no."""
-        return (
-            bool(self.settings.is_here_command)
-            and self._run(("sh", "-ec", self.settings.is_here_command), valid_exit_codes=(0, 1)) == 0
-        )
+        command = self.settings.is_here_command
+        return bool(command) and self._run(("sh", "-ec", command), valid_exit_codes=(0, 1)) == 0
 
     def move(self) -> None:
         """Direct traffic here."""

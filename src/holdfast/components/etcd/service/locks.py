@@ -27,7 +27,7 @@ TIMEOUT_S = 2.0
 # The key under a lock's prefix that names the holder and carries the lease.
 HOLDER_KEY = "host"
 # These limits keep a client from filling etcd, which would prevent failover. etcd keeps up to two hours of history,
-# so one host can store at most 40 MB through each broker.
+# so with these limits a host can store at most 40 MB through each broker.
 REQUEST_MAX_BYTES, WRITES_PER_S, WRITE_BURST, NOTES_MAX = 1024, 5, 500, 1000
 LEASE_MAX_S = 60
 # The rate limits are stored here. The folder survives a restart of the broker. A reboot clears it, which is necessary
@@ -133,6 +133,7 @@ class RateLimit:
 
     def __init__(self, file: Path) -> None:
         self._file = file
+        # For each host, the monotonic time at which its bucket will be full again.
         self._full_at = records.read_or(dict[str, float], file, {})
         self._mutex = threading.Lock()
 
@@ -153,15 +154,15 @@ class Broker:
 
     def __init__(self, settings_file: Path, run_folder: Path) -> None:
         # Separate limits, so that busy jobs cannot keep their host from taking a lock.
-        self._takes, self._notes = RateLimit(run_folder / "takes"), RateLimit(run_folder / "notes")
-        self._settings = settings_file
+        self._take_limit, self._note_limit = RateLimit(run_folder / "takes"), RateLimit(run_folder / "notes")
+        self._settings_file = settings_file
 
     def answer(self, addresses: list[str], path: str, request: Request) -> JsonObject:
         """Answer the client whose certificate has these addresses. Raises RefusedError and DcsError."""
         host, lock = self._authorize(addresses, request.lock)
         match path:
             case "/take" if 0 < request.lease_s <= LEASE_MAX_S:
-                self._takes.spend(host, time.monotonic())
+                self._take_limit.spend(host, time.monotonic())
                 return {"lease": lock.take(host, request.lease_s)}
             case "/renew":
                 return {"held": lock.renew(request.lease)}
@@ -171,7 +172,7 @@ class Broker:
             case "/read":
                 return {"text": lock.read(request.name)}
             case "/write" if request.name != HOLDER_KEY:
-                self._notes.spend(host, time.monotonic())
+                self._note_limit.spend(host, time.monotonic())
                 lock.write(request.name, request.text)
                 return {}
         raise RefusedError("the lock broker does not allow this request")
@@ -179,7 +180,7 @@ class Broker:
     def _authorize(self, addresses: list[str], name: str) -> tuple[str, Lock]:
         # Read the settings for every request: a release may add an application's first job without restarting the
         # broker.
-        settings = records.read(BrokerSettings, self._settings)
+        settings = records.read(BrokerSettings, self._settings_file)
         grant = settings.locks.get(name, Grant("", {}))
         host = next((grant.hosts[address] for address in addresses if address in grant.hosts), "")
         if not host:
@@ -229,9 +230,8 @@ class Handler(BaseHTTPRequestHandler):
 def main(settings_file: Path) -> None:
     """Serve until the service is stopped."""
     settings, broker = records.read(BrokerSettings, settings_file), Broker(settings_file, RUN_FOLDER)
-    peers.TlsServer(settings.tls_folder, lambda connection: Handler(broker, connection), TIMEOUT_S).listen(
-        settings.listen_address
-    )
+    server = peers.TlsServer(settings.tls_folder, partial(Handler, broker), TIMEOUT_S)
+    server.listen(settings.listen_address)
     notify("READY=1")
     signal.pause()
 

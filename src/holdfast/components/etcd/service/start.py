@@ -3,7 +3,7 @@
 
 A member with data just starts. A member without data queries the others (CLIENT_URLs). If they list it as having run
 before, it has lost its disk and the record of its votes, so its old entry is removed and it joins as a new member.
-If they form a cluster without it, it joins. If there is no quorum yet, this is the cluster's first start.
+If their cluster does not list it, it joins too. If they have no quorum yet, this is the cluster's first start.
 
 A member that has just crashed because its store is damaged, or older than the others expect, quarantines the store
 and joins like a member without data. That needs a quorum of the others, so it never happens on all members at once.

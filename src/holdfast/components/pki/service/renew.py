@@ -59,17 +59,18 @@ def write_file(path: Path, text: str, owner: str = "root", group: str = "root", 
 
 def expires_soon(certificate: Path) -> bool:
     """Return whether a certificate has less than `RENEW_BEFORE` left."""
-    left_s = f"{RENEW_BEFORE.total_seconds():.0f}"
-    return not commands.run(("openssl", "x509", "-noout", "-checkend", left_s, "-in", certificate), TIMEOUT_S).ok
+    renew_before_s = f"{RENEW_BEFORE.total_seconds():.0f}"
+    return not commands.run(
+        ("openssl", "x509", "-noout", "-checkend", renew_before_s, "-in", certificate), TIMEOUT_S
+    ).ok
 
 
 def renew(certificate: Path) -> None:
     """Renew a certificate with the same names and a new key. Raises HostError, leaving the old one in place."""
     issuer, now = certificate.with_suffix(".issuer.pem"), datetime.now(UTC)
     with files.temporary_folder(certificates.FOLDER) as folder:
-        settings, key, request, new_certificate = (
-            folder / name for name in ("settings", "key", "request", "certificate")
-        )
+        settings, key, request = folder / "settings", folder / "key", folder / "request"
+        new_certificate = folder / "certificate"
         settings.write_text(OPENSSL_CONFIG.format(folder=folder))
         (folder / "index").touch()
         openssl("genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", key)
@@ -79,10 +80,8 @@ def renew(certificate: Path) -> None:
         signer = ("-config", settings, "-cert", issuer, "-keyfile", issuer, "-notext", "-batch")
         openssl("ca", *signer, *validity, "-in", request, "-out", new_certificate)
         openssl("verify", "-CAfile", AUTHORITIES, "-untrusted", issuer, new_certificate)
-        write_file(
-            certificate,
-            key.read_text() + new_certificate.read_text() + certificates.read_pem_blocks(issuer, private_keys=False),
-        )
+        chain = new_certificate.read_text() + certificates.read_pem_blocks(issuer, private_keys=False)
+        write_file(certificate, key.read_text() + chain)
 
 
 def render_content(part: FilePart) -> str:
@@ -115,7 +114,7 @@ def is_outdated(part: FilePart, recorded_digest: str) -> bool:
 
 
 def pending_reloads(ledger: Ledger) -> list[str]:
-    """Return the units that still have to reload a certificate."""
+    """Return the units that still have to reload a certificate. The ledger lists such effects under "owed"."""
     units = sorted({part["unit"] for part in certificate_files(ledger)})
     return [unit for unit in units if ledger["owed"].get(unit) == "reload"]
 

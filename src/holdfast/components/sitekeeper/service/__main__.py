@@ -69,38 +69,27 @@ def reconcile(settings: SitekeeperSettings, previous_term: Term, messages: Mappi
     """Adopt the highest known term, open or close the gate, and return this host's message for the others."""
     operator_term = read_term(OPERATOR_TERM_FILE)
     known_terms = (operator_term, *(message.term for message in messages.values()))
-    term = max(
-        [previous_term, *(candidate for candidate in known_terms if candidate and candidate.site in settings.sites)]
-    )
+    valid_terms = [candidate for candidate in known_terms if candidate and candidate.site in settings.sites]
+    term = max([previous_term, *valid_terms])
     if term.site != settings.site:
         # Close the gate before writing the term: a full disk must not keep it open.
         set_flag(STANDBY, IN_CHARGE, term)
     if term != previous_term or not KEPT.exists():
         records.write(KEPT, term)
     all_messages = {**messages, settings.host: Message(term, IN_CHARGE.exists(), {})}
-    is_serving = may_serve(
-        term,
-        settings.site,
-        list(settings.local_addresses),
-        list(settings.remote_addresses),
-        all_messages,
-        operator_term,
-    )
+    local_hosts, remote_hosts = list(settings.local_addresses), list(settings.remote_addresses)
+    is_serving = may_serve(term, settings.site, local_hosts, remote_hosts, all_messages, operator_term)
     if is_serving:
         set_flag(IN_CHARGE, STANDBY, term)
-    return Message(
-        term, is_serving, {layer: report for layer in settings.layers if (report := sites.read_fresh_report(layer))}
-    )
+    reports = {layer: report for layer in settings.layers if (report := sites.read_fresh_report(layer))}
+    return Message(term, is_serving, reports)
 
 
 def run(settings: SitekeeperSettings) -> None:
     """Reconcile and publish the view until the unit is stopped."""
     view = SiteView(0.0, read_term(KEPT) or Term(1, settings.sites[0]), IN_CHARGE.exists(), {})
-    peer_addresses = {
-        name: address
-        for name, address in (settings.local_addresses | settings.remote_addresses).items()
-        if name != settings.host
-    }
+    all_addresses = settings.local_addresses | settings.remote_addresses
+    peer_addresses = {name: address for name, address in all_addresses.items() if name != settings.host}
     gossip = Gossip(peer_addresses, settings.port, settings.tls, Message(view.term, view.in_charge, {}))
     for _ in polls(FOREVER, TICK_S):
         messages = gossip.latest_messages()

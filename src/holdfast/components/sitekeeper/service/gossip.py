@@ -8,6 +8,7 @@ from holdfast.host import peers
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.site_state import FRESH_S, Message
 
+# The interval at which an unchanged message is sent again.
 REPEAT_S = 1.0
 
 
@@ -47,9 +48,8 @@ class Gossip:
         # A host that is down may return at any time.
         for _ in polls(FOREVER, REPEAT_S / 2):
             try:
-                with peers.open_tls_socket(
-                    (address, self._port), name, peers.client_tls_context(self._tls), REPEAT_S
-                ) as connection:
+                context = peers.client_tls_context(self._tls)
+                with peers.open_tls_socket((address, self._port), name, context, REPEAT_S) as connection:
                     for message in peers.receive(Message, connection, FRESH_S):
                         self._messages[name] = message
             except peers.PEER_ERRORS as error:

@@ -66,7 +66,7 @@ class CacheSettings:
 
 
 class Leadership(NamedTuple):
-    """The primary according to one sentinel. The highest epoch wins."""
+    """The primary according to one sentinel. If sentinels disagree, the one with the highest epoch is right."""
 
     epoch: int
     primary: str
@@ -77,17 +77,16 @@ class Cache:
 
     def __init__(self, settings: CacheSettings) -> None:
         self.settings = settings
-        state = Path(settings.data_folder)
+        data_folder = Path(settings.data_folder)
         # The configuration files that the engines start with.
-        self.server_file, self.sentinel_file = state / "valkey.conf", state / "sentinel.conf"
-        # Exists from the start of an empty replica until it has saved its first copy.
-        self.no_copy_file = state / "no-copy"
+        self.server_file, self.sentinel_file = data_folder / "valkey.conf", data_folder / "sentinel.conf"
+        # This marker exists from the start of an empty replica until the replica has saved its first copy.
+        self.no_copy_file = data_folder / "no-copy"
 
     def has_copy(self) -> bool:
         """Return whether this host's disk has a copy of the cache's data, however old."""
-        return (
-            any(Path(self.settings.data_folder).glob("appendonlydir/*.manifest")) and not self.no_copy_file.exists()
-        )
+        has_manifest = any(Path(self.settings.data_folder).glob("appendonlydir/*.manifest"))
+        return has_manifest and not self.no_copy_file.exists()
 
     def ask(
         self,

@@ -24,7 +24,8 @@ SAVED_STATE_LINE = re.compile(
 #   connection to a paused machine only after a second, which is too late for DOWN_AFTER_MS. On the old connection it
 #   retransmits the data until it arrives.
 TIMING_OPTIONS = ("ping-period", "260", "info-period", "500", "min-link-reconnect-period", "2000000000")
-# This short timeout (ms) is safe only with those intervals, so the configuration file has a longer one.
+# The time (ms) without a reply after which the primary counts as down. So short a time is safe only with the
+# intervals above, so the configuration file has a longer one.
 DOWN_AFTER_MS = "1150"
 
 
@@ -40,9 +41,8 @@ def start(cache: Cache) -> None:
     else:
         leadership, reason = cache.find_primary()
         primary = leadership.primary
-        state_lines = [
-            f"sentinel {option} {leadership.epoch}" for option in (f"config-epoch {settings.group}", "current-epoch")
-        ]
+        epoch = leadership.epoch
+        state_lines = [f"sentinel config-epoch {settings.group} {epoch}", f"sentinel current-epoch {epoch}"]
     monitor_line = f"sentinel monitor {settings.group} {primary} {settings.port} {settings.quorum}"
     base_config = Path(settings.sentinel_settings).read_text()
     # The monitor line defines the group, so it must precede all other settings of the group.

@@ -28,8 +28,10 @@ DAMAGE_PATTERN = (
 )
 # How long a former primary waits for a running election before it leads again.
 ELECTION_TIMEOUT_S = 4.0
-# How long a future primary waits for all other servers, and how long one run of await-copy waits for the data.
-PEERS_TIMEOUT_S, COPY_TIMEOUT_S = 30.0, 300.0
+# How long a server that is about to start as the primary waits for the other servers to answer.
+PEERS_TIMEOUT_S = 30.0
+# How long one run of await-copy waits for the data.
+COPY_TIMEOUT_S = 300.0
 # The append-only file has no replication offset, so copies are compared by the time of their last write. A replica
 # publishes that time in its option availability-zone, which accepts any text, appears in INFO, and cannot be set by
 # applications.
@@ -98,9 +100,8 @@ def require_empty_peers(cache: Cache) -> None:
 
 def last_write_time(cache: Cache) -> int:
     """Return the Unix time at which this server last wrote its append-only file; 0 without one."""
-    return int(
-        max((path.lstat().st_mtime for path in Path(cache.settings.data_folder).glob("appendonlydir/*")), default=0)
-    )
+    paths = Path(cache.settings.data_folder).glob("appendonlydir/*")
+    return int(max((path.lstat().st_mtime for path in paths), default=0))
 
 
 def require_current_copy(cache: Cache) -> None:
@@ -176,7 +177,8 @@ def reload(cache: Cache) -> None:
     address, port, tls = cache.settings.local_address, cache.settings.port, f"{cache.settings.config_folder}/tls"
     tls_files = {"tls-cert-file": "host.crt", "tls-key-file": "host.key", "tls-ca-cert-file": "ca.crt"}
     arguments = [argument for option, name in tls_files.items() for argument in (option, f"{tls}/{name}")]
-    # The server still presents its old certificate, which may have expired. No other server can answer here.
+    # The server still presents its old certificate, which may have expired, so that certificate is not verified.
+    # This is safe, because the connection does not leave this host.
     cache.ask(address, port, "operator", "CONFIG", "SET", *arguments, timeout_s=5, options=["--insecure"])
     cache.ask(address, port, "operator", "ACL", "LOAD", timeout_s=5)
 

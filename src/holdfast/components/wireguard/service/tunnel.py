@@ -22,8 +22,8 @@ KEY_FILE, NEXT_KEY_FILE, PEERS_REACHED_MARKER = FOLDER / "key", FOLDER / "next",
 # This file lists the hosts that the last apply skipped, as passed to `generate_keys`.
 SKIPPED_HOSTS_FILE = Path("/run/holdfast-wireguard.left-out")
 COMMAND_TIMEOUT_S, REACH_TIMEOUT_S, FOLLOW_INTERVAL_S = 20.0, 30.0, 0.02
-# This is below the 30 s after which NAT routers and firewalls forget a UDP flow. The keepalives also cause the
-# regular handshakes that `status` reports.
+# This interval is below the 30 s after which NAT routers and firewalls forget a UDP flow. The keepalives also cause
+# the regular handshakes that `status` reports.
 KEEPALIVE_S = 25
 PING_HEADERS_BYTES = 28
 
@@ -168,10 +168,8 @@ def describe_difference(settings: TunnelSettings) -> str:
     name, address = settings.interface, settings.host.address
     if _run("wg", "show", name, "public-key") != _public_key(KEY_FILE):
         return f"{name} does not have the host's key"
-    actual_addresses, expected_addresses = (
-        _read_peer_field(settings, "allowed-ips"),
-        allowed_addresses(settings, _read_handshakes(settings)),
-    )
+    actual_addresses = _read_peer_field(settings, "allowed-ips")
+    expected_addresses = allowed_addresses(settings, _read_handshakes(settings))
     if unknown_keys := sorted(actual_addresses.keys() - expected_addresses.keys()):
         return f"{name} accepts a key that belongs to no host: {unknown_keys[0]}"
     if actual_addresses != expected_addresses:
