@@ -188,9 +188,9 @@ def drop_packets(host: str, tag: str, incoming: tuple[str, ...], outgoing: tuple
     return Injection(host, (inject,), (("nft", _delete_table_script(table)),), (dropped_packets_evidence(table),))
 
 
-def dropped_packets_evidence(table: str, family: str = "inet") -> Evidence:
+def dropped_packets_evidence(table: str) -> Evidence:
     """Return the evidence that an nft table has dropped packets."""
-    return Evidence(("nft", "--json", "list", "table", family, table), read_dropped_packets)
+    return Evidence(("nft", "--json", "list", "table", "inet", table), read_dropped_packets)
 
 
 def _format_chain(hook: str, rules: tuple[str, ...]) -> str:

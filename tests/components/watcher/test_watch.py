@@ -231,7 +231,6 @@ def test_a_look_is_read() -> None:
                 answer(pair("/our/doubt/b", '{"about":"a","under":40}', 60), pair("/our/verdict", "{}", 1)),
             ]
         },
-        "/db/",
         "/our/",
     )
     standing = {"b": MemberKey("replica", "streaming", 3, 77)}
@@ -239,7 +238,7 @@ def test_a_look_is_read() -> None:
 
 
 def test_an_empty_store_shows_nobody() -> None:
-    assert parse_snapshot({"responses": [answer()] * 5}, "/db/", "/our/") == Snapshot()
+    assert parse_snapshot({"responses": [answer()] * 5}, "/our/") == Snapshot()
 
 
 def test_a_look_is_one_transaction_over_all_keys() -> None:

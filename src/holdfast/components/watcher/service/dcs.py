@@ -50,7 +50,7 @@ class Dcs(DcsGateway):
         """Return a linearizable snapshot. Raises DcsError."""
         response = self.post("/kv/txn", snapshot_request(self.prefix, self.watcher_prefix), self.max_attempts)
         try:
-            return parse_snapshot(response, self.prefix, self.watcher_prefix)
+            return parse_snapshot(response, self.watcher_prefix)
         except (KeyError, ValueError, TypeError) as error:
             raise DcsError(f"unexpected response from the dcs: {error!r}") from error
 

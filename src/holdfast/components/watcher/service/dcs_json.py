@@ -30,7 +30,7 @@ def watch_request(watcher_prefix: str, prefix: str) -> tuple[Json, ...]:
     )
 
 
-def parse_snapshot(txn_response: Json, prefix: str, watcher_prefix: str) -> Snapshot:
+def parse_snapshot(txn_response: Json, watcher_prefix: str) -> Snapshot:
     """Parse the response to `snapshot_request`. Raises KeyError or ValueError if it is malformed."""
     ranges = (response["response_range"].get("kvs", []) for response in txn_response["responses"])
     leader, sync, config, members, watcher_pairs = ranges

@@ -124,7 +124,7 @@ def _decide_as_replica(this_host: HostIdentity, snapshot: Snapshot, observations
             "fencing it before it is deposed"
         )
         return Decision("fence", reason, None, leader.name, leader.revision)
-    return _depose(this_host, snapshot)
+    return _depose(snapshot)
 
 
 def _reason_to_await_lease(this_host: HostIdentity, snapshot: Snapshot) -> str:
@@ -205,7 +205,7 @@ def _decide_before_deposing(
     if reason := _reason_to_await_lease(this_host, snapshot) or _reason_to_wait(this_host, snapshot, observations):
         return Decision("rest", reason)
     if (promise.leader_name, promise.leader_revision) == (fence.target, fence.leader_revision):
-        return _depose(this_host, snapshot)
+        return _depose(snapshot)
     if not observations.is_fence_verified:
         reason = f"the fence against {fence.target} is not verified yet"
         return Decision("fence", reason, None, fence.target, fence.leader_revision)
@@ -215,7 +215,7 @@ def _decide_before_deposing(
     return Decision("promise", f"this host's database can no longer reach {fence.target}", txn)
 
 
-def _depose(this_host: HostIdentity, snapshot: Snapshot) -> Decision:
+def _depose(snapshot: Snapshot) -> Decision:
     """Depose the leader when so many voters have promised that the others cannot acknowledge a commit."""
     leader, sync = snapshot.leader, snapshot.sync
     assert leader is not None
