@@ -5,10 +5,13 @@ import re
 import signal
 import subprocess
 import time
+from pathlib import Path
 
 import pytest
 
 from holdfast.model.parts import Unit
+from holdfast.model.templates import program_source
+from tests.support.lab import real_patroni
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 
@@ -65,6 +68,16 @@ def test_a_second_apply_changes_nothing(cluster: LabCluster) -> None:
     cluster.holdfast("apply", "-y")
     assert since(cluster) == before
     assert cluster.holdfast("diff").stdout.count("nginx") == 0
+
+
+def test_each_patch_works_on_the_real_patroni_and_is_still_needed(cluster: LabCluster) -> None:
+    def observe(patches: str) -> object:
+        script = Path(real_patroni.__file__).read_text()
+        return json.loads(cluster.inside(cluster.hosts[0], "python3", "-c", script, stdin=patches))
+
+    patches = program_source("holdfast.components.postgres", "sitecustomize")
+    assert observe(patches) == dict.fromkeys(real_patroni.CHECKS, True)
+    assert observe("") == dict.fromkeys(real_patroni.CHECKS, False)
 
 
 def test_drift_is_shown_and_repaired(cluster: LabCluster) -> None:

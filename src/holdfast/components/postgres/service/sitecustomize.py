@@ -3,7 +3,7 @@
 The patches rely on Patroni's private names, which an update may change, so each first checks the names it uses.
 A patch that does not fit is skipped: Patroni starts without it, and `holdfast status` shows the consequence. Without
 one of `SAFETY_PATCHES` the member is degraded, which stops host patching, and the operation that the patch guards is
-refused: postgres-leads refuses a promotion in an empty dcs, and the routers send no reads.
+refused: the script postgres-leads refuses a promotion in an empty dcs, and the routers send the member no reads.
 """
 
 import inspect
@@ -22,7 +22,7 @@ LOG = logging.getLogger("patroni.holdfast")
 REQUEST_TIMEOUT_S = 2.0
 
 
-def expect(owner: type, name: str, *parameters: str, uses: tuple[str, ...] = ()) -> None:
+def require_method(owner: type, name: str, *parameters: str, uses: tuple[str, ...] = ()) -> None:
     """Check that a class has a method with exactly these parameters, whose code refers to the names in ``uses``.
 
     Raises AttributeError or TypeError.
@@ -34,17 +34,18 @@ def expect(owner: type, name: str, *parameters: str, uses: tuple[str, ...] = ())
         raise AttributeError(f"{owner.__name__}.{name} no longer uses {', '.join(missing_names)}")
 
 
-def answer_at_once() -> None:
+def set_tcp_nodelay() -> None:
     """Set TCP_NODELAY for the API, which writes the headers and the body of a response separately.
 
-    The kernel would hold the body back until the client has acknowledged the headers, 40 ms later.
+    Otherwise the kernel holds the body back until the client has acknowledged the headers, 40 ms later. Patroni has
+    no setting for the options of its API's sockets.
     """
     handler = import_module("patroni.api").RestApiHandler
-    expect(handler, "setup", uses=("disable_nagle_algorithm",))
+    require_method(handler, "setup", uses=("disable_nagle_algorithm",))
     handler.disable_nagle_algorithm = True
 
 
-def dcs_client() -> Any:
+def find_dcs_client_class() -> Any:
     """Return the class of Patroni's client for the dcs."""
     protocol = os.environ["DCS_PROTOCOL"]
     return getattr(import_module(f"patroni.dcs.{protocol}"), f"{protocol.capitalize()}Client")
@@ -53,10 +54,13 @@ def dcs_client() -> Any:
 def skip_dcs_version() -> None:
     """Give Patroni the path of the dcs gateway, so that it skips version detection.
 
-    It would request the cluster version, which a new dcs cannot report until each of its members has been up once.
+    Patroni would request the cluster version, which a new dcs cannot report until each of its members has been up
+    once. The path cannot be configured, because Patroni's client overrides that option of the underlying library.
     """
-    client, gateway = dcs_client(), os.environ["DCS_GATEWAY"]
-    expect(client, "_ensure_version_prefix", "base_uri", "kwargs", uses=("version_prefix", "_cluster_version"))
+    client, gateway = find_dcs_client_class(), os.environ["DCS_GATEWAY"]
+    require_method(
+        client, "_ensure_version_prefix", "base_uri", "kwargs", uses=("version_prefix", "_cluster_version")
+    )
 
     def ensure_version_prefix(self: Any, *_args: object, **_kwargs: object) -> None:
         self.version_prefix, self._cluster_version = gateway, (99,)
@@ -67,15 +71,16 @@ def skip_dcs_version() -> None:
 def reload_certificates() -> None:
     """Make a reload of the API detect a new CA for clients.
 
-    Unpatched, Patroni checks only for a new certificate, and not even that if its configuration has changed too.
+    Unpatched, Patroni checks only for a new certificate, and not even that if its configuration has changed too. It
+    would notice a new file name in its configuration, but a Design does not know when a file's CA changes.
     """
     server = import_module("patroni.api").RestApiServer
-    expect(server, "get_certificate_serial_number", uses=("_RestApiServer__ssl_options",))
-    expect(server, "reload_local_certificate", uses=("get_certificate_serial_number", "_received_new_cert"))
-    expect(server, "reload_config", "config", uses=("_received_new_cert",))
+    require_method(server, "get_certificate_serial_number", uses=("_RestApiServer__ssl_options",))
+    require_method(server, "reload_local_certificate", uses=("get_certificate_serial_number", "_received_new_cert"))
+    require_method(server, "reload_config", "config", uses=("_received_new_cert",))
     reload_config = server.reload_config
 
-    def certificates(self: Any) -> str:
+    def read_certificates(self: Any) -> str:
         options = self._RestApiServer__ssl_options
         return "".join(Path(options[name]).read_text() for name in ("certfile", "cafile"))
 
@@ -85,7 +90,7 @@ def reload_certificates() -> None:
             self.reload_local_certificate()
         reload_config(self, config)
 
-    server.get_certificate_serial_number, server.reload_config = certificates, reload
+    server.get_certificate_serial_number, server.reload_config = read_certificates, reload
 
 
 def accept_new_dcs() -> None:
@@ -93,12 +98,13 @@ def accept_new_dcs() -> None:
 
     Patroni still rejects a response with a lower term than it has seen, because the dcs member that sent it may be
     cut off. But it now checks in the background whether a quorum has that lower term too. A new cluster id would also
-    solve the problem, but dcs members that start empty have no way to agree on one.
+    solve the problem, but dcs members that start empty have no way to agree on one. Patroni has no setting or
+    callback for this check, and it forgets the old term only when it is restarted.
     """
-    client = dcs_client()
-    expect(client, "_check_cluster_raft_term", "cluster_id", "value", uses=("_raft_term",))
-    expect(client, "_prepare_request", "kwargs", "params", "method", uses=("http", "urlopen"))
-    expect(client, "api_execute", "path", "method", "params", "timeout", uses=("machines_cache",))
+    client = find_dcs_client_class()
+    require_method(client, "_check_cluster_raft_term", "cluster_id", "value", uses=("_raft_term",))
+    require_method(client, "_prepare_request", "kwargs", "params", "method", uses=("http", "urlopen"))
+    require_method(client, "api_execute", "path", "method", "params", "timeout", uses=("machines_cache",))
     original_check, refresh_thread = client._check_cluster_raft_term, threading.Thread()
 
     def check_term(self: Any, cluster_id: object, value: object) -> None:
@@ -106,16 +112,16 @@ def accept_new_dcs() -> None:
         try:
             original_check(self, cluster_id, value)
         except Exception:
-            # In the background: a member that is cut off must not use up the time for renewing the lease.
+            # The check runs in the background, so that a member that is cut off cannot delay renewing the lease.
             if not refresh_thread.is_alive():
-                refresh_thread = threading.Thread(target=learn_term, args=(self,), daemon=True)
+                refresh_thread = threading.Thread(target=adopt_quorum_term, args=(self,), daemon=True)
                 refresh_thread.start()
             raise
 
     client._check_cluster_raft_term = check_term
 
 
-def learn_term(client: Any) -> None:
+def adopt_quorum_term(client: Any) -> None:
     """Lower the client's Raft term if a linearizable read, which only a quorum answers, returns a lower one."""
     # Note the known term before the read. An election during the request could raise it, and the response's lower
     # term would then wrongly suggest a loss of data.
@@ -130,33 +136,35 @@ def learn_term(client: Any) -> None:
             return
 
 
-def guard_first_election() -> None:
+def restrict_first_election() -> None:
     """Keep a replica from taking the leader key of an empty dcs, unless it is known to have all commits.
 
     Without the sync key, Patroni promotes any replica that knows of no better one. And after a restart, a replica
-    knows of no other members at all.
+    knows of no other members at all. The hook ``pre_promote`` comes too late: it runs when the replica has already
+    taken the leader key, and each refusal keeps that member out of all elections for a whole lease.
     """
-    ha, facts = import_module("patroni.ha").Ha, Path(os.environ["FACTS_FILE"])
-    expect(ha, "is_healthiest_node", uses=("cluster", "failover", "state_handler", "is_primary"))
-    expect(ha, "_run_cycle", uses=("cluster", "config", "set_config_value"))
-    expect(ha, "fetch_node_status", "member", uses=("patroni", "request"))
-    expect(import_module("patroni.request").PatroniRequest, "request", "method", "url", "body", "kwargs")
-    is_healthiest = ha.is_healthiest_node
+    ha, facts_file = import_module("patroni.ha").Ha, Path(os.environ["FACTS_FILE"])
+    require_method(ha, "is_healthiest_node", uses=("cluster", "failover", "state_handler", "is_primary"))
+    require_method(ha, "_run_cycle", uses=("cluster", "config", "set_config_value"))
+    require_method(ha, "fetch_node_status", "member", uses=("patroni", "request"))
+    require_method(import_module("patroni.request").PatroniRequest, "request", "method", "url", "body", "kwargs")
+    original_check = ha.is_healthiest_node
 
     def is_healthiest_node(self: Any) -> bool:
         # The check is needed only while the dcs is empty: the first leader writes the configuration back. It is also
         # skipped if an operator has chosen a leader (the failover key), or if this member is still the primary.
-        is_decided = self.cluster.config or self.cluster.failover or self.state_handler.is_primary()
-        if not is_decided and (reason := why_not_first(self.patroni.request, json.loads(facts.read_text()))):
-            LOG.warning("the dcs is empty, and this member may lack commits: %s", reason)
-            return False
-        return bool(is_healthiest(self))
+        if not (self.cluster.config or self.cluster.failover or self.state_handler.is_primary()):
+            facts = json.loads(facts_file.read_text())
+            if reason := find_reason_not_to_lead(self.patroni.request, facts):
+                LOG.warning("the dcs is empty, and this member may lack commits: %s", reason)
+                return False
+        return bool(original_check(self))
 
     ha.is_healthiest_node = is_healthiest_node
     Path(os.environ["GUARDED_FILE"]).touch()
 
 
-def why_not_first(client: Any, facts: dict[str, Any]) -> str:
+def find_reason_not_to_lead(client: Any, facts: dict[str, Any]) -> str:
     """Return why this member must not become the first leader in an empty dcs, or "".
 
     It may lead if all members that have data answer as replicas, and none of them is ahead of it.
@@ -185,21 +193,29 @@ def tag_member() -> None:
       in bytes is not enough, because even last week's disk snapshot can be within the permitted lag.
     - ``corrupt``: this member has had a checksum failure, and loses every tie in an election. It does not get
       ``nofailover``, because it must still vote, and must win if it alone has the last commits.
+
+    Patroni's own way to change tags, editing its file and reloading, is too slow: after a restart of the server, the
+    old tag would let reads through until the reload.
     """
     handler = import_module("patroni.api").RestApiHandler
-    expect(handler, "get_postgresql_status", "retry", uses=("server", "patroni", "dcs", "cluster"))
-    expect(handler, "do_GET", "write_status_code_only", uses=("get_postgresql_status", "tags", "status", "last_lsn"))
+    require_method(handler, "get_postgresql_status", "retry", uses=("server", "patroni", "dcs", "cluster"))
+    require_method(
+        handler, "do_GET", "write_status_code_only", uses=("get_postgresql_status", "tags", "status", "last_lsn")
+    )
     corrupt_marker = Path(json.loads(Path(os.environ["FACTS_FILE"]).read_text())["data"] + ".corrupt")
-    get_status, caught_up_start = handler.get_postgresql_status, object()
+    original_get_status = handler.get_postgresql_status
+    # The start time of the last server that has caught up with the leader. Initially it equals no start time.
+    caught_up_start = object()
 
     def get_postgresql_status(self: Any, retry: bool = False) -> Any:
         nonlocal caught_up_start
-        status, patroni = get_status(self, retry), self.server.patroni
-        start, cluster, is_corrupt = status.get("postmaster_start_time"), patroni.dcs.cluster, corrupt_marker.exists()
+        status, patroni = original_get_status(self, retry), self.server.patroni
+        start_time, cluster = status.get("postmaster_start_time"), patroni.dcs.cluster
         is_streaming = status.get("replication_state") == "streaming"
         if is_streaming and cluster and 0 < cluster.status.last_lsn <= status["xlog"]["replayed_location"]:
-            caught_up_start = start
-        is_readable = start == caught_up_start and not is_corrupt
+            caught_up_start = start_time
+        is_corrupt = corrupt_marker.exists()
+        is_readable = start_time == caught_up_start and not is_corrupt
         patroni.tags.update(readable=is_readable, corrupt=is_corrupt, failover_priority=1 if is_corrupt else 2)
         return status
 
@@ -208,14 +224,14 @@ def tag_member() -> None:
 
 # Each patch, and the consequence of running without it.
 PATCHES: dict[Callable[[], None], str] = {
-    answer_at_once: "health checks and elections take 40 ms longer per request",
+    set_tcp_nodelay: "health checks and elections take 40 ms longer per request",
     skip_dcs_version: "a new cluster cannot start until every dcs member has been up once",
     reload_certificates: "its API may need a restart to use new certificates",
     accept_new_dcs: "it may need a restart if the dcs loses all its data",
-    guard_first_election: "this member is not promoted if the dcs loses all its data",
+    restrict_first_election: "this member is not promoted if the dcs loses all its data",
     tag_member: "this member serves no reads as a replica, and others cannot tell if it is corrupt",
 }
-SAFETY_PATCHES = (guard_first_election, tag_member)
+SAFETY_PATCHES = (restrict_first_election, tag_member)
 
 
 def apply_patches() -> None:
@@ -229,7 +245,7 @@ def apply_patches() -> None:
             failures.append(f"{consequence} ({error})")
             print(f"WARNING: Holdfast's patch {patch.__name__} does not fit: {failures[-1]}", file=sys.stderr)
     if failures:
-        # In the unit's runtime directory, so it is gone when Patroni stops.
+        # The report is in the unit's runtime directory, so it disappears when Patroni stops.
         with suppress(KeyError, OSError):
             report = {"unpatched": failures, "lacks_safety_patch": lacks_safety_patch}
             Path(os.environ["UNPATCHED_FILE"]).write_text(json.dumps(report) + "\n")
