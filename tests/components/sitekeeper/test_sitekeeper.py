@@ -21,7 +21,7 @@ REPORT = Report(1, True, False, False, [1, 2], 0.0, {"system": "7"})
 
 @pytest.fixture(autouse=True)
 def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("OPERATOR_TERM_FILE", "KEPT", "IN_CHARGE", "STANDBY"):
+    for name in ("OPERATOR_TERM_FILE", "SAVED_TERM_FILE", "IN_CHARGE", "STANDBY"):
         monkeypatch.setattr(keeper, name, tmp_path / name)
     monkeypatch.setattr(sites, "VIEW_FILE", str(tmp_path / "view.json"))
     monkeypatch.setattr(sites, "REPORTS_FOLDER", str(tmp_path))
@@ -45,13 +45,13 @@ def test_an_open_gate_outlasts_silence_and_closes_at_one_word_of_a_newer_term() 
     keeper.reconcile(SETTINGS, NORTH, knowing(NORTH, "bxy"))
     assert keeper.reconcile(SETTINGS, NORTH, {}).in_charge
     assert keeper.reconcile(SETTINGS, NORTH, knowing(SOUTH, "z")) == Message(SOUTH, False, {})
-    assert (gate(), keeper.read_term(keeper.KEPT)) == ("STANDBY", SOUTH)
+    assert (gate(), keeper.read_term(keeper.SAVED_TERM_FILE)) == ("STANDBY", SOUTH)
 
 
 def test_a_disk_that_takes_no_term_does_not_keep_the_gate_open() -> None:
     keeper.reconcile(SETTINGS, NORTH, knowing(NORTH, "bxy"))
-    keeper.KEPT.unlink()
-    keeper.KEPT.mkdir()
+    keeper.SAVED_TERM_FILE.unlink()
+    keeper.SAVED_TERM_FILE.mkdir()
     with pytest.raises(IsADirectoryError):
         keeper.reconcile(SETTINGS, NORTH, knowing(SOUTH, "z"))
     assert gate() == "STANDBY"
@@ -70,9 +70,9 @@ def test_a_term_of_an_unknown_site_is_ignored() -> None:
 
 
 def test_a_damaged_term_is_not_taken_for_the_first() -> None:
-    keeper.KEPT.write_text('{"number": 2')
+    keeper.SAVED_TERM_FILE.write_text('{"number": 2')
     with pytest.raises(records.MalformedError):
-        keeper.read_term(keeper.KEPT)
+        keeper.read_term(keeper.SAVED_TERM_FILE)
 
 
 def test_a_report_is_passed_on_until_it_expires_or_is_withdrawn(tmp_path: Path) -> None:

@@ -83,8 +83,10 @@ def restore(
     """
     if bool(target) != (target_type in ("time", "xid", "lsn")):
         raise HostError(f"restore to {target_type} takes {'no' if target else 'a'} target")
-    stanza, path = database or stanza_of(data_dir), config_for_site_folder(folder)
-    infos, errors = query_repositories(stanza, [repository] if repository else read_repo_numbers(path), path)
+    stanza, config_path = database or stanza_of(data_dir), config_for_site_folder(folder)
+    infos, errors = query_repositories(
+        stanza, [repository] if repository else read_repo_numbers(config_path), config_path
+    )
     if require_all and (all_errors := errors + unreadable_errors(infos)):
         raise HostError("; ".join(all_errors))
     errors += [
@@ -92,7 +94,7 @@ def restore(
         for number, stanza_info in infos.items()
         if not stanza_info["db"]
     ]
-    histories = {number: history_of(stanza, number, entry, timeline, path) for number, entry in infos.items()}
+    histories = {number: history_of(stanza, number, entry, timeline, config_path) for number, entry in infos.items()}
     choose = partial(
         candidate_backups, target_type=target_type, target=target, timeline=timeline, histories=histories
     )
@@ -103,23 +105,25 @@ def restore(
     # A repository that was unreachable while the database was recreated holds the WAL of the former database.
     system_id = system_id_of(infos[next(iter(backups))])
     usable_infos = {number: entry for number, entry in infos.items() if system_id_of(entry) == system_id}
-    segment = max(newest_segment(stanza, number, entry, timeline, path) for number, entry in usable_infos.items())
+    segment = max(
+        newest_segment(stanza, number, entry, timeline, config_path) for number, entry in usable_infos.items()
+    )
     if folder and target_type == "time":
         # The other site may have written WAL that it never archived, so the end of its archive proves nothing.
         segment = LAST_SEGMENT
     # Recovery to the end of the WAL is pgBackRest's default, and needs no target action.
     recovery_options = [] if target_type == "latest" else [f"--type={target_type}", "--target-action=promote"]
     recovery_options += [f"--target={target}"] if target else []
-    fetch_command = restore_command(data_dir, stanza, usable_infos, path)
+    fetch_command = restore_command(data_dir, stanza, usable_infos, config_path)
     recovery_options.append(f"--recovery-option=restore_command={fetch_command}")
-    choices = list(backups.items()) if repository else order_clean_first(stanza, usable_infos, choose, path)
-    backup = restore_first(data_dir, stanza, choices, recovery_options, timeline, path)
+    choices = list(backups.items()) if repository else order_clean_first(stanza, usable_infos, choose, config_path)
+    backup = restore_first(data_dir, stanza, choices, recovery_options, timeline, config_path)
     archive_end_record = {"segment": segment, "backup_s": restorable_from(backup), "lineage": lineage}
     records.write(Path(data_dir, ARCHIVE_END_FILE), archive_end_record)
 
 
 def order_clean_first(
-    stanza: str, infos: Mapping[int, Info], choose: Callable[[Mapping[int, Info]], dict[int, Info]], path: Path
+    stanza: str, infos: Mapping[int, Info], choose: Callable[[Mapping[int, Info]], dict[int, Info]], config_path: Path
 ) -> list[tuple[int, Info]]:
     """Return (repository, backup) pairs in the order to try. ``choose`` is `candidate_backups` for the target.
 
@@ -128,14 +132,14 @@ def order_clean_first(
     """
     faults, clean_infos = {}, {}
     for number, stanza_info in infos.items():
-        faults[number] = faults_of(stanza_info["backup"], read_test_results(path, stanza, number))
+        faults[number] = faults_of(stanza_info["backup"], read_test_results(config_path, stanza, number))
         clean_backups = [backup for backup in stanza_info["backup"] if backup["label"] not in faults[number]]
         clean_infos[number] = stanza_info | {"backup": clean_backups}
     newest_choices, clean_choices = list(choose(infos).items()), list(choose(clean_infos).items())
     number, newest_backup = newest_choices[0]
     if fault := faults[number].get(label := newest_backup["label"]):
         print(f"backup {label} on {location_of(number)} {fault}: it is used only if no clean one will do")
-        archived_segments = {name for number in infos for name in list_segments(path, stanza, number)}
+        archived_segments = {name for number in infos for name in list_segments(config_path, stanza, number)}
         gaps = find_gaps(name for name in archived_segments if name <= newest_backup["archive"]["start"])
         last_gap_end = max((next_segment for _, next_segment in gaps), default="")
         clean_choices = [
@@ -150,7 +154,7 @@ def restore_first(
     backups: Iterable[tuple[int, Info]],
     recovery_options: Sequence[str],
     timeline: int | None,
-    path: Path,
+    config_path: Path,
 ) -> Info:
     """Try the backups in order and return the first one that restores. Raises HostError with the errors of all."""
     errors = []
@@ -163,7 +167,7 @@ def restore_first(
             arguments.append(f"--target-timeline={'current' if is_current else timeline}")
         description = f"backup {backup['label']} on {location_of(number)}"
         try:
-            pgbackrest(path, stanza, *arguments, "restore", timeout_s=DATA_STALL)
+            pgbackrest(config_path, stanza, *arguments, "restore", timeout_s=DATA_STALL)
         except HostError as error:
             errors.append(f"{error} ({description})")
         else:
@@ -236,22 +240,24 @@ def archive_of(stanza_info: Info) -> Info | None:
     return next((archive for archive in archives if archive["database"]["id"] == stanza_info["db"][-1]["id"]), None)
 
 
-def history_of(stanza: str, number: int, stanza_info: Info, timeline: int | None, path: Path) -> TimelineHistory:
+def history_of(
+    stanza: str, number: int, stanza_info: Info, timeline: int | None, config_path: Path
+) -> TimelineHistory:
     """Return a repository's history of a timeline (None: its latest), or an empty history if none can be read."""
     if stanza_info["db"] and (archive := archive_of(stanza_info)):
         archive_folder = f"archive/{stanza}/{archive['id']}"
         # Without the history a wrong backup may be tried, which pgBackRest then refuses.
         with suppress(HostError):
-            write_times = list_folders(path, stanza, number, [archive_folder])
+            write_times = list_folders(config_path, stanza, number, [archive_folder])
             name = f"{timeline:08X}.history" if timeline else max(filter(HISTORY.fullmatch, write_times), default="")
             if name in write_times:
-                text = pgbackrest(path, stanza, f"--repo={number}", "repo-get", f"{archive_folder}/{name}")
+                text = pgbackrest(config_path, stanza, f"--repo={number}", "repo-get", f"{archive_folder}/{name}")
                 return TimelineHistory(int(name[:8], 16), text, inf if timeline else write_times[name])
     return TimelineHistory()
 
 
 def newest_segment(
-    stanza: str, number: int, stanza_info: Info, timeline: int | None, path: Path = DATABASE_CONFIG
+    stanza: str, number: int, stanza_info: Info, timeline: int | None, config_path: Path = DATABASE_CONFIG
 ) -> str:
     """Return a repository's newest segment on a timeline (None: the latest); "" if it has none. Raises HostError."""
     archive = archive_of(stanza_info)
@@ -259,7 +265,10 @@ def newest_segment(
         return ""
     if not timeline or int(archive["max"][:8], 16) == timeline:
         return str(archive["max"])
-    archive_folder, list_names = f"archive/{stanza}/{archive['id']}", partial(list_folders, path, stanza, number)
+    archive_folder, list_names = (
+        f"archive/{stanza}/{archive['id']}",
+        partial(list_folders, config_path, stanza, number),
+    )
     folders = (
         name for name in list_names([archive_folder]) if WAL_FOLDER.fullmatch(name) and int(name[:8], 16) == timeline
     )
@@ -271,26 +280,25 @@ def newest_segment(
     return ""
 
 
-def restore_command(data_dir: str, stanza: str, numbers: Iterable[int], path: Path = DATABASE_CONFIG) -> str:
+def restore_command(data_dir: str, stanza: str, numbers: Iterable[int], config_path: Path = DATABASE_CONFIG) -> str:
     """Return a `restore_command` that fetches a WAL file from the first repository that has it.
 
     pgBackRest's own command queries all repositories, and waits half a minute per file for an unreachable one. This
     one exits with 1 if the file does not exist. Other errors are retried, and then abort the recovery with a status
     above 125, because the server would take a lower one for the end of the WAL.
     """
-    archive_get = (
-        f'{PGBACKREST} --config={path} --pg1-path={data_dir} --stanza={stanza} --repo=$repo archive-get %f "%p"'
-    )
+    options = f"--config={config_path} --pg1-path={data_dir} --stanza={stanza}"
+    archive_get = f'{PGBACKREST} {options} --repo=$repo archive-get %f "%p"'
     try_all = f"for repo in {' '.join(map(str, numbers))}; do {archive_get} && exit; [ $? = 1 ] || failed=yes; done"
     return f'for pause in 2 8 20 0; do failed=; {try_all}; [ "$failed" ] || exit 1; sleep $pause; done; exit 200'
 
 
 def query_repositories(
-    stanza: str, numbers: Sequence[int], path: Path = DATABASE_CONFIG
+    stanza: str, numbers: Sequence[int], config_path: Path = DATABASE_CONFIG
 ) -> tuple[dict[int, Info], list[str]]:
     """Return a database's `query_info` from each reachable repository, by number, and the errors of the others."""
     with ThreadPoolExecutor(len(numbers)) as pool:
-        futures = {number: pool.submit(query_info, path, stanza, number) for number in numbers}
+        futures = {number: pool.submit(query_info, config_path, stanza, number) for number in numbers}
     infos, errors = {}, []
     for number, future in futures.items():
         try:
@@ -319,9 +327,9 @@ def is_backed_up(data_dir: str, other_folder: str = "", *, require_all: bool = F
     return bool(infos)
 
 
-def repositories_with_backups(stanza: str, path: Path) -> tuple[dict[int, Info], list[str]]:
+def repositories_with_backups(stanza: str, config_path: Path) -> tuple[dict[int, Info], list[str]]:
     """Return the info of the repositories that have a backup, and the errors of those whose state is unknown."""
-    infos, errors = query_repositories(stanza, read_repo_numbers(path), path)
+    infos, errors = query_repositories(stanza, read_repo_numbers(config_path), config_path)
     healthy_infos = {number: entry for number, entry in infos.items() if entry["status"]["code"] == 0}
     return healthy_infos, errors + unreadable_errors(infos)
 
@@ -347,14 +355,14 @@ def archive_end(data_dir: str) -> dict[str, object]:
 
 def timelines_in(data_dir: str, folder: str) -> list[int]:
     """Return the timelines that have WAL in another site's folder. Raises HostError if no storage can be read."""
-    stanza, path = stanza_of(data_dir), config_for_site_folder(folder)
-    infos, errors = repositories_with_backups(stanza, path)
+    stanza, config_path = stanza_of(data_dir), config_for_site_folder(folder)
+    infos, errors = repositories_with_backups(stanza, config_path)
     if errors and not infos:
         raise HostError("; ".join(errors))
     names: list[str] = []
     for number, stanza_info in infos.items():
         if archive := archive_of(stanza_info):
-            names += list_folders(path, stanza, number, [f"archive/{stanza}/{archive['id']}"])
+            names += list_folders(config_path, stanza, number, [f"archive/{stanza}/{archive['id']}"])
     return sorted({int(name[:8], 16) for name in names if WAL_FOLDER.fullmatch(name)})
 
 

@@ -23,7 +23,7 @@ from .gossip import REPEAT_S, Gossip
 # The term that an operator has given this host. A reboot removes the file on purpose: the other site may have taken
 # over while this host was down.
 OPERATOR_TERM_FILE = Path(site_state.FOLDER, "order.json")
-KEPT, VIEW = Path(site_state.TERM_FILE), Path(site_state.VIEW_FILE)
+SAVED_TERM_FILE, VIEW_FILE = Path(site_state.TERM_FILE), Path(site_state.VIEW_FILE)
 IN_CHARGE, STANDBY = Path(site_state.IN_CHARGE), Path(site_state.STANDBY)
 TICK_S = 0.2
 
@@ -74,8 +74,8 @@ def reconcile(settings: SitekeeperSettings, previous_term: Term, messages: Mappi
     if term.site != settings.site:
         # Close the gate before writing the term: a full disk must not keep it open.
         set_flag(STANDBY, IN_CHARGE, term)
-    if term != previous_term or not KEPT.exists():
-        records.write(KEPT, term)
+    if term != previous_term or not SAVED_TERM_FILE.exists():
+        records.write(SAVED_TERM_FILE, term)
     all_messages = {**messages, settings.host: Message(term, IN_CHARGE.exists(), {})}
     local_hosts, remote_hosts = list(settings.local_addresses), list(settings.remote_addresses)
     is_serving = may_serve(term, settings.site, local_hosts, remote_hosts, all_messages, operator_term)
@@ -87,7 +87,7 @@ def reconcile(settings: SitekeeperSettings, previous_term: Term, messages: Mappi
 
 def run(settings: SitekeeperSettings) -> None:
     """Reconcile and publish the view until the unit is stopped."""
-    view = SiteView(0.0, read_term(KEPT) or Term(1, settings.sites[0]), IN_CHARGE.exists(), {})
+    view = SiteView(0.0, read_term(SAVED_TERM_FILE) or Term(1, settings.sites[0]), IN_CHARGE.exists(), {})
     all_addresses = settings.local_addresses | settings.remote_addresses
     peer_addresses = {name: address for name, address in all_addresses.items() if name != settings.host}
     gossip = Gossip(peer_addresses, settings.port, settings.tls, Message(view.term, view.in_charge, {}))
@@ -97,7 +97,7 @@ def run(settings: SitekeeperSettings) -> None:
         gossip.broadcast(message)
         if messages != view.hosts or abs(time.time() - view.at) > REPEAT_S:
             view = SiteView(time.time(), message.term, message.in_charge, messages)
-            records.write(VIEW, view)
+            records.write(VIEW_FILE, view)
 
 
 if __name__ == "__main__":
