@@ -1,6 +1,7 @@
 """Fault injections for any engine, run over SSH: kill, hang or stop a unit, swap a file, drop packets.
 
-The functions run nothing: they return commands. The commands that heal (undo) a fault can run at any time, and twice.
+The functions run nothing: they return commands. The commands that heal (undo) a fault are safe to run at any time,
+and more than once.
 """
 
 import json
@@ -12,8 +13,8 @@ from holdfast.model.probes import Output
 from holdfast.model.quoting import shell_argv
 
 InjectionFactory = Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]
-# systemd logs an exit a moment after it happens; older entries belong to another drill.
-_RECENT = "--since=-20s"
+# The command that prints the journal of the current fault. Entries older than 20 s belong to another drill.
+_RECENT_JOURNAL = ("journalctl", "--quiet", "--no-pager", "--output=cat", "--since=-20s")
 _PRINT_PROCESS_STATES = """
 group=$(systemctl show --property=ControlGroup --value "$1")
 main=$(systemctl show --property=MainPID --value "$1")
@@ -83,18 +84,29 @@ def restart_unit(host: str, unit: str) -> Injection:
 
 def hang_unit(host: str, unit: str, *, whom: str = "all") -> Injection:
     """Freeze a unit's processes with SIGSTOP; their ports and connections stay open."""
+
+    def read(output: Output) -> str:
+        states = [state for state in output.stdout.split() if state != "Z"]
+        are_all_stopped = set(states) == {"T"} and not output.exit_code
+        return f"{len(states)} processes of {unit} are stopped (state T)" if are_all_stopped else ""
+
     inject = ("systemctl", "kill", f"--kill-whom={whom}", "--signal=SIGSTOP", unit)
-    evidence = Evidence(shell_argv(_PRINT_PROCESS_STATES, unit, whom), _expect_all_stopped(unit))
+    evidence = Evidence(shell_argv(_PRINT_PROCESS_STATES, unit, whom), read)
     return Injection(host, (inject,), (shell_argv(_CONTINUE, unit, whom),), (evidence,))
 
 
 def keep_down(host: str, unit: str) -> Injection:
     """Kill a unit and keep it from starting again until it is healed."""
+
+    def read(output: Output) -> str:
+        state = output.stdout.strip()
+        return f"{unit} is {state}" if state in ("inactive", "failed") and not output.exit_code else ""
+
     kill = ("systemctl", "kill", "--kill-whom=all", "--signal=SIGKILL", unit)
     # No --no-block: a unit that systemd was just restarting must be stopped when the command returns.
     stop = ("systemctl", "stop", unit)
     start = ("systemctl", "start", "--no-block", unit)
-    evidence = Evidence(("systemctl", "show", "--property=ActiveState", "--value", unit), _expect_down(unit))
+    evidence = Evidence(("systemctl", "show", "--property=ActiveState", "--value", unit), read)
     return Injection(host, (kill, stop), (start,), (evidence,))
 
 
@@ -153,7 +165,13 @@ def expire_certificate(
 
     ``client_args`` are the address at which the certificate is served, followed by options for ``openssl s_client``.
     """
-    evidence = Evidence(shell_argv(_CHECK_SERVED_CERTIFICATE, *client_args), _expect_expired(client_args[0]))
+
+    def read(output: Output) -> str:
+        _, separator, date = output.stdout.partition("notAfter=")
+        is_expired = bool(separator) and output.exit_code == 1
+        return f"{client_args[0]} shows a certificate that expired on {date.splitlines()[0]}" if is_expired else ""
+
+    evidence = Evidence(shell_argv(_CHECK_SERVED_CERTIFICATE, *client_args), read)
     return swap_file(host, path, (shell_argv(_EXPIRE, path, key), *reload_commands), reload_commands, evidence)
 
 
@@ -170,9 +188,9 @@ def drop_packets(host: str, tag: str, incoming: tuple[str, ...], outgoing: tuple
     return Injection(host, (inject,), (("nft", _delete_table_script(table)),), (dropped_packets_evidence(table),))
 
 
-def dropped_packets_evidence(table: str, family: str = "inet") -> Evidence:
+def dropped_packets_evidence(table: str) -> Evidence:
     """Return the evidence that an nft table has dropped packets."""
-    return Evidence(("nft", "--json", "list", "table", family, table), read_dropped_packets)
+    return Evidence(("nft", "--json", "list", "table", "inet", table), read_dropped_packets)
 
 
 def _format_chain(hook: str, rules: tuple[str, ...]) -> str:
@@ -189,8 +207,8 @@ def read_dropped_packets(output: Output) -> str:
     if output.exit_code:
         return ""
     rules = [item["rule"]["expr"] for item in json.loads(output.stdout)["nftables"] if "rule" in item]
-    dropped = sum(part["counter"]["packets"] for rule in rules for part in rule if "counter" in part)
-    return f"{dropped:,} packets dropped" if dropped else ""
+    packet_count = sum(part["counter"]["packets"] for rule in rules for part in rule if "counter" in part)
+    return f"{packet_count:,} packets dropped" if packet_count else ""
 
 
 def expect_output(marker: str, description: str) -> Callable[[Output], str]:
@@ -198,35 +216,13 @@ def expect_output(marker: str, description: str) -> Callable[[Output], str]:
     return lambda output: description if output.exit_code == 0 and marker in output.stdout else ""
 
 
+def recent_journal_command(unit: str) -> Argv:
+    """Return the command that prints what a unit has logged since the current fault was injected."""
+    return (*_RECENT_JOURNAL, f"--unit={unit}")
+
+
 def _journal_evidence(unit: str, marker: str, description: str) -> Evidence:
-    argv = ("journalctl", "--quiet", "--no-pager", "--output=cat", _RECENT, "_PID=1", f"UNIT={unit}")
-    return Evidence(argv, expect_output(marker, description))
-
-
-def _expect_all_stopped(unit: str) -> Callable[[Output], str]:
-    def read(output: Output) -> str:
-        states = [state for state in output.stdout.split() if state != "Z"]
-        stopped = bool(states) and all(state == "T" for state in states)
-        return f"{len(states)} processes of {unit} are stopped (state T)" if stopped and not output.exit_code else ""
-
-    return read
-
-
-def _expect_down(unit: str) -> Callable[[Output], str]:
-    def read(output: Output) -> str:
-        state = output.stdout.strip()
-        return f"{unit} is {state}" if state in ("inactive", "failed") and not output.exit_code else ""
-
-    return read
-
-
-def _expect_expired(address: str) -> Callable[[Output], str]:
-    def read(output: Output) -> str:
-        _, separator, date = output.stdout.partition("notAfter=")
-        expired = bool(separator) and output.exit_code == 1
-        return f"{address} shows a certificate that expired on {date.splitlines()[0]}" if expired else ""
-
-    return read
+    return Evidence((*_RECENT_JOURNAL, "_PID=1", f"UNIT={unit}"), expect_output(marker, description))
 
 
 def on_each_host(hosts: Container[str], make_injection: Callable[[str], Injection]) -> InjectionFactory:

@@ -41,10 +41,10 @@ SET lock_timeout = 0; SET search_path = public; BEGIN
 _HOLDFAST_SCHEMA = "holdfast"
 _IS_USER_SCHEMA = f"nspname !~ '^pg_' AND nspname NOT IN ('information_schema', '{_HOLDFAST_SCHEMA}')"
 _TABLES = f"""
-SELECT format('%I.%I', nspname, relname) FROM pg_catalog.pg_class AS one
-JOIN pg_catalog.pg_namespace AS place ON place.oid = relnamespace
+SELECT format('%I.%I', nspname, relname) FROM pg_catalog.pg_class
+JOIN pg_catalog.pg_namespace ON pg_namespace.oid = relnamespace
 WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND {_IS_USER_SCHEMA} AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend
-    WHERE classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND objid = one.oid AND deptype = 'e') ORDER BY 1
+    WHERE classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND objid = pg_class.oid AND deptype = 'e') ORDER BY 1
 """  # noqa: S608
 _SCHEMAS = (
     "SELECT nspname FROM pg_catalog.pg_namespace "  # noqa: S608
@@ -69,27 +69,25 @@ def is_postgres_dump(head: bytes) -> bool:
 
 def read_contents(chunks: Iterable[bytes]) -> DumpContents:
     """Scan a dump and return a summary of its contents. Raises DumpError."""
-    translation = DumpTranslator()
-    for statement in translation.translate(chunks):
+    translator = DumpTranslator()
+    for statement in translator.translate(chunks):
         for _ in statement.rows or ():
             pass
-    translation.contents.record_change(
-        "text is sorted by code point (Z before a) unless it has a collation", "C.UTF-8"
-    )
-    return translation.contents
+    sort_order_note = "text is sorted by code point (Z before a) unless it has a collation"
+    translator.contents.record_change(sort_order_note, "C.UTF-8")
+    return translator.contents
 
 
 def list_tables(_database: str) -> SqlScript[tuple[str, ...]]:
     """Return the database's tables and views."""
-    rows = yield _query(_TABLES)
-    return tuple(str(row[0]) for row in _rows_or_empty(rows))
+    return _fetch_names(_TABLES)
 
 
 def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, int | None]]:
     """Return the number of rows in each table, without those of its child tables; None if the server refuses."""
     counts: dict[str, int | None] = {}
     # A dump omits the rows of an extension's table that the extension itself created.
-    config_tables = _rows_or_empty((yield _query(CONFIG_TABLES_QUERY)))
+    config_tables = yield from _fetch_rows(CONFIG_TABLES_QUERY)
     conditions = {table: row_filter for table, row_filter, *_ in config_tables}
     read_only_tables = _read_only_tables(config_tables, database)
     for table in (name for name in tables if name not in read_only_tables):
@@ -129,8 +127,8 @@ def load_dump(chunks: Iterable[bytes], database: str, replace: bool) -> SqlScrip
     yield _query(f"DROP SCHEMA IF EXISTS {_HOLDFAST_SCHEMA} CASCADE")
     dropped_extensions = (yield from _drop_extensions()) if replace else ()
     former_schemas = (yield from _set_schemas_aside()) if replace else ()
-    extension_schemas: dict[str, str] = dict(_rows_or_empty((yield _query(EXTENSION_SCHEMAS_QUERY))))
-    read_only_tables = _read_only_tables(_rows_or_empty((yield _query(CONFIG_TABLES_QUERY))), database)
+    extension_schemas: dict[str, str] = dict((yield from _fetch_rows(EXTENSION_SCHEMAS_QUERY)))
+    read_only_tables = _read_only_tables((yield from _fetch_rows(CONFIG_TABLES_QUERY)), database)
     try:
         for statement in batch_inserts(_skip_tables(read_only_tables, DumpTranslator().translate(chunks))):
             if not is_optional_statement(statement.text):
@@ -143,9 +141,8 @@ def load_dump(chunks: Iterable[bytes], database: str, replace: bool) -> SqlScrip
         raise DumpError("\n".join((reason, *(f"refused before: {refusal}" for refusal in refusals)))) from None
     for extension in dropped_extensions:
         # The cluster file may list an extension that the dump lacks.
-        create_sql = (
-            f"SET search_path = public; CREATE EXTENSION IF NOT EXISTS {_quote_identifier(extension)} CASCADE"
-        )
+        quoted_name = _quote_identifier(extension)
+        create_sql = f"SET search_path = public; CREATE EXTENSION IF NOT EXISTS {quoted_name} CASCADE"
         yield from _try_statement(Statement(create_sql.encode(), 0), extension_schemas)
     return _commit_load(former_schemas, refusals)
 
@@ -183,7 +180,7 @@ def _try_statement(statement: Statement, extension_schemas: Mapping[str, str]) -
         return remedy if parse_created_extension(statement.text)[0] in extension_schemas else ""
     message = _WRAPPER_CONTEXT.sub("", answer.message)
     if remedy:
-        # The server's hints are for superusers.
+        # Only the first line is kept, because the hints that follow it are meant for superusers.
         return f"{message.splitlines()[0]}: {remedy}"
     return "" if leading_keywords(statement.text).startswith(("SET", "COMMENT")) else message
 
@@ -202,26 +199,25 @@ def _drop_extensions() -> SqlScript[tuple[str, ...]]:
 
     Returns their names. Sessions that use them are blocked until the load ends.
     """
-    extensions = tuple(str(row[0]) for row in _rows_or_empty((yield _query(REPLACEABLE_EXTENSIONS_QUERY))))
+    extensions = yield from _fetch_names(REPLACEABLE_EXTENSIONS_QUERY)
     for extension in extensions:
         yield _query(f"DROP EXTENSION IF EXISTS {_quote_identifier(extension)} CASCADE")
     return extensions
 
 
 def _set_schemas_aside() -> SqlScript[tuple[str, ...]]:
-    """Rename all schemas and return their former names, which other sessions see until the commit."""
+    """Rename all schemas, and return their former names. Other sessions still see those names until the commit."""
     # The schema of a remaining extension must keep its name, so it is emptied instead. Sessions that use it are
     # blocked until the load ends.
-    for (statement,) in _rows_or_empty((yield _query(CLEAR_SCHEMAS_QUERY))):
+    for (statement,) in (yield from _fetch_rows(CLEAR_SCHEMAS_QUERY)):
         yield _query(statement)
-    for table, row_filter, is_writable, is_table in _rows_or_empty((yield _query(CONFIG_TABLES_QUERY))):
+    for table, row_filter, is_writable, is_table in (yield from _fetch_rows(CONFIG_TABLES_QUERY)):
         if is_writable and is_table:
             yield _query(f"DELETE FROM {table} {row_filter}")  # noqa: S608
-    schemas = tuple(str(row[0]) for row in _rows_or_empty((yield _query(_SCHEMAS))))
+    schemas = yield from _fetch_names(_SCHEMAS)
     for schema in schemas:
-        yield _query(
-            f"ALTER SCHEMA {_quote_identifier(schema)} RENAME TO {_quote_identifier(schema + _FORMER_SUFFIX)}"
-        )
+        new_name = _quote_identifier(schema + _FORMER_SUFFIX)
+        yield _query(f"ALTER SCHEMA {_quote_identifier(schema)} RENAME TO {new_name}")
     yield _query("CREATE SCHEMA IF NOT EXISTS public")
     yield _query("GRANT USAGE ON SCHEMA public TO PUBLIC")
     return schemas
@@ -233,8 +229,13 @@ def _read_only_tables(config_tables: Rows, database: str) -> set[str]:
     return tables | CRON_OBJECTS if database.endswith(TRIAL_SUFFIX) else tables
 
 
-def _rows_or_empty(answer: Rows | Refusal) -> Rows:
+def _fetch_rows(text: str) -> SqlScript[Rows]:
+    answer = yield _query(text)
     return () if isinstance(answer, Refusal) else answer
+
+
+def _fetch_names(text: str) -> SqlScript[tuple[str, ...]]:
+    return tuple(str(row[0]) for row in (yield from _fetch_rows(text)))
 
 
 def _query(text: str) -> Query:
@@ -242,7 +243,7 @@ def _query(text: str) -> Query:
 
 
 def _quote_identifier(text: str) -> str:
-    return '"' + re.sub('"', '""', text) + '"'
+    return '"' + text.replace('"', '""') + '"'
 
 
 DUMPS = Dumps(

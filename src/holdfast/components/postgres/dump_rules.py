@@ -1,7 +1,7 @@
 """Decide which statements of a PostgreSQL dump to load, as a role that owns its database and has no other rights."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from itertools import chain
 
 from holdfast.components.postgres.dump_archive import MAGIC, archive_to_text
@@ -26,7 +26,7 @@ _SEARCH_PATH = re.compile(rb"SET\s+search_path\s*(?:=|TO)\s*" + _QUALIFIED_NAME,
 _CONNECT = re.compile(rb"\\c(?:onnect)?\s+(?:-\S+\s+)*(\S.*)")
 # The psql meta-commands that pg_dump writes. Any other is not part of a dump.
 _HARMLESS_COMMANDS = (b"\\restrict", b"\\unrestrict", b"\\encoding")
-# The first and the last comment of a dump. Those of pg_dumpall enclose those of pg_dump.
+# The comments with which a dump begins and ends. In the output of pg_dumpall, such pairs are nested.
 _MARKER = re.compile(rb"-- PostgreSQL database (?:cluster )?dump(?P<end> complete)?")
 
 # Statements that are left out, each with the description that the user sees. Privileges are not imported, because the
@@ -69,10 +69,14 @@ def leading_keywords(text: bytes) -> str:
     return " ".join(keywords)
 
 
+def _find_entry(keywords: str, entries: Container[str]) -> str:
+    """Return the entry that equals a statement's `leading_keywords`, or else its first keyword; "" for none."""
+    return next((entry for entry in (keywords, keywords.partition(" ")[0]) if entry in entries), "")
+
+
 def is_optional_statement(text: bytes) -> bool:
     """Return whether a load may continue if this statement fails."""
-    keywords = leading_keywords(text)
-    return keywords in OPTIONAL_STATEMENTS or keywords.partition(" ")[0] in OPTIONAL_STATEMENTS
+    return _find_entry(leading_keywords(text), OPTIONAL_STATEMENTS) != ""
 
 
 class DumpTranslator:
@@ -117,16 +121,10 @@ class DumpTranslator:
         if match := _UNLOGGED.match(text):
             self.contents.record_change("changed to logged, as a switchover would empty it", _decode(match[1]))
             return self._translate_statement(Statement(b"CREATE " + text[match.end() :], statement.line))
-        if (
-            _STATISTICS.match(text)
-            or keywords in _SKIPPED_SILENTLY
-            or keywords.partition(" ")[0] in _TRANSACTION_CONTROL
-        ):
+        if _STATISTICS.match(text) or keywords in _SKIPPED_SILENTLY or _find_entry(keywords, _TRANSACTION_CONTROL):
             return None
-        if keywords in _SKIPPED_WITH_NOTE or keywords.partition(" ")[0] in _SKIPPED_WITH_NOTE:
-            self.contents.record_change(
-                "left out", _SKIPPED_WITH_NOTE.get(keywords) or _SKIPPED_WITH_NOTE[keywords.partition(" ")[0]]
-            )
+        if entry := _find_entry(keywords, _SKIPPED_WITH_NOTE):
+            self.contents.record_change("left out", _SKIPPED_WITH_NOTE[entry])
             return None
         if keywords.startswith("ALTER") and (owner := _OWNER.search(text)):
             self.contents.record_change("now owned by the application instead of", _decode(owner[1]).strip('"'))
@@ -164,9 +162,9 @@ class DumpTranslator:
 def as_text(chunks: Iterable[bytes]) -> Iterable[bytes]:
     """Return a dump as text, whichever format it has."""
     iterator = iter(chunks)
-    first = next(iterator, b"")
-    all_chunks = chain((first,), iterator)
-    return archive_to_text(all_chunks) if first.startswith(MAGIC) else all_chunks
+    first_chunk = next(iterator, b"")
+    all_chunks = chain((first_chunk,), iterator)
+    return archive_to_text(all_chunks) if first_chunk.startswith(MAGIC) else all_chunks
 
 
 def _decode(text: bytes) -> str:

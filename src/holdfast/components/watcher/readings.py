@@ -24,7 +24,7 @@ def read_watch(output: Output) -> Reading:
     host_time, _, status_json = output.stdout.partition("\n")
     status: dict[str, Any] = json.loads(status_json)
     facts = _status_facts(status)
-    if (problem := _describe_problem(status, float(host_time))) != "":
+    if problem := _describe_problem(status, float(host_time)):
         return Reading(State.DEGRADED, reason=problem, facts=facts)
     reason = _describe_recent_kill(status, float(host_time)) or ("" if status["acts"] else str(status["why"]))
     return Reading(State.OK, reason=reason, facts=facts)
@@ -47,11 +47,9 @@ def _describe_problem(status: dict[str, Any], now: float) -> str:
 
 def _describe_recent_kill(status: dict[str, Any], now: float) -> str:
     last_kill = status.get("killed")
-    return (
-        f"at {last_kill['since']}: {last_kill['why']}"
-        if last_kill and now - last_kill["at"] < REPORT_KILL_FOR_S
-        else ""
-    )
+    if last_kill and now - last_kill["at"] < REPORT_KILL_FOR_S:
+        return f"at {last_kill['since']}: {last_kill['why']}"
+    return ""
 
 
 def _describe_fence(fence: dict[str, Any], reason: str) -> str:

@@ -66,14 +66,8 @@ def parse_arguments() -> argparse.Namespace:
         subparser.add_argument("target", nargs="+")
         subparser.add_argument("--timeline")
     partial_parser.add_argument("--part", nargs="+", required=True)
-    for subparser in (
-        restore_parser,
-        open_parser,
-        partial_parser,
-        subparsers.choices["list"],
-        subparsers.choices["timelines"],
-    ):
-        subparser.add_argument("--from", dest="folder", default="")
+    for verb in ("restore", "open", "give", "list", "timelines"):
+        subparsers.choices[verb].add_argument("--from", dest="folder", default="")
     for subparser in (restore_parser, open_parser, partial_parser):
         subparser.add_argument(
             "--lineage", default="", help="the lineage for the database's own program to check after recovery"
@@ -91,15 +85,9 @@ def main() -> None:
         os.chdir("/")
     try:
         if arguments.verb == "restore":
-            restore_arguments = (
-                arguments.target_type,
-                arguments.target,
-                arguments.repo,
-                arguments.database,
-                arguments.timeline,
-                arguments.folder,
-            )
-            restore(arguments.data, *restore_arguments, require_all=arguments.require_all, lineage=arguments.lineage)
+            target = (arguments.target_type, arguments.target)
+            source = (arguments.repo, arguments.database, arguments.timeline, arguments.folder)
+            restore(arguments.data, *target, *source, require_all=arguments.require_all, lineage=arguments.lineage)
         elif arguments.verb == "has-backup":
             other_folder = read_copy_settings()[stanza_of(arguments.data)].other_site_folder
             print("yes" if is_backed_up(arguments.data, other_folder, require_all=arguments.require_all) else "no")

@@ -1,7 +1,6 @@
 """Write the heartbeat from which a standby site computes its lag, and build a member's report to the other site."""
 
 import json
-import re
 from contextlib import suppress
 from pathlib import Path
 
@@ -12,13 +11,13 @@ from .facts import MemberFacts
 from .lineage import SAVED_HEARTBEATS
 from .sessions import psql
 from .standby import History
+from .wal import SEGMENT, segment_start_lsn
 
 SLOT = "other_site"
 # A report describes the history of at most this many timelines, the newest ones.
 MAX_TIMELINES = 64
 # The statements have their own timeout; this one covers a server that hangs.
 TIMEOUT_S = 30.0
-SEGMENT = re.compile("[0-9A-F]{24}")
 # Only a replication connection can ask for the timeline that a standby replays.
 QUERIES = r"""
 SET statement_timeout = '2s'; SET synchronous_commit = local; SET search_path = '';
@@ -48,11 +47,6 @@ FROM (SELECT * FROM public.holdfast_heartbeat ORDER BY timeline DESC LIMIT :time
 """
 
 
-def segment_start_lsn(segment: str, facts: MemberFacts) -> int:
-    """Return the LSN at which a WAL segment begins."""
-    return (int(segment[8:16], 16) << 32) + int(segment[16:], 16) * facts.segment_mb * 2**20
-
-
 def save_heartbeats(path: Path, heartbeats: list[object]) -> None:
     """Save the heartbeats to a file if a timeline has ended since they were last saved.
 
@@ -75,16 +69,14 @@ def beat_and_report(facts: MemberFacts, term: int) -> Report:
     wal_dir = Path(facts.data, "pg_wal")
     names = sorted(path.name for path in wal_dir.iterdir())
     # An empty history file only reserves its timeline number (`recovery.py`).
-    histories = [name for name in names if name.endswith(".history") and (wal_dir / name).stat().st_size][
-        -MAX_TIMELINES:
-    ]
+    all_histories = [name for name in names if name.endswith(".history") and (wal_dir / name).stat().st_size]
+    histories = all_histories[-MAX_TIMELINES:]
     # The last line of a history file has the parent timeline, and the LSN at which this one forked off.
     # After a restore, the file ends with an empty line.
     fork_lines = {name: (wal_dir / name).read_text().strip().splitlines()[-1] for name in histories}
     forks = {str(int(name[:8], 16)): line.split()[:2] for name, line in fork_lines.items()}
     oldest_lsn = min(segment_start_lsn(name, facts) for name in names if SEGMENT.fullmatch(name))
     details = records.dump(History(row["system"], row["authors"] or {}, forks, oldest_lsn))
-    position, last_commit_s, transactions = [row["timeline"], row["lsn"]], row["until"], row["transactions"]
-    return Report(
-        term, row["writes"], False, row["follows"], position, last_commit_s or 0.0, details, transactions or 0
-    )
+    position, last_commit_s = [row["timeline"], row["lsn"]], row["until"] or 0.0
+    transaction_count, is_fenced = row["transactions"] or 0, False
+    return Report(term, row["writes"], is_fenced, row["follows"], position, last_commit_s, details, transaction_count)

@@ -22,12 +22,13 @@ from .local import LocalDatabase
 from .settings import COMMAND_TIMEOUT_S, STATE_DIR
 from .values import DatabaseRole
 
-# A process that answers no greeting for HUNG_S is suspected to hang. That is more than twice the stall of 2 s that an
-# overloaded host is allowed. A second greeting, on a new connection, then has GREETING_RETRY_S to succeed.
+# A database that does not answer a greeting within HUNG_S is suspected to hang. That is more than twice as long as
+# the stall of 2 s that an overloaded host may have. A second greeting, on a new connection, then confirms the hang if
+# it gets no answer within GREETING_RETRY_S.
 GREETING_EVERY_S, HUNG_S, GREETING_RETRY_S = 1.0, 5.0, 1.0
 # The timeout is counted in slices, so that a pause of this program (a paused machine) uses up only one slice.
 SLICE_S = 0.25
-# Slow and refused logins count as answered. Only timeouts count as failures.
+# A login that is slow or refused is not a failure. Only one that times out is.
 LOGIN_EVERY_S, LOGIN_RETRY_S, LOGIN_TIMEOUT_S, MAX_LOGIN_FAILURES = 10.0, 0.5, 5.0, 3
 # The host itself is slow if an empty low-priority program, or a tiny disk write, takes longer than this.
 SLOW_CPU_S, SLOW_DISK_S = 0.5, 1.0
@@ -126,18 +127,15 @@ def guard_logins(local: LocalDatabase) -> None:
     while True:
         time.sleep(LOGIN_RETRY_S if failures else LOGIN_EVERY_S)
         pid = local.pid
+        # The count of failures starts over if the database was restarted in the meantime.
         should_check = local.role.is_leader and pid and (pid == known_pid or not failures)
         failures = failures + 1 if should_check and not completes_login(local) else 0
         known_pid = pid
         if failures == 0:
             record_success(local, "login")
         elif failures >= MAX_LOGIN_FAILURES and local.pid == pid:
-            kill_database(
-                local,
-                pid,
-                "login",
-                f"has served none of {MAX_LOGIN_FAILURES} logins within {LOGIN_TIMEOUT_S:g} s each",
-            )
+            symptom = f"has served none of {MAX_LOGIN_FAILURES} logins within {LOGIN_TIMEOUT_S:g} s each"
+            kill_database(local, pid, "login", symptom)
 
 
 def completes_login(local: LocalDatabase) -> bool:
@@ -167,7 +165,8 @@ def kill_database(local: LocalDatabase, pid: int, check: str, symptom: str) -> b
         if previous_message != local.failing_checks[check][1]:
             local.log(local.failing_checks[check][1])
         return False
-    reason = f"the database (process {pid}) {symptom}: killing it, so that {_expected_outcome(local.role)}"
+    outcome = "a replica takes over" if local.role.is_leader else "it is restarted"
+    reason = f"the database (process {pid}) {symptom}: killing it, so that {outcome}"
     # Record it first: if this service dies halfway, the next process must not kill again at once.
     _record_kill(reason)
     local.kill_count += 1
@@ -176,13 +175,9 @@ def kill_database(local: LocalDatabase, pid: int, check: str, symptom: str) -> b
     return True
 
 
-def _expected_outcome(role: DatabaseRole) -> str:
-    return "a replica takes over" if role.is_leader else "it is restarted"
-
-
 def _record_kill(reason: str) -> None:
     STATE_DIR.mkdir(parents=True, exist_ok=True)
-    # Not flushed, because the disk may be what hangs, and the record is only informational.
+    # The file is not flushed, because the disk may be the cause of the hang.
     KILL_FILE.write_text(records.to_json(Kill(time.time(), reason)))
 
 
@@ -213,18 +208,15 @@ def _can_write() -> bool:
 
 def hang_status(local: LocalDatabase) -> dict[str, Any]:
     """Return the status fields for a current hang and for the last kill."""
-    hang, previous_kill = next(iter(local.failing_checks.copy().values()), None), read_last_kill()
-    return {
-        "hang": {"since": _format_time(hang[0]), "why": hang[1]} if hang else None,
-        "killed": {
-            "at": previous_kill.killed_at,
-            "since": _format_time(previous_kill.killed_at),
-            "why": previous_kill.reason,
-        }
-        if previous_kill
-        else None,
-    }
+    status: dict[str, Any] = {"hang": None, "killed": None}
+    if hang := next(iter(local.failing_checks.copy().values()), None):
+        failing_since, message = hang
+        status["hang"] = {"since": format_time(failing_since), "why": message}
+    if last_kill := read_last_kill():
+        status["killed"] = {**records.dump(last_kill), "since": format_time(last_kill.killed_at)}
+    return status
 
 
-def _format_time(unix_time: float) -> str:
+def format_time(unix_time: float) -> str:
+    """Return a time as the status file shows it."""
     return datetime.fromtimestamp(unix_time, UTC).isoformat(timespec="seconds")

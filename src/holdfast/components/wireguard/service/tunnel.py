@@ -21,8 +21,8 @@ KEY_FILE, NEXT_KEY_FILE, PEERS_REACHED_MARKER = FOLDER / "key", FOLDER / "next",
 # This file lists the hosts that the last apply skipped, as passed to `generate_keys`.
 SKIPPED_HOSTS_FILE = Path("/run/holdfast-wireguard.left-out")
 COMMAND_TIMEOUT_S, REACH_TIMEOUT_S, FOLLOW_INTERVAL_S = 20.0, 30.0, 0.02
-# This is below the 30 s after which NAT routers and firewalls forget a UDP flow. The keepalives also cause the
-# regular handshakes that `status` reports.
+# This interval is below the 30 s after which NAT routers and firewalls forget a UDP flow. The keepalives also cause
+# the regular handshakes that `status` reports.
 KEEPALIVE_S = 25
 PING_HEADERS_BYTES = 28
 
@@ -167,10 +167,8 @@ def describe_difference(settings: TunnelSettings) -> str:
     name, address = settings.interface, settings.host.address
     if _run("wg", "show", name, "public-key") != _public_key(KEY_FILE):
         return f"{name} does not have the host's key"
-    actual_addresses, expected_addresses = (
-        _read_peer_field(settings, "allowed-ips"),
-        allowed_addresses(settings, _read_handshakes(settings)),
-    )
+    actual_addresses = _read_peer_field(settings, "allowed-ips")
+    expected_addresses = allowed_addresses(settings, _read_handshakes(settings))
     if unknown_keys := sorted(actual_addresses.keys() - expected_addresses.keys()):
         return f"{name} accepts a key that belongs to no host: {unknown_keys[0]}"
     if actual_addresses != expected_addresses:
@@ -240,15 +238,8 @@ def follow() -> None:
     # No timeout, because a rotation may be interrupted indefinitely.
     for _ in waiting.polls(waiting.FOREVER, FOLLOW_INTERVAL_S):
         for key in addresses_by_new_key.keys() & _read_handshakes(settings).keys():
-            _wg_set(
-                settings,
-                "peer",
-                key,
-                "allowed-ips",
-                addresses_by_new_key.pop(key),
-                "persistent-keepalive",
-                str(KEEPALIVE_S),
-            )
+            address = addresses_by_new_key.pop(key)
+            _wg_set(settings, "peer", key, "allowed-ips", address, "persistent-keepalive", str(KEEPALIVE_S))
         if not addresses_by_new_key:
             return
 
