@@ -1,7 +1,9 @@
 """Build the parts of nginx on an edge host."""
 
 import re
+from collections.abc import Iterator
 from dataclasses import asdict
+from functools import partial
 
 from holdfast.components.nginx import listeners
 from holdfast.components.nginx.listeners import FOLDER, HTTP_PORT, HTTPS_PORT
@@ -74,6 +76,24 @@ SIZE_UNITS = {"k": 1024, "m": 1024**2, "g": 1024**3}
 # The workers of at most this many earlier reloads may still be finishing their requests.
 MAX_OLD_WORKER_SETS = 4
 
+# Renders a template with the values that are the same in every cluster.
+_render = partial(
+    render,
+    __package__,
+    user=USER,
+    unit=UNIT,
+    local_name=LOCAL_NAME,
+    closing=CLOSING_FLAG,
+    reload=RELOAD_PROGRAM,
+    restart=RESTART_PROGRAM,
+    visitors=CONNECTION_LIMIT_RULES,
+    hold_rules=RESTART_HOLD_RULES,
+    room=DISK_CHECK_PROGRAM,
+    no_room=DISK_FULL_FLAG,
+    uploaded=UPLOAD_TRIGGER,
+    file_mb=LOG_FILE_MB,
+)
+
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Offer the public ports 443 and 80, and require the load balancers that pass requests to the applications."""
@@ -102,20 +122,6 @@ def drain_host(_context: Context) -> Drain:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
     options = NginxOptions.of(context.layer)
-    reload = render(
-        __package__,
-        "reload.sh.j2",
-        closing=CLOSING_FLAG,
-        old_reloads=MAX_OLD_WORKER_SETS,
-        visitors=CONNECTION_LIMIT_RULES,
-    )
-    drop_in = render(
-        __package__,
-        "nginx.service.j2",
-        reload=RELOAD_PROGRAM,
-        visitors=CONNECTION_LIMIT_RULES,
-        restart=RESTART_PROGRAM,
-    )
     return (
         Package("nginx"),
         # Limits the connections per client.
@@ -129,38 +135,21 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(FOLDER),
         *map(_build_staging_password, context.bindings_of(StagingTerms)),
         *map(_build_ipv6_listeners, (listeners.site_listeners(options), listeners.unknown_name_listeners(options))),
-        _file_with_reload(CONFIG, render(__package__, "nginx.conf.j2", **_template_values(context, options))),
+        _file_with_reload(CONFIG, _render("nginx.conf.j2", **_template_values(context, options))),
         _file_with_reload(
-            CONNECTION_LIMIT_RULES,
-            render(__package__, "visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT)),
+            CONNECTION_LIMIT_RULES, _render("visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT))
         ),
-        *_build_restart(options),
-        File(RELOAD_PROGRAM, reload, mode=0o755),
-        systemd_drop_in(UNIT, drop_in),
+        Link(f"{FIREWALL_TABLES}/visitors.nft", CONNECTION_LIMIT_RULES),
+        File(RESTART_HOLD_RULES, _render("restart.nft.j2", ports=listeners.public_ports(options), hold_s=HOLD_S)),
+        File(RESTART_PROGRAM, _render("restart.sh.j2", drain_s=DRAIN_S), mode=0o755),
+        File(RELOAD_PROGRAM, _render("reload.sh.j2", old_reloads=MAX_OLD_WORKER_SETS), mode=0o755),
+        systemd_drop_in(UNIT, _render("nginx.service.j2")),
         Unit(UNIT, verify=("/usr/sbin/nginx", "-t", "-q")),
     )
 
 
-def _build_restart(options: NginxOptions) -> tuple[Part, ...]:
-    template_values = {
-        "closing": CLOSING_FLAG,
-        "restart": RESTART_HOLD_RULES,
-        "drain_s": DRAIN_S,
-        "local_name": LOCAL_NAME,
-        "unit": UNIT,
-    }
-    return (
-        Link(f"{FIREWALL_TABLES}/visitors.nft", CONNECTION_LIMIT_RULES),
-        File(
-            RESTART_HOLD_RULES,
-            render(__package__, "restart.nft.j2", ports=listeners.public_ports(options), hold_s=HOLD_S),
-        ),
-        File(RESTART_PROGRAM, render(__package__, "restart.sh.j2", **template_values), mode=0o755),
-    )
-
-
 def _build_ipv6_listeners(server: listeners.Listeners) -> File:
-    return _file_with_reload(server.ipv6_file, render(__package__, "listen.conf.j2", listeners=server.ports))
+    return _file_with_reload(server.ipv6_file, _render("listen.conf.j2", listeners=server.ports))
 
 
 def _build_staging_password(staging: Binding[StagingTerms]) -> File:
@@ -171,60 +160,52 @@ def _build_staging_password(staging: Binding[StagingTerms]) -> File:
 
 def _build_upload_limit() -> tuple[Part, ...]:
     """Return the parts that check free space after each upload; a timer alone would let gigabytes through."""
-    limits = {"uploads_until": UPLOADS_REFUSED_PERCENT, "small_until": DISK_NEARLY_FULL_PERCENT}
-    script = render(__package__, "room.sh.j2", no_room=DISK_FULL_FLAG, uploaded=UPLOAD_TRIGGER, **limits)
+    script = _render("room.sh.j2", uploads_until=UPLOADS_REFUSED_PERCENT, small_until=DISK_NEARLY_FULL_PERCENT)
     return (
         File(DISK_CHECK_PROGRAM, script, mode=0o755),
-        File(
-            f"/etc/systemd/system/{DISK_CHECK_UNIT}.service",
-            render(__package__, "room.service.j2", program=DISK_CHECK_PROGRAM),
-        ),
-        *running_unit(f"{DISK_CHECK_UNIT}.path", render(__package__, "room.path.j2", uploaded=UPLOAD_TRIGGER)),
+        File(f"/etc/systemd/system/{DISK_CHECK_UNIT}.service", _render("room.service.j2")),
+        *running_unit(f"{DISK_CHECK_UNIT}.path", _render("room.path.j2")),
     )
 
 
 def _build_log_rotation() -> tuple[Part, ...]:
     """Return the parts that cap the access log, which visitors can grow and which shares the database's disk."""
-    template_values = {
-        "file_mb": LOG_FILE_MB,
-        "log": ACCESS_LOG.path,
-        "settings": LOG_SETTINGS,
-        "tight": BACKUPS_REFUSED_PERCENT,
-        "room": DISK_CHECK_PROGRAM,
-    }
+    service = _render("logrotate.service.j2", log=ACCESS_LOG.path, settings=LOG_SETTINGS)
     return (
         Package("logrotate"),
-        File(
-            LOG_SETTINGS, render(__package__, "logrotate.j2", all_mb=LOGS_MB, user=USER, unit=UNIT, **template_values)
-        ),
-        File(
-            f"/etc/systemd/system/{LOG_UNIT}.service", render(__package__, "logrotate.service.j2", **template_values)
-        ),
-        *running_unit(f"{LOG_UNIT}.timer", render(__package__, "logrotate.timer.j2")),
+        File(LOG_SETTINGS, _render("logrotate.j2", all_mb=LOGS_MB, tight=BACKUPS_REFUSED_PERCENT)),
+        File(f"/etc/systemd/system/{LOG_UNIT}.service", service),
+        *running_unit(f"{LOG_UNIT}.timer", _render("logrotate.timer.j2")),
     )
 
 
 def _template_values(context: Context, options: NginxOptions) -> dict[str, object]:
+    """Return the values for nginx.conf that `_render` does not supply."""
+    applications, balancers = context.bindings_of(HttpTerms), context.bindings_of(BalancerTerms)
+    terms_by_app = {app.server.component: app.offer.terms for app in applications}
+    # An application without domains serves every host name.
+    default_app = next((name for name, terms in terms_by_app.items() if not terms.domains), "")
+    page_lifetimes_s = {name: terms.page_cache_s for name, terms in terms_by_app.items() if terms.page_cache_s}
+    local_balancer = next(balancer for balancer in balancers if balancer.host == context.host)
     return {
         "options": options,
         "routes": routes(context),
-        "anything": default_application(context),
-        "closed": sorted(
-            {app.server.component for app in context.bindings_of(HttpTerms) if app.offer.terms.awaits_import}
-        ),
+        "anything": default_app,
+        "closed": sorted(name for name, terms in terms_by_app.items() if terms.awaits_import),
         "copies": context.bindings_of(StagingTerms),
         "passwords": HTPASSWD_PREFIX,
         "nowhere_port": NOT_FOUND_PORT,
-        "closing": CLOSING_FLAG,
-        "no_room": DISK_FULL_FLAG,
-        "uploaded": UPLOAD_TRIGGER,
-        "hosts": sorted({app.host.name for app in context.bindings_of(HttpTerms)}),
+        "hosts": sorted({app.host.name for app in applications}),
         "stream_s": STREAM_IDLE_S,
-        **_balancer_values(context),
-        **_page_cache_values(context),
+        "balancers": [(other.host.address, other.offer.port) for other in balancers if other != local_balancer],
+        "sockets": local_balancer.offer.terms.sockets,
+        "changing": local_balancer.offer.terms.changing,
+        "page_caches": page_lifetimes_s,
+        # nginx needs a separate `location` block for each lifetime.
+        "page_lifetimes_s": sorted(set(page_lifetimes_s.values())),
         "files": ASSET_KINDS,
-        "names": sorted({domain for app in context.bindings_of(HttpTerms) for domain in app.offer.terms.domains}),
-        "strict": not default_application(context) and not options.http_proxies,
+        "names": sorted({domain for terms in terms_by_app.values() for domain in terms.domains}),
+        "strict": not default_app and not options.http_proxies,
         "sites": listeners.site_listeners(options),
         "unknown_names": listeners.unknown_name_listeners(options),
         "uploads": max_concurrent_uploads(options),
@@ -234,33 +215,8 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "edges": [host.address for host in context.peers if host != context.host],
         "relay": relay_of(context),
         "finish_s": WORKER_SHUTDOWN_S,
-        "local_name": LOCAL_NAME,
         **_certificate_values(context),
     }
-
-
-def _balancer_values(context: Context) -> dict[str, object]:
-    """Return the template values for the local balancer and for the balancers of the other hosts."""
-    balancers = context.bindings_of(BalancerTerms)
-    local_binding = next(balancer for balancer in balancers if balancer.host == context.host)
-    other_balancers = [
-        (balancer.host.address, balancer.offer.port) for balancer in balancers if balancer != local_binding
-    ]
-    return {
-        "balancers": other_balancers,
-        "sockets": local_binding.offer.terms.sockets,
-        "changing": local_binding.offer.terms.changing,
-    }
-
-
-def _page_cache_values(context: Context) -> dict[str, object]:
-    """Return each application's lifetime of cached pages, and the distinct lifetimes.
-
-    nginx needs a separate ``location`` block for each lifetime.
-    """
-    lifetimes_s = {app.server.component: app.offer.terms.page_cache_s for app in context.bindings_of(HttpTerms)}
-    cached_apps = {application: lifetime_s for application, lifetime_s in lifetimes_s.items() if lifetime_s}
-    return {"page_caches": cached_apps, "page_lifetimes_s": sorted(set(cached_apps.values()))}
 
 
 def _certificate_values(context: Context) -> dict[str, object]:
@@ -311,55 +267,40 @@ def largest_body_bytes(options: NginxOptions) -> int:
     return int(match[1]) * SIZE_UNITS[match[2]] if match else ALL_UPLOADS_BYTES
 
 
-def default_application(context: Context) -> str:
-    """Return the application that serves any host name because it has no domains; "" if there is none."""
-    return next((app.server.component for app in context.bindings_of(HttpTerms) if not app.offer.terms.domains), "")
-
-
 def _file_with_reload(path: str, content: str, mode: int = 0o644) -> File:
     return File(path, content, mode=mode, unit=UNIT, effect=Effect.RELOAD, sensitive=mode == 0o600)
 
 
-def _build_certificate(context: Context) -> tuple[Part, ...]:
+def _build_certificate(context: Context) -> Iterator[Part]:
     options = NginxOptions.of(context.layer)
-    secrets = _user_certificate_secrets(options) if options.certificate else (_cluster_signed_certificate(context),)
     name = "edge/own" if options.certificate else "pki/edge"
-    return (
-        *secrets,
-        _file_with_reload(CERTIFICATE, value_mark(f"{name}.crt")),
-        _file_with_reload(KEY, value_mark(f"{name}.key"), mode=0o600),
-    )
+    if options.certificate:
+        yield Secret(f"{name}.crt", file=options.certificate)
+        yield Secret(f"{name}.key", file=options.key)
+    else:
+        yield _cluster_signed_certificate(context)
+    yield _file_with_reload(CERTIFICATE, value_mark(f"{name}.crt"))
+    yield _file_with_reload(KEY, value_mark(f"{name}.key"), mode=0o600)
 
 
-def _build_relay_identity(context: Context) -> tuple[Part, ...]:
-    if not (relay := relay_of(context)):
-        return ()
-    identity = f"pki/{PURPOSE}/{context.host.name}"
-    return (
-        _file_with_reload(relay.certificate, value_mark(f"{identity}.crt")),
-        _file_with_reload(relay.key, value_mark(f"{identity}.key"), mode=0o600),
-        _file_with_reload(relay.authority, value_mark(f"pki/ca/{PURPOSE}.crt")),
-    )
+def _build_relay_identity(context: Context) -> Iterator[Part]:
+    if relay := relay_of(context):
+        identity = f"pki/{PURPOSE}/{context.host.name}"
+        yield _file_with_reload(relay.certificate, value_mark(f"{identity}.crt"))
+        yield _file_with_reload(relay.key, value_mark(f"{identity}.key"), mode=0o600)
+        yield _file_with_reload(relay.authority, value_mark(f"pki/ca/{PURPOSE}.crt"))
 
 
-def _user_certificate_secrets(options: NginxOptions) -> tuple[Part, ...]:
-    return (Secret("edge/own.crt", file=options.certificate), Secret("edge/own.key", file=options.key))
-
-
-def _edge_addresses(site: Spec) -> tuple[str, ...]:
-    host_addresses = tuple(
-        address
-        for host in map(site.host, site.hosts_of("edge"))
-        for address in (host.address, host.public)
-        if address
-    )
-    return (site.edge.vip, *host_addresses) if site.edge.vip else host_addresses
+def _edge_addresses(site: Spec) -> Iterator[str | None]:
+    yield site.edge.vip
+    for host in map(site.host, site.hosts_of("edge")):
+        yield from (host.address, host.public)
 
 
 def _cluster_signed_certificate(context: Context) -> Certificate:
     names = certificate_names(context.spec, context.layer)
     sites = [context.spec.at(site.name) for site in context.spec.sites] or [context.spec]
-    addresses = tuple(dict.fromkeys(address for site in sites for address in _edge_addresses(site)))
+    addresses = tuple(dict.fromkeys(address for site in sites for address in _edge_addresses(site) if address))
     # The common name is only informative, and X.509 limits it to 64 characters.
     common_name = next(name for name in (*names, context.spec.name) if len(name) <= 64)
     # One certificate for all edge hosts, so that clients see the same one after the address moves.

@@ -96,23 +96,12 @@ def certificate_names(spec: Spec, layer: Layer) -> tuple[str, ...]:
     return tuple(dict.fromkeys((*((server_name,) if server_name != "_" else ()), *spec.domains)))
 
 
-def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Return the errors in the floating address, the certificate, the ACME challenge and the proxies."""
-    return (
-        *_check_vip(spec, layer),
-        *_check_certificate(layer),
-        *_check_dns_challenge(spec, layer),
-        *_check_proxies(layer),
-    )
-
-
-def _check_vip(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    vip_error = find_vip_error(spec.by_site[0])
-    return (Problem(("layers", layer.name, "vip"), *vip_error),) if vip_error else ()
-
-
-def _check_certificate(layer: Layer) -> Iterator[Problem]:
+def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    """Yield the errors in the floating address, the certificate, the ACME challenge and the proxies."""
     options, path = NginxOptions.of(layer), ("layers", layer.name)
+    if vip_error := find_vip_error(spec.by_site[0]):
+        yield Problem((*path, "vip"), *vip_error)
+
     if options.certificate and options.acme:
         yield Problem((*path, "acme"), "a certificate of your own and acme are both given", "leave one of them out")
     elif bool(options.certificate) != bool(options.key):
@@ -120,9 +109,6 @@ def _check_certificate(layer: Layer) -> Iterator[Problem]:
         hint = "give both, or none (the cluster's own CA then signs)"
         yield Problem((*path, given_option), f"{given_option} is given without {missing_option}", hint)
 
-
-def _check_dns_challenge(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    options, path = NginxOptions.of(layer), ("layers", layer.name)
     wildcard = next(filter(is_wildcard, spec.domains), "")
     if options.acme_dns and not options.acme:
         yield Problem((*path, "acme_dns"), "acme_dns is given without acme", "add acme: YOUR MAIL", on_key=True)
@@ -130,12 +116,9 @@ def _check_dns_challenge(spec: Spec, layer: Layer) -> Iterator[Problem]:
         message = f"a certificate for {wildcard} requires a DNS challenge"
         yield Problem((*path, "acme"), message, "add acme_dns: {server: ADDRESS, key: FILE}, or with a command")
 
-
-def _check_proxies(layer: Layer) -> Iterator[Problem]:
-    options = NginxOptions.of(layer)
     if options.proxy_protocol and not options.trusted_proxies:
         message = "proxy_protocol is accepted from trusted proxies only, and there is none"
-        yield Problem(("layers", layer.name, "proxy_protocol"), message, "name the balancer in trusted_proxies")
+        yield Problem((*path, "proxy_protocol"), message, "name the balancer in trusted_proxies")
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:

@@ -28,24 +28,16 @@ def check_certificate(
     try:
         chain = x509.load_pem_x509_certificates(texts["certificate"].encode())
     except ValueError:
-        return (
-            _option_problem(layer, "certificate", "this file holds no certificate in PEM form", _format_hint(texts)),
-        )
-    public_key = chain[0].public_key()
-    if isinstance(public_key, rsa.RSAPublicKey) and public_key.key_size < RSA_BITS_MIN:
-        message = f"the certificate's key has {public_key.key_size} bits: TLS needs {RSA_BITS_MIN} or more"
-        return (_option_problem(layer, "certificate", message, "get one for a new key"),)
-    if problem := _check_key(chain, texts["key"], layer):
-        return (problem,)
+        message = "this file holds no certificate in PEM form"
+        return (Problem(("layers", layer.name, "certificate"), message, _format_hint(texts)),)
+    if key_error := _check_key(chain, texts["key"]):
+        option, message, hint = key_error
+        return (Problem(("layers", layer.name, option), message, hint),)
     return (
         *_check_validity(chain[0], layer, now),
         *_check_names(chain[0], layer, required_names),
         *_check_issuer(chain[0], layer),
     )
-
-
-def _option_problem(layer: Layer, option: str, message: str, hint: str) -> Problem:
-    return Problem(("layers", layer.name, option), message, hint)
 
 
 def _format_hint(texts: Mapping[str, str]) -> str:
@@ -54,34 +46,24 @@ def _format_hint(texts: Mapping[str, str]) -> str:
     return "a PEM file begins with -----BEGIN CERTIFICATE-----; openssl x509 converts other formats"
 
 
-def _check_key(chain: list[x509.Certificate], text: str, layer: Layer) -> Problem | None:
-    """Return a problem if the private key is unreadable, or does not match the first certificate of the chain."""
+def _check_key(chain: list[x509.Certificate], text: str) -> tuple[str, str, str] | None:
+    """Return (option, message, hint) if the key is weak, unreadable, or not that of the chain's first certificate."""
+    public_key = chain[0].public_key()
+    if isinstance(public_key, rsa.RSAPublicKey) and public_key.key_size < RSA_BITS_MIN:
+        message = f"the certificate's key has {public_key.key_size} bits: TLS needs {RSA_BITS_MIN} or more"
+        return "certificate", message, "get one for a new key"
     try:
         key = _public_key_der(load_pem_private_key(text.encode(), None))
     except TypeError:
-        return _option_problem(
-            layer, "key", "this key has a passphrase, which a server cannot enter", "remove it with openssl pkey"
-        )
+        return "key", "this key has a passphrase, which a server cannot enter", "remove it with openssl pkey"
     except (ValueError, UnsupportedAlgorithm):
-        return _option_problem(
-            layer,
-            "key",
-            "this file holds no private key in PEM form",
-            "a PEM key has a line with BEGIN … PRIVATE KEY",
-        )
-    matching_indexes = [index for index, certificate in enumerate(chain) if _public_key_der(certificate) == key]
-    if not matching_indexes:
-        return _option_problem(
-            layer,
-            "key",
-            "this key does not match the certificate",
-            "give the key that the certificate was issued for",
-        )
-    if matching_indexes[0]:
+        return "key", "this file holds no private key in PEM form", "a PEM key has a line with BEGIN … PRIVATE KEY"
+    chain_keys = list(map(_public_key_der, chain))
+    if key not in chain_keys:
+        return "key", "this key does not match the certificate", "give the key that the certificate was issued for"
+    if key != chain_keys[0]:
         hint = "put the server's own certificate before those of its authorities"
-        return _option_problem(
-            layer, "certificate", "the first certificate of this file does not match the key", hint
-        )
+        return "certificate", "the first certificate of this file does not match the key", hint
     return None
 
 
