@@ -1,6 +1,7 @@
 """Holdfast's nftables tables: all incoming traffic is dropped except SSH and the flows of the design."""
 
 import re
+from functools import partial
 from zlib import crc32
 
 from holdfast.components.firewall.lockout import lockout_parts
@@ -22,6 +23,12 @@ SMALL_PACKET_BYTES = 1000
 _UNPRINTABLE = re.compile(r"[^ !#-\[\]-~]+")
 
 
+# Renders a template with the paths of the rules, which the units and scripts share.
+_render_with_paths = partial(
+    render, __package__, nft=NFT, rules=RULES, twice=DUPLICATION_RULES, outgoing=OUTGOING_RULES
+)
+
+
 def build(context: Context) -> tuple[Part, ...]:
     """Return the rules of one host and the unit that loads them before the network comes up."""
     return (
@@ -29,30 +36,14 @@ def build(context: Context) -> tuple[Part, ...]:
         # The rules name these users, so they must exist first.
         *(allowance.untrusted.user for allowance in context.egress.allowed),
         *_trusted_users(context),
-        File(RULES, render_incoming_table(context), unit=UNIT, effect=Effect.RELOAD),
-        File(DUPLICATION_RULES, render_duplication_table(context), unit=UNIT, effect=Effect.RELOAD),
-        File(OUTGOING_RULES, render_outgoing_table(context), unit=UNIT, effect=Effect.RELOAD),
-        File(
-            f"/etc/systemd/system/{UNIT}",
-            render(
-                __package__,
-                "firewall.service.j2",
-                nft=NFT,
-                rules=RULES,
-                twice=DUPLICATION_RULES,
-                outgoing=OUTGOING_RULES,
-            ),
-            unit=UNIT,
-            # A reload has the same result as a restart, but never leaves the host unprotected.
-            effect=Effect.RELOAD,
-        ),
-        File(
-            "/etc/systemd/system/nftables.service.d/holdfast.conf",
-            render(__package__, "nftables.conf.j2", nft=NFT, rules=RULES, outgoing=OUTGOING_RULES),
-        ),
+        _file_with_reload(RULES, render_incoming_table(context)),
+        _file_with_reload(DUPLICATION_RULES, render_duplication_table(context)),
+        _file_with_reload(OUTGOING_RULES, render_outgoing_table(context)),
+        _file_with_reload(f"/etc/systemd/system/{UNIT}", _render_with_paths("firewall.service.j2")),
+        File("/etc/systemd/system/nftables.service.d/holdfast.conf", _render_with_paths("nftables.conf.j2")),
         Unit(UNIT, verify=(NFT, "--check", "--file", RULES)),
         *_outgoing_load_steps(context),
-        File(RULES_CHECK_SCRIPT, render(__package__, "in_force.sh.j2", nft=NFT, rules=RULES), mode=0o755),
+        File(RULES_CHECK_SCRIPT, _render_with_paths("in_force.sh.j2"), mode=0o755),
         # The unit stays "active" if someone flushes all tables or adds a rule, so check the kernel.
         Step("load the table", ("systemctl", "restart", UNIT), unless=(RULES_CHECK_SCRIPT,)),
         *_repair_parts(),
@@ -60,16 +51,16 @@ def build(context: Context) -> tuple[Part, ...]:
     )
 
 
+def _file_with_reload(path: str, content: str) -> File:
+    # A reload has the same result as a restart, but never leaves the host unprotected.
+    return File(path, content, unit=UNIT, effect=Effect.RELOAD)
+
+
 def _repair_parts() -> tuple[Part, ...]:
     """Return the script that reloads flushed tables, and the socket that starts it whenever rules change."""
-    paths = {
-        "rules": RULES,
-        "twice": DUPLICATION_RULES,
-        "outgoing": OUTGOING_RULES,
-        "more": FIREWALL_TABLES,
-        "reloaded": RELOADED_MARKER,
-    }
-    script = render(__package__, "repair.sh.j2", nft=NFT, unit=UNIT, outgoing_table=OUTGOING_TABLE, **paths)
+    script = _render_with_paths(
+        "repair.sh.j2", unit=UNIT, outgoing_table=OUTGOING_TABLE, more=FIREWALL_TABLES, reloaded=RELOADED_MARKER
+    )
     service = render(__package__, "repair.service.j2", unit=UNIT, program=REPAIR)
     return (
         File(REPAIR, script, mode=0o755),
@@ -122,18 +113,12 @@ def render_duplication_table(context: Context) -> str:
 
 def render_outgoing_table(context: Context) -> str:
     """Return the table that restricts the outgoing connections of one host's programs, in nft syntax."""
-    rules = context.egress
+    user_names = (allowance.untrusted.user.name for allowance in context.egress.allowed)
+    # The packet mark of each untrusted user. A checksum of the name does not change when other users are added.
+    marks = {name: crc32(name.encode()) for name in user_names}
+    members = _trusted_addresses(context.spec)
     return render(
-        __package__,
-        "outgoing.nft.j2",
-        table=OUTGOING_TABLE,
-        rules=rules,
-        members=_trusted_addresses(context.spec),
-        # The packet mark of each untrusted user. A checksum of the name does not change when other users are added.
-        marks={
-            allowance.untrusted.user.name: crc32(allowance.untrusted.user.name.encode())
-            for allowance in rules.allowed
-        },
+        __package__, "outgoing.nft.j2", table=OUTGOING_TABLE, rules=context.egress, members=members, marks=marks
     )
 
 
@@ -157,18 +142,15 @@ def _is_ssh(spec: Spec, flow: Flow) -> bool:
     return not flow.source and flow.protocol == "tcp" and flow.port == spec.ssh.port
 
 
-def format_rule(spec: Spec, flow: Flow) -> str:
-    """Return the rule that admits one flow, with the flow's reason as its comment."""
-    host = spec.host(flow.source) if flow.source else None
-    source = f"ip saddr {host.public if flow.outside else host.address} " if host else ""
-    traffic = "ip protocol 112" if flow.protocol == "vrrp" else f"{flow.protocol} dport {flow.port}"
-    return f'{source}{traffic} accept comment "{sanitize_comment(flow.reason)}"'
-
-
 def format_flow_rules(spec: Spec, flow: Flow) -> tuple[str, ...]:
     """Return the rules of a flow: one for each network that it is limited to, or a single one if it has none."""
-    sources = [f"{'ip6' if ':' in network else 'ip'} saddr {network} " for network in flow.networks] or [""]
-    return tuple(source + format_rule(spec, flow) for source in sources)
+    host = spec.host(flow.source) if flow.source else None
+    host_match = f"ip saddr {host.public if flow.outside else host.address} " if host else ""
+    traffic = "ip protocol 112" if flow.protocol == "vrrp" else f"{flow.protocol} dport {flow.port}"
+    rule = f'{host_match}{traffic} accept comment "{sanitize_comment(flow.reason)}"'
+    return tuple(f"{'ip6' if ':' in network else 'ip'} saddr {network} {rule}" for network in flow.networks) or (
+        rule,
+    )
 
 
 def sanitize_comment(reason: str) -> str:

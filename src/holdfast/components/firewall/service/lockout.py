@@ -60,10 +60,8 @@ class LockoutSettings:
 
 def exchange_tokens(settings: LockoutSettings, connection: socket.socket) -> list[str]:
     """Send the published tokens to a peer, and return those that it sends. Raises one of `peers.PEER_ERRORS`."""
-    peers.send(
-        connection,
-        [*settings.revoked_tokens, settings.multi_host_token] if settings.peers else settings.revoked_tokens,
-    )
+    proof_of_growth = [settings.multi_host_token] if settings.peers else []
+    peers.send(connection, [*settings.revoked_tokens, *proof_of_growth])
     return next(peers.receive(list[str], connection, ANSWER_TIMEOUT_S))
 
 
@@ -89,10 +87,8 @@ def has_successor(settings: LockoutSettings) -> bool:
         with socket.create_connection((address, settings.port), CONNECT_TIMEOUT_S) as connection:
             is_other_host = connection.getsockname()[0] != address
             # A lost host lacks some of the tokens, so it is not a successor. It locks itself out on receiving them.
-            return is_other_host and set(exchange_tokens(settings, connection)) >= {
-                settings.multi_host_token,
-                *settings.revoked_tokens,
-            }
+            expected_tokens = {settings.multi_host_token, *settings.revoked_tokens}
+            return is_other_host and set(exchange_tokens(settings, connection)) >= expected_tokens
     except peers.PEER_ERRORS:
         return False
 
