@@ -22,36 +22,45 @@ from holdfast.model.spec import NO_CACHE, Layer, Problem, Spec
 SOURCE_OPTIONS = ("build", "build_packages", "build_secrets")
 
 # Options that do not apply to a container image.
-NON_IMAGE_OPTIONS = ("build", "build_packages", "build_secrets", "packages", "php", "settings")
+NON_IMAGE_OPTIONS = (*SOURCE_OPTIONS, "packages", "php", "settings")
 
 # Variables that Holdfast sets for the application; a second value would conflict.
 RESERVED_VARIABLES = ("CACHE_URL", "DATABASE_REPLICA_URL", "DATABASE_URL", "HOST", "PORT")
 
 
-def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Return the problems in the options of an application."""
-    errors = (
-        *_check_name(layer),
-        *_check_code_source(spec, layer),
-        *_check_port(layer),
-        *_check_environment(spec, layer),
-        *_check_database(spec, layer),
-    )
-    errors += (*check_writable_paths(spec, layer), *_check_write_behind(spec, layer))
-    return (
-        *errors,
-        *_check_cache(spec, layer),
-        *_check_domains(spec, layer),
-        *_check_container_ids(spec, layer),
-        *_check_files(spec, layer),
-    )
+# The option that is wrong ("" for the whole layer), the message, and the hint.
+OptionError = tuple[str, str, str]
 
 
-def _check_name(layer: Layer) -> tuple[Problem, ...]:
-    if layer.name != "rollback":
-        return ()
-    message = "an application cannot be called rollback: holdfast release rollback is a command"
-    return (Problem(("layers", layer.name), message, "choose another name", on_key=True),)
+def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    """Yield the problems in the options of an application."""
+    yield from _check_name(spec, layer)
+    for check_options in (
+        _check_code_source,
+        _check_port,
+        _check_environment,
+        _check_database,
+        _check_cache,
+        _check_domains,
+        _check_files,
+    ):
+        for option, message, hint in check_options(spec, layer):
+            yield Problem(("layers", layer.name, *filter(None, option.split("."))), message, hint)
+    yield from check_writable_paths(spec, layer)
+    yield from _check_write_behind(spec, layer)
+
+
+def _check_name(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    """Refuse a name that is a command, or that gives the containers of two applications the same user IDs."""
+    if layer.name == "rollback":
+        message = "an application cannot be called rollback: holdfast release rollback is a command"
+        yield Problem(("layers", layer.name), message, "choose another name", on_key=True)
+    for other in spec.of_kind(layer.kind):
+        both_have_images = AppOptions.of(layer).image and AppOptions.of(other).image
+        if other.name < layer.name and both_have_images and container_id_range(other) == container_id_range(layer):
+            containers = f"the containers of layers {other.name} and {layer.name}"
+            message = f"{containers} would have the same user IDs, which are derived from their names"
+            yield Problem(("layers", layer.name), message, "choose another name", on_key=True)
 
 
 def _check_write_behind(spec: Spec, layer: Layer) -> Iterator[Problem]:
@@ -65,137 +74,90 @@ def _check_write_behind(spec: Spec, layer: Layer) -> Iterator[Problem]:
             yield Problem(("layers", folder, "write_behind"), message, hint)
 
 
-def _check_files(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     """Refuse folders that cannot be set up as configured, and folders that a second site would lack."""
     options = AppOptions.of(layer)
     shared_files = options.shared_files(spec)
     if spec.sites and set(options.files) - set(shared_files):
         hint = "add a layer of kind files, and mark no folder as local"
-        yield _problem_at(layer, "files", "only shared files follow to a second site", hint)
+        yield "files", "only shared files follow to a second site", hint
     for folder in options.local:
         if folder not in options.files:
-            yield _problem_at(layer, "local", f"{folder} is not among the folders under files", "add it to files")
+            yield "local", f"{folder} is not among the folders under files", "add it to files"
     for outer, inner in permutations(options.files, 2):
         # A PHP site could replace the inner folder with a symlink. systemd would then mount the link's target,
         # also for the unit's commands that run as root. (Other applications have no mounts below a writable folder.)
         if inner.startswith(f"{outer}/") and options.php:
             hint = f"name only {outer}, or only folders inside it"
-            yield _problem_at(
-                layer, "files", f"{inner} is inside {outer}: the folders of a PHP site cannot be nested", hint
-            )
+            yield "files", f"{inner} is inside {outer}: the folders of a PHP site cannot be nested", hint
         elif inner.startswith(f"{outer}/") and outer in shared_files:
             hint = f"name only one of them, or add local: [{outer}]"
-            yield _problem_at(layer, "files", f"{inner} is inside the shared folder {outer}", hint)
+            yield "files", f"{inner} is inside the shared folder {outer}", hint
 
 
-def _check_container_ids(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Refuse applications whose containers would get the same range of user IDs."""
-    id_range = AppOptions.of(layer).image and container_id_range(layer)
-    other_apps = [
-        other for other in spec.of_kind(layer.kind) if other.name < layer.name and AppOptions.of(other).image
-    ]
-    message = "the containers of layers {} and {} would have the same user IDs, which are derived from their names"
-    return tuple(
-        Problem(("layers", layer.name), message.format(other.name, layer.name), "choose another name", on_key=True)
-        for other in other_apps
-        if container_id_range(other) == id_range
-    )
-
-
-def _check_code_source(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
+def _check_code_source(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     options = AppOptions.of(layer)
     if options.package and source_location(layer):
-        other_key = "source" if options.source else "image"
-        return (_problem_at(layer, "package", f"both {other_key} and package are given", "give one of them"),)
-    if not source_location(layer) and not options.package:
-        hint = "source: a directory beside this file"
-        return (Problem(("layers", layer.name), "neither source nor package is given", hint),)
-    if options.image:
-        return tuple(_check_image(spec, layer))
-    if options.discard_volumes:
-        return (_problem_at(layer, "discard_volumes", "only an image has volumes", "leave this out"),)
-    if options.registry:
-        return (
-            _problem_at(
-                layer, "registry", "there is no image to fetch from it", "give image: too, or leave this out"
-            ),
-        )
-    if options.package and (key := next((option for option in SOURCE_OPTIONS if getattr(options, option)), "")):
-        return (
-            _problem_at(layer, key, "a package is installed without a build", "use this option only with source"),
-        )
-    if options.php and bool(options.package) != options.php.startswith("/"):
-        hint = (
-            f"for example /usr/share/{options.package}"
-            if options.package
-            else "for example public, or . for all of it"
-        )
-        location = "the package" if options.package else "the source"
-        return (_problem_at(layer, "php", f"{quote_input(options.php)} is not a folder in {location}", hint),)
-    if options.php and options.command:
-        return (_problem_at(layer, "php", "both php and command are given", "give one of them"),)
-    if not options.command and not options.php:
-        hint = f"for example: command: {options.package or 'python3 -m shop'}"
-        return (Problem(("layers", layer.name), "command is missing", hint),)
-    return ()
+        yield "package", f"both {'source' if options.source else 'image'} and package are given", "give one of them"
+    elif not source_location(layer) and not options.package:
+        yield "", "neither source nor package is given", "source: a directory beside this file"
+    elif options.image:
+        yield from _check_image(spec, layer)
+    elif options.discard_volumes:
+        yield "discard_volumes", "only an image has volumes", "leave this out"
+    elif options.registry:
+        yield "registry", "there is no image to fetch from it", "give image: too, or leave this out"
+    elif options.package and (key := next((option for option in SOURCE_OPTIONS if getattr(options, option)), "")):
+        yield key, "a package is installed without a build", "use this option only with source"
+    elif options.php and options.package and not options.php.startswith("/"):
+        hint = f"for example /usr/share/{options.package}"
+        yield "php", f"{quote_input(options.php)} is not a folder in the package", hint
+    elif options.php.startswith("/") and not options.package:
+        hint = "for example public, or . for all of it"
+        yield "php", f"{quote_input(options.php)} is not a folder in the source", hint
+    elif options.php and options.command:
+        yield "php", "both php and command are given", "give one of them"
+    elif not options.command and not options.php:
+        yield "", "command is missing", f"for example: command: {options.package or 'python3 -m shop'}"
 
 
-def _check_image(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_image(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     options = AppOptions.of(layer)
     if folder := next(iter(shared_folder_paths(spec, layer)), ""):
         hint = f"add local: [{folder}], and keep uploads in the database or an object storage"
-        yield _problem_at(layer, "files", f"a container cannot use the shared folder {folder}", hint)
+        yield "files", f"a container cannot use the shared folder {folder}", hint
     for key in NON_IMAGE_OPTIONS:
         if getattr(options, key):
-            yield _problem_at(layer, key, "this option does not apply to an image", "put this into its Containerfile")
+            yield key, "this option does not apply to an image", "put this into its Containerfile"
     if not options.source and re.search("[A-Z]", options.image.partition(":")[0]):
         hint = "if it is a file, add source: the directory that it is in"
-        yield _problem_at(
-            layer,
-            "image",
-            f"{quote_input(options.image)} is not a valid image name: it contains capital letters",
-            hint,
-        )
+        yield "image", f"{quote_input(options.image)} is not a valid image name: it contains capital letters", hint
 
 
-def _check_port(layer: Layer) -> tuple[Problem, ...]:
-    port = port_of(layer)
-    if port < 1024:
-        return (
-            _problem_at(
-                layer,
-                "port",
-                f"port {port} needs root, and the application runs unprivileged",
-                "choose a port above 1023",
-            ),
-        )
-    return ()
+def _check_port(_spec: Spec, layer: Layer) -> Iterator[OptionError]:
+    if (port := port_of(layer)) < 1024:
+        yield "port", f"port {port} needs root, and the application runs unprivileged", "choose a port above 1023"
 
 
-def _check_environment(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     """Refuse variables that would get two values, or make root load a library of the application."""
-    options, reserved = (
-        AppOptions.of(layer),
-        (*RESERVED_VARIABLES, *shard_layers_by_variable(spec, layer), *cache_layers_by_variable(spec, layer)),
-    )
+    options = AppOptions.of(layer)
+    reserved = (*RESERVED_VARIABLES, *shard_layers_by_variable(spec, layer), *cache_layers_by_variable(spec, layer))
     for name, text in options.environment.items():
-        path = ("layers", layer.name, "environment", name)
+        option, library_paths = f"environment.{name}", re.split("[: ]", text)
         if name in reserved:
-            yield Problem(path, f"{name} is set by the layer itself", "leave it out")
+            yield option, f"{name} is set by the layer itself", "leave it out"
         elif name == "PHP_CHILDREN" and options.php and not re.fullmatch("(0*[1-9][0-9]*)?", text):
-            yield Problem(path, "PHP_CHILDREN must be 1 or more, or PHP does not start", "leave it out")
-        elif (
-            name.startswith("LD_") and not options.image and not all(map(_is_system_library, re.split("[: ]", text)))
-        ):
-            message = (
-                f"{name} may name only files below /usr: it also affects root's commands in the application's unit"
-            )
-            yield Problem(path, message, f"put it into the command: env {name}=… PROGRAM")
+            yield option, "PHP_CHILDREN must be 1 or more, or PHP does not start", "leave it out"
+        elif name.startswith("LD_") and not options.image and not all(map(_is_system_library, library_paths)):
+            reason = "it also affects root's commands in the application's unit"
+            hint = f"put it into the command: env {name}=… PROGRAM"
+            yield option, f"{name} may name only files below /usr: {reason}", hint
     for name in options.secrets:
         if name in reserved:
-            yield _problem_at(layer, "secrets", f"{name} is set by the layer itself", "leave it out")
+            yield "secrets", f"{name} is set by the layer itself", "leave it out"
         elif name in options.environment:
-            yield _problem_at(layer, "secrets", f"{name} is already set in environment", "keep one of the two")
+            yield "secrets", f"{name} is already set in environment", "keep one of the two"
 
 
 def _is_system_library(path: str) -> bool:
@@ -203,35 +165,33 @@ def _is_system_library(path: str) -> bool:
     return ".." not in path and bool(re.fullmatch(r"/(usr|lib)/\S+|[\w.+-]+\.so[\d.]*|\d", path))
 
 
-def _check_database(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    database_names, chosen_name = (
-        [database.name for database in spec.of_kind("database")],
-        AppOptions.of(layer).database,
-    )
+def _check_database(spec: Spec, layer: Layer) -> Iterator[OptionError]:
+    database_names = [database.name for database in spec.of_kind("database")]
+    chosen_name = AppOptions.of(layer).database
     names = " or ".join(database_names)
     if chosen_name and chosen_name not in (*database_names, NO_DATABASE):
         hint = f"write {names}" if database_names else "add one under layers, or remove this"
-        yield _problem_at(layer, "database", f"there is no database {quote_input(chosen_name)}", hint)
+        yield "database", f"there is no database {quote_input(chosen_name)}", hint
     elif not chosen_name and len(database_names) > 1:
         message = f"layer {layer.name} does not say which database it uses: {names}"
-        yield Problem(("layers", layer.name), message, f"for example database: {database_names[0]}")
+        yield "", message, f"for example database: {database_names[0]}"
 
 
-def _check_cache(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_cache(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     cache_names = sorted({cache.name_in_file for cache in spec.of_kind("cache")})
     chosen_name = AppOptions.of(layer).cache
     if chosen_name and chosen_name not in (*cache_names, NO_CACHE):
         hint = f"write {' or '.join(cache_names)}" if cache_names else "add one under layers, or remove this"
-        yield _problem_at(layer, "cache", f"there is no cache {quote_input(chosen_name)}", hint)
+        yield "cache", f"there is no cache {quote_input(chosen_name)}", hint
 
 
-def _check_domains(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_domains(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     """Refuse domains and paths that do not lead to exactly one application."""
     options, others = AppOptions.of(layer), [other for other in spec.of_kind("app") if other != layer]
     if not options.domains and (others or options.path):
         reason = "several applications can only be told apart by domain" if others else "path requires a domain"
         message = f"layer {layer.name} has no domains: {reason}"
-        yield Problem(("layers", layer.name), message, f"for example domains: [{layer.name}.example.org]")
+        yield "", message, f"for example domains: [{layer.name}.example.org]"
     owner_by_route = {
         (name, AppOptions.of(other).path): other.name for other in others for name in AppOptions.of(other).domains
     }
@@ -239,8 +199,4 @@ def _check_domains(spec: Spec, layer: Layer) -> Iterator[Problem]:
         owner = owner_by_route.get((name, options.path), "")
         if owner:
             conflict = f"{name}{options.path} is already routed to layer {owner}"
-            yield _problem_at(layer, "domains", conflict, "give another name, or a path below it")
-
-
-def _problem_at(layer: Layer, key: str, message: str, hint: str) -> Problem:
-    return Problem(("layers", layer.name, key), message, hint)
+            yield "domains", conflict, "give another name, or a path below it"

@@ -139,13 +139,10 @@ def command_weaknesses(layer: Layer) -> Iterator[Finding]:
             message = f"every host runs this scheduler, so each task is started {len(layer.hosts)} times"
             yield Finding(message, f"{prefix}.workers.{name}", "add single: true")
     for name, job in options.schedule.items():
+        location = f"{prefix}.schedule.{name}.at"
         if not _CALENDAR.fullmatch(" ".join(job.at.split()) + " "):
             message = f"systemd does not understand the time {quote_input(job.at)}: the job would never run"
-            yield Finding(
-                message, f"{prefix}.schedule.{name}.at", 'write a time such as "03:00", "Mon 08:00" or "*:0/15"'
-            )
+            yield Finding(message, location, 'write a time such as "03:00", "Mon 08:00" or "*:0/15"')
         elif _NO_SUCH_DAY.search(job.at):
             message = "that month has no such day: the job would never run"
-            yield Finding(
-                message, f"{prefix}.schedule.{name}.at", 'for the last day of a month, write ~1, as in "02~1"'
-            )
+            yield Finding(message, location, 'for the last day of a month, write ~1, as in "02~1"')

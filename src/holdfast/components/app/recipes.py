@@ -31,15 +31,8 @@ def recipe(layer: Layer, read_file: FileReader) -> Recipe | None:
     options = AppOptions.of(layer)
     if options.image:
         return container_recipe(layer, read_file)
-    languages = (
-        [
-            candidate
-            for candidate in (_python_recipe(read_file), _node_recipe(read_file), _composer_recipe(read_file))
-            if candidate
-        ]
-        if options.install
-        else []
-    )
+    finders = (_python_recipe, _node_recipe, _composer_recipe) if options.install else ()
+    languages = [language for find_recipe in finders if (language := find_recipe(read_file))]
     commands, tools = options.build, [name for language in languages for name in language.packages]
     if not languages and not commands:
         return None
@@ -76,12 +69,8 @@ def _read_requirements(text: str, read_file: FileReader) -> dict[str, str]:
     contents, pending = {"requirements.txt": text}, _INCLUDE.findall(text)
     while pending:
         name = pending.pop()
-        if (
-            name not in contents
-            and not name.startswith("/")
-            and ".." not in name.split("/")
-            and (included := read_file(name))
-        ):
+        is_inside = not name.startswith("/") and ".." not in name.split("/")
+        if is_inside and name not in contents and (included := read_file(name)):
             contents[name] = included
             pending += _INCLUDE.findall(included)
     return contents
@@ -119,11 +108,10 @@ def _composer_recipe(read_file: FileReader) -> Recipe | None:
 
     A source that has vendor/ but no composer.lock is left as it is, because Composer would upgrade its packages.
     """
-    if read_file("vendor/autoload.php") and not read_file("composer.lock"):
+    is_vendored = read_file("vendor/autoload.php") and not read_file("composer.lock")
+    if is_vendored or not read_file("composer.json"):
         return None
-    return (
-        Recipe("", ("composer",), finish=(_COMPOSER,), what="composer.json") if read_file("composer.json") else None
-    )
+    return Recipe("", ("composer",), finish=(_COMPOSER,), what="composer.json")
 
 
 def interpreter_packages(command: str) -> tuple[str, ...]:

@@ -11,6 +11,7 @@ from holdfast.components.app.written import PAGE_CACHE, written_folders
 from holdfast.model import htaccess
 from holdfast.model.fields import quote_input
 from holdfast.model.finding import Finding
+from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.tree import Tree
 
@@ -52,8 +53,7 @@ def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
         *find_obsolete_code(scripts),
         *_find_old_paths(layer, scripts, config_files),
         *(problem for name, text in config_files.items() for problem in _check_directives(spec, layer, name, text)),
-        *_check_sessions(spec, layer, scripts),
-        *_check_mail(spec, layer, scripts),
+        *_check_sessions_and_mail(spec, layer, scripts),
     )
     yield from _group_findings(options.source, problems)
     yield from _find_site_copies(layer, tree.names)
@@ -67,9 +67,9 @@ def _group_findings(source: str, problems: Iterable[SourceProblem]) -> Iterator[
 
     Each plugin or library gets its own finding, and all remaining files share one.
     """
-    groups: dict[tuple[str, ...], list[SourceProblem]] = {}
-    for problem in problems:
-        groups.setdefault((*_THIRD_PARTY_FOLDER.findall(problem[0])[:1], problem[2]), []).append(problem)
+    groups = group_by_key(
+        ((*_THIRD_PARTY_FOLDER.findall(problem[0])[:1], problem[2]), problem) for problem in problems
+    )
     for (name, line, message, problem_remedy), *duplicates in groups.values():
         plugin = re.match(r"(?:.*/)?wp-content/(?:plugins|themes)/([^/]+)/", name)
         remedy = (
@@ -129,12 +129,8 @@ def _check_directives(spec: Spec, layer: Layer, name: str, text: str) -> Iterato
         return
     for setting in htaccess.parse_php_settings(text):
         if setting.name in htaccess.MANAGED_SETTINGS:
-            yield (
-                name,
-                setting.line_number,
-                f"{setting.name} is ignored: the cluster takes care of that",
-                "remove the line",
-            )
+            message = f"{setting.name} is ignored: the cluster takes care of that"
+            yield name, setting.line_number, message, "remove the line"
         elif setting.is_conditional:
             yield name, setting.line_number, f"{setting.name} is ignored inside a section", "move the line out of it"
         elif setting.name == "upload_max_filesize" and 0 < _parse_size(limit) < _parse_size(setting.value):
@@ -147,29 +143,22 @@ def _parse_size(size: str) -> int:
     return int(match[1]) * _UNITS[match[2]] if match else 0
 
 
-def _first_call(scripts: Mapping[str, str], function: str) -> Iterator[tuple[str, int]]:
-    """Yield the file and line of the first call of a function, if there is one."""
+def _find_first_call(scripts: Mapping[str, str], function: str) -> tuple[str, int] | None:
+    """Return the file and line of the first call of a function, or None if there is none."""
     for name, text in scripts.items():
         if call := next(find_calls(text, function), None):
-            yield name, line_at(text, call.start())
-            return
+            return name, line_at(text, call.start())
+    return None
 
 
-def _check_sessions(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[SourceProblem]:
-    if remedy := session_remedy(spec, layer):
-        yield from ((*location, LOCAL_SESSIONS, remedy) for location in _first_call(scripts, "session_start"))
-
-
-def _check_mail(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[SourceProblem]:
+def _check_sessions_and_mail(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[SourceProblem]:
+    if (remedy := session_remedy(spec, layer)) and (location := _find_first_call(scripts, "session_start")):
+        yield *location, LOCAL_SESSIONS, remedy
     if not spec.mail and AppOptions.of(layer).mail == "send":
         remedy = "name your mail service in the cluster file: mail: {server, user, password, sender}"
-        wordpress = ((name, 1) for name in scripts if posixpath.basename(name) == "wp-config.php")
-        if location := next(_first_call(scripts, "mail"), None) or next(wordpress, None):
-            yield (
-                *location,
-                "the site sends mail, such as password resets, but no mail service is configured",
-                remedy,
-            )
+        wordpress_configs = ((name, 1) for name in scripts if posixpath.basename(name) == "wp-config.php")
+        if location := _find_first_call(scripts, "mail") or next(wordpress_configs, None):
+            yield *location, "the site sends mail, such as password resets, but no mail service is configured", remedy
 
 
 def is_site_backup(name: str) -> bool:

@@ -1,6 +1,7 @@
 """The systemd units and wrapper scripts that run an application's programs."""
 
 import shlex
+from functools import partial
 
 from holdfast.components.app.containers import (
     IMAGE_CHECK_UNIT,
@@ -169,20 +170,15 @@ def _mount_program(layer: Layer) -> str:
 def mount_program_parts(context: Context) -> tuple[File, ...]:
     """Return the program that bind-mounts the application's folders below `SAFE_MOUNT_ROOT`, if it has any."""
     layer, safe_paths = context.layer, _safe_mount_paths(context)
-    template_vars = {"name": app_name(layer), "pinned": f"{SAFE_MOUNT_ROOT}/{app_name(layer)}"}
+    render_script = partial(render, __package__, name=app_name(layer), pinned=f"{SAFE_MOUNT_ROOT}/{app_name(layer)}")
     if AppOptions.of(layer).image:
-        volume_vars = {
-            "own": app_data_dir(layer),
-            "view": nosymfollow_mount(layer),
-            "folders": local_data_folders(context.spec, layer),
-        }
-        return (
-            File(
-                _mount_program(layer), render(__package__, "volume.sh.j2", **template_vars, **volume_vars), mode=0o755
-            ),
-        )
-    text = render(__package__, "mounts.sh.j2", pins=safe_paths, scratch=scratch_folders(layer), **template_vars)
-    return (File(_mount_program(layer), text, mode=0o755),) if safe_paths else ()
+        folders = local_data_folders(context.spec, layer)
+        text = render_script("volume.sh.j2", own=app_data_dir(layer), view=nosymfollow_mount(layer), folders=folders)
+    elif safe_paths:
+        text = render_script("mounts.sh.j2", pins=safe_paths, scratch=scratch_folders(layer))
+    else:
+        return ()
+    return (File(_mount_program(layer), text, mode=0o755),)
 
 
 def quote_for_systemd(command: str) -> str:

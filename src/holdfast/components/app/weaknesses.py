@@ -61,23 +61,29 @@ _SYSTEM_SETTINGS = re.compile(
 _DATABASE_LOGIN = ("DB_HOST", "DB_NAME", "DB_PASSWORD", "DB_PORT", "DB_SSL_CA", "DB_USER")
 
 
-def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Return the weaknesses of an application's commands, variables, folders and placement."""
-    file_findings = (
-        *_check_backup(spec, layer),
-        *_check_sharing(spec, layer),
-        *_check_folder_names(layer),
+# The option that has a weakness, the harm, and the remedy.
+OptionWeakness = tuple[str, str, str]
+
+
+def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
+    """Yield the weaknesses of an application's commands, variables, folders and placement."""
+    yield from command_weaknesses(layer)
+    option_weaknesses = (
+        *_check_environment(spec, layer),
+        *_check_files(spec, layer),
         *_check_settings(layer),
-        *_check_php(spec, layer),
-    )
-    runtime_findings = (*command_weaknesses(layer), *_check_environment(spec, layer))
-    return (
-        *runtime_findings,
-        *file_findings,
-        *_check_redundancy(spec, layer),
         *_check_image_tag(layer),
-        *_check_restore_queries(spec),
     )
+    options, location = AppOptions.of(layer), f"layers.{layer.name}"
+    for option, harm, remedy in option_weaknesses:
+        yield Finding(harm, f"{location}.{option}", remedy)
+    if options.mail == "catch":
+        yield Finding("its mail never leaves the host", f"{location}.mail", "remove it to go live", Severity.LOW)
+    # WordPress keeps logins in cookies. An application with a source is recognised by its files instead.
+    if options.php and options.package not in ("", "wordpress") and (remedy := session_remedy(spec, layer)):
+        yield Finding(LOCAL_SESSIONS, location, remedy)
+    yield from _check_redundancy(spec, layer)
+    yield from _check_restore_queries(spec)
 
 
 def is_for_development(name: str, text: str) -> bool:
@@ -107,127 +113,98 @@ def outage(context: Context, loss: Loss) -> Outage:
     options = AppOptions.of(context.layer)
     if not loss.surviving_hosts:
         return Outage(UNTIL_REPAIRED, "no application answers")
-    if len(loss.surviving_hosts) < len(context.peers) and len(options.shared_files(context.spec)) < len(
-        options.files
-    ):
+    has_local_files = len(options.shared_files(context.spec)) < len(options.files)
+    if has_local_files and len(loss.surviving_hosts) < len(context.peers):
         return Outage(
             UNTIL_REPAIRED, "files that are not shared are missing", "files in no backup yet", Impact.UPLOADS
         )
     return NO_OUTAGE
 
 
-def _check_image_tag(layer: Layer) -> tuple[Finding, ...]:
+def _check_image_tag(layer: Layer) -> Iterator[OptionWeakness]:
     """Report an image without a version: an image is pulled only once for each name."""
     options = AppOptions.of(layer)
     name, _, version = options.image.rpartition("/")[2].partition(":")
-    if options.source or not name or "@" in name or version not in ("", "latest"):
-        return ()
-    message = f"{quote_input(options.image)} has no version tag: it is fetched once, and a newer one is never noticed"
-    return (Finding(message, f"layers.{layer.name}.image", "give each release a version of its own"),)
+    if name and not options.source and "@" not in name and version in ("", "latest"):
+        harm = (
+            f"{quote_input(options.image)} has no version tag: it is fetched once, and a newer one is never noticed"
+        )
+        yield "image", harm, "give each release a version of its own"
 
 
-def _check_environment(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    options, prefix = AppOptions.of(layer), f"layers.{layer.name}"
+def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
+    options = AppOptions.of(layer)
     mistakes = (*_VARIABLE_MISTAKES, *_MULTI_HOST_MISTAKES) if len(layer.hosts) > 1 else _VARIABLE_MISTAKES
     for name, text in options.environment.items():
         for pattern, harm, remedy in mistakes:
             if re.fullmatch(pattern, f"{name}={text}", re.IGNORECASE):
-                yield Finding(harm, f"{prefix}.environment.{name}", remedy)
+                yield f"environment.{name}", harm, remedy
     for name in filter(_PROVIDER_SECRET.fullmatch, options.secrets):
-        message = f"this generates a random {name}, which your provider will not accept"
-        yield Finding(
-            message, f"{prefix}.secrets", f"remove it, and run holdfast secret set {name} --app {layer.name}"
-        )
-    if options.mail == "catch":
-        yield Finding("its mail never leaves the host", f"{prefix}.mail", "remove it to go live", Severity.LOW)
+        harm = f"this generates a random {name}, which your provider will not accept"
+        yield "secrets", harm, f"remove it, and run holdfast secret set {name} --app {layer.name}"
     if spec.of_kind("database") and options.database != NO_DATABASE:
         for option, names in (("environment", options.environment), ("secrets", options.secrets)):
             if overridden_names := ", ".join(name for name in _DATABASE_LOGIN if name in names):
-                message = (
-                    f"this replaces the cluster's {overridden_names}: the application may not reach its database"
-                )
-                yield Finding(
-                    message,
-                    f"{prefix}.{option}",
-                    f"remove {overridden_names}; for a database elsewhere, add database: none",
-                )
+                harm = f"this replaces the cluster's {overridden_names}: the application may not reach its database"
+                yield option, harm, f"remove {overridden_names}; for a database elsewhere, add database: none"
 
 
-def _check_folder_names(layer: Layer) -> Iterator[Finding]:
-    for name in AppOptions.of(layer).files:
-        if re.search(r"\.(db|sqlite3?|env|json|log|php|ya?ml)$", name):
-            message = f"{name} looks like a file, but would be created as a folder"
-            yield Finding(message, f"layers.{layer.name}.files", "name folders only; keep data in the database")
-
-
-def _check_settings(layer: Layer) -> Iterator[Finding]:
-    """Report files that configure something other than the application, or are this computer's system files."""
-    options, prefix = AppOptions.of(layer), f"layers.{layer.name}.settings"
-    for path, local_file in options.settings.items():
-        if _SYSTEM_SETTINGS.fullmatch(path.split("/")[2]):
-            message = f"{path} configures the server itself: it can lock you out, or give away root"
-            yield Finding(message, prefix, "name only the application's own files, below /etc/NAME")
-        if is_system_path(local_file):
-            yield Finding(
-                f"this computer's {local_file} goes to the servers", prefix, "name a file beside the cluster file"
-            )
-
-
-def _check_php(spec: Spec, layer: Layer) -> Iterator[Finding]:
+def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     options = AppOptions.of(layer)
-    for folder in options.files:
-        if folder != "." and f"{options.php}/".startswith(f"{folder}/"):
-            message = f"the whole site is in {folder}, and no PHP file may run in a folder under files"
-            yield Finding(message, f"layers.{layer.name}.files", f"name only folders such as {options.php}/uploads")
-    # WordPress keeps logins in cookies. An application with a source is recognised by its files instead.
-    if options.php and options.package not in ("", "wordpress") and (remedy := session_remedy(spec, layer)):
-        yield Finding(LOCAL_SESSIONS, f"layers.{layer.name}", remedy)
-
-
-def _check_backup(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    if not AppOptions.of(layer).files or spec.of_kind("backup"):
-        return ()
-    return (Finding("these files have no backup", f"layers.{layer.name}.files", "add backup: {} under layers"),)
-
-
-def _check_sharing(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    options = AppOptions.of(layer)
+    if options.files and not spec.of_kind("backup"):
+        yield "files", "these files have no backup", "add backup: {} under layers"
     folders = ", ".join(folder for folder in options.files if folder not in (*options.local, "."))
-    if not folders or len(layer.hosts) < 2 or spec.of_kind("files"):
-        return ()
-    message = f"files that one host writes to {folders} are missing on the others"
+    if folders and len(layer.hosts) > 1 and not spec.of_kind("files"):
+        harm = f"files that one host writes to {folders} are missing on the others"
+        yield "files", harm, f"{_sharing_remedy(spec, options)}; or if that is intended, local: [{folders}]"
+    for folder in options.files:
+        if re.search(r"\.(db|sqlite3?|env|json|log|php|ya?ml)$", folder):
+            harm = f"{folder} looks like a file, but would be created as a folder"
+            yield "files", harm, "name folders only; keep data in the database"
+        if folder != "." and f"{options.php}/".startswith(f"{folder}/"):
+            harm = f"the whole site is in {folder}, and no PHP file may run in a folder under files"
+            yield "files", harm, f"name only folders such as {options.php}/uploads"
+
+
+def _sharing_remedy(spec: Spec, options: AppOptions) -> str:
+    if options.image:
+        return "keep a container's uploads in the database or an object storage"
     three_hosts = spec.spread_over_zones((), (host.name for host in spec.hosts), 3)
     hosts = f", hosts: [{', '.join(three_hosts)}]" if len(spec.hosts) > len(three_hosts) else ""
     first_step = "a third host, and " if len(three_hosts) < 3 else ""
-    sharing_remedy = f"add {first_step}uploads: {{kind: files{hosts}}} under layers"
-    if options.image:
-        sharing_remedy = "keep a container's uploads in the database or an object storage"
-    remedy = f"{sharing_remedy}; or if that is intended, local: [{folders}]"
-    return (Finding(message, f"layers.{layer.name}.files", remedy),)
+    return f"add {first_step}uploads: {{kind: files{hosts}}} under layers"
 
 
-def _check_restore_queries(spec: Spec) -> tuple[Finding, ...]:
+def _check_settings(layer: Layer) -> Iterator[OptionWeakness]:
+    """Report files that configure something other than the application, or are this computer's system files."""
+    for path, local_file in AppOptions.of(layer).settings.items():
+        if _SYSTEM_SETTINGS.fullmatch(path.split("/")[2]):
+            harm = f"{path} configures the server itself: it can lock you out, or give away root"
+            yield "settings", harm, "name only the application's own files, below /etc/NAME"
+        if is_system_path(local_file):
+            yield (
+                "settings",
+                f"this computer's {local_file} goes to the servers",
+                "name a file beside the cluster file",
+            )
+
+
+def _check_restore_queries(spec: Spec) -> Iterator[Finding]:
     """Report restore-test queries for a database that no application has: the test would skip them."""
     database_names = sorted(map(database_account, spec.of_kind("app")))
-    return tuple(
-        Finding(
-            f"no application has a database called {quote_input(name)}: the restore test may never run this query",
-            f"layers.{layer.name}.check",
-            f"write one of {', '.join(database_names)}",
-        )
-        for layer in spec.of_kind("backup")
-        for name in BackupOptions.of(layer).check
-        if name not in database_names
-    )
+    for layer in spec.of_kind("backup"):
+        for name in BackupOptions.of(layer).check:
+            if name not in database_names:
+                cause = f"no application has a database called {quote_input(name)}"
+                message = f"{cause}: the restore test may never run this query"
+                yield Finding(message, f"layers.{layer.name}.check", f"write one of {', '.join(database_names)}")
 
 
-def _check_redundancy(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    hosts = layer.hosts
+def _check_redundancy(spec: Spec, layer: Layer) -> Iterator[Finding]:
+    hosts, zones = layer.hosts, {spec.host(name).zone for name in layer.hosts}
     if len(hosts) == 1:
         subject = f"application {layer.name}" if len(spec.of_kind(layer.kind)) > 1 else "the application"
-        return (Finding(f"one host runs {subject}: losing it stops the application", hosts[0], "add a second host"),)
-    zones = {spec.host(name).zone for name in hosts}
-    if hosts and len(zones) == 1:
+        yield Finding(f"one host runs {subject}: losing it stops the application", hosts[0], "add a second host")
+    elif len(zones) == 1:
         message = f"all application hosts share zone {zones.pop()}: losing it stops the application"
-        return (Finding(message, ", ".join(hosts), "put one of them into another zone"),)
-    return ()
+        yield Finding(message, ", ".join(hosts), "put one of them into another zone")

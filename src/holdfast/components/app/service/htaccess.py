@@ -113,10 +113,8 @@ def main(root: Path, conf: str, output: Path, writable_folders: Collection[str])
         )
     if matching_texts := {folder: text for folder, text in texts.items() if HTTPS.search(text)}:
         directive_list = commands.output((APACHE, "-e", "error", "-f", conf, "-L"), TIMEOUT_S)
-        known_directives, accepted_conf = (
-            set(re.findall(r"(?m)^[^\s>]+", directive_list.lower())),
-            VISITOR_HTTPS_RULES,
-        )
+        known_directives = set(re.findall(r"(?m)^[^\s>]+", directive_list.lower()))
+        accepted_conf = VISITOR_HTTPS_RULES
         for folder, text in matching_texts.items():
             candidate = accepted_conf + to_directory_section(folder, text, known_directives)
             _write(output / "htaccess.conf", candidate)
