@@ -8,6 +8,7 @@ import pytest
 
 from holdfast.components.galera.service import standby
 from holdfast.components.galera.service.binlog_files import clip_to_takeover, read_takeover
+from holdfast.components.galera.service.catalog import LocalBinlog
 from holdfast.components.galera.service.standby import Heartbeat, Lineage, Step
 from holdfast.model.site_state import Report, Term
 
@@ -84,17 +85,18 @@ def test_histories_are_never_mixed_when_a_site_is_given_up(lost: tuple[bool, boo
 
 
 def test_a_restore_cannot_reach_across_the_other_sites_term() -> None:
-    files = [{"name": "1", "after": 0, "upto": 5}, {"name": "2", "after": 5, "upto": 20}]
-    assert clip_to_takeover(0, iter(files)) == files
-    assert clip_to_takeover(9, iter(files)) == [{"name": "2-9", "after": 9, "upto": 20}]
+    files = [LocalBinlog("", "1", 0, 5, 0), LocalBinlog("", "2", 5, 20, 0)]
+    assert clip_to_takeover(0, files) == files
+    assert clip_to_takeover(9, files) == [LocalBinlog("", "2-9", 9, 20, 0)]
 
 
 def test_the_gap_outlasts_the_other_site_but_not_the_binlog(tmp_path: Path) -> None:
     note = tmp_path / "opened"
-    assert read_takeover(note, [{"made": 1}]) == 0
+    earlier = LocalBinlog("", "1", 0, 5, created_at=1)
+    assert read_takeover(note, [earlier]) == 0
     note.write_text("9")
-    later = {"made": note.stat().st_mtime + 1}
-    assert read_takeover(note, [{"made": 1}, later]) == 9
+    later = LocalBinlog("", "2", 5, 20, created_at=int(note.stat().st_mtime) + 1)
+    assert read_takeover(note, [earlier, later]) == 9
     assert read_takeover(note, [later]) == 0
 
 

@@ -49,16 +49,16 @@ def find_store_terms(context: Context) -> StoreTerms | None:
 
 def archive_units(context: Context) -> Iterable[Part]:
     """Yield the units that archive the binlog, make backups and run restore tests."""
-    for unit, subcommand in ((ARCHIVE_UNIT, "upkeep"), (BACKUP_UNIT, "due"), (RESTORE_TEST_UNIT, "prove")):
-        program = (
-            tool_argv("restore_test", "weekly") if unit == RESTORE_TEST_UNIT else tool_argv("archive", subcommand)
-        )
-        yield File(f"{UNITS}/{unit}", render(__package__, "archive.service.j2", program=program, verb=subcommand))
+    for unit, verb, program in (
+        (ARCHIVE_UNIT, "upkeep", tool_argv("archive", "upkeep")),
+        (BACKUP_UNIT, "due", tool_argv("archive", "due")),
+        (RESTORE_TEST_UNIT, "prove", tool_argv("restore_test", "weekly")),
+    ):
+        yield File(f"{UNITS}/{unit}", render(__package__, "archive.service.j2", program=program, verb=verb))
     schedule = BackupOptions.of(context.spec.of_kind("backup")[0]).schedule
     calendar = restore_test_calendar(schedule, [peer.name for peer in context.peers], context.host.name)
-    for timer in (ARCHIVE_TIMER, RESTORE_TEST_TIMER):
-        text = render(__package__, "archive.timer.j2", when=calendar if timer == RESTORE_TEST_TIMER else "")
-        yield from running_unit(timer, text)
+    yield from running_unit(ARCHIVE_TIMER, render(__package__, "archive.timer.j2", when=""))
+    yield from running_unit(RESTORE_TEST_TIMER, render(__package__, "archive.timer.j2", when=calendar))
 
 
 def seed_parts(context: Context) -> Iterable[Part]:
@@ -163,8 +163,6 @@ def open_copy(
 
 def dump(context: Context, database: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
     """Return the command that dumps one database from the backups."""
-    return (
-        tool_argv("dump", *target, name)
-        if database == context.member.component and find_store_terms(context)
-        else None
-    )
+    if database != context.member.component or not find_store_terms(context):
+        return None
+    return tool_argv("dump", *target, name)

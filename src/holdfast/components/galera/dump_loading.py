@@ -74,7 +74,7 @@ def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, i
     existing = yield from _list_names("TABLE", database)
     row_counts: dict[str, int | None] = {}
     for table in tables:
-        query = f"SELECT count(*) FROM {_quote_name(database)}.{_quote_name(table)}"  # noqa: S608 (names are quoted)
+        query = f"SELECT count(*) FROM {_quote_name(database, table)}"  # noqa: S608 (names are quoted)
         rows = (yield _make_query(query)) if table in existing else ()
         row_counts[table] = rows[0][0] if isinstance(rows, tuple) and rows else None
     return row_counts
@@ -144,16 +144,13 @@ def _swap_in_tables(
 
 def _rename_clauses(source: str, target: str) -> SqlScript[tuple[str, ...]]:
     tables = yield from _list_names("TABLE", source)
-    return tuple(
-        f"{_quote_name(source)}.{_quote_name(table)} TO {_quote_name(target)}.{_quote_name(table)}"
-        for table in tables
-    )
+    return tuple(f"{_quote_name(source, table)} TO {_quote_name(target, table)}" for table in tables)
 
 
 def _drop_all(database: str, *kinds: str) -> SqlScript[None]:
     for kind in kinds:
         for name in (yield from _list_names(kind, database)):
-            yield _make_query(f"DROP {kind} {_quote_name(database)}.{_quote_name(name)}")
+            yield _make_query(f"DROP {kind} {_quote_name(database, name)}")
 
 
 def _list_names(kind: str, database: str) -> SqlScript[tuple[str, ...]]:
@@ -165,8 +162,9 @@ def _make_query(text: str) -> Query:
     return Query(text.encode())
 
 
-def _quote_name(identifier: str) -> str:
-    return "`" + identifier.replace("`", "``") + "`"
+def _quote_name(*names: str) -> str:
+    """Return the quoted name of a database, or of an object in a database."""
+    return ".".join("`" + name.replace("`", "``") + "`" for name in names)
 
 
 DUMPS = Dumps(

@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 
 from holdfast.components.galera.dump_end import EndCheck
@@ -168,7 +168,7 @@ class DumpTranslator:
             self.contents.add_rows(matched_name(match), count_insert_rows(text) if self._count_rows else 0)
             return self._edit_insert(match, self._edit) if self._edit else text
         verb, object_type = classify_statement(text)
-        if verb in ("USE", "CREATE", "DROP") and (verb == "USE" or object_type in ("DATABASE", "SCHEMA")):
+        if verb == "USE" or (verb in ("CREATE", "DROP") and object_type in ("DATABASE", "SCHEMA")):
             self._select_database(statement)
             return b""
         if verb in _SESSION_VERBS or (verb, object_type) in (("START", "TRANSACTION"), ("ALTER", "DATABASE")):
@@ -235,22 +235,21 @@ class DumpTranslator:
         name = matched_name(match)
         self.contents.add_rows(name, 0)
         self._collations.update(map(_decode, _TABLE_COLLATION.findall(_STRING.sub(b"", text))))
-        head, text = text[: match.end()], _TABLE_OPTIONS.sub(self._make_option_rewriter(name), text[match.end() :])
+        head = text[: match.end()]
+        text = _TABLE_OPTIONS.sub(partial(self._rewrite_option, name), text[match.end() :])
         self._first_key_columns[name], self._columns[name] = set(), {}
         for column, column_type, width in _COLUMN.findall(_STRING.sub(b"", text)):
             self._columns[name].setdefault(column, partial(_fits_column, column_type.lower(), width))
         text = self._primary_key_clause(name, text) + text
         return head + self._auto_increment_key_clause(name, text, b"KEY") + text
 
-    def _make_option_rewriter(self, table: str) -> Callable[[re.Match[bytes]], bytes]:
-        def rewrite_option(match: re.Match[bytes]) -> bytes:
-            if match["kept"]:
-                return match[0]
-            if match["engine"] and match["engine"].lower() != b"innodb":
-                self.contents.record_change("became InnoDB, the only engine that is replicated", table)
-            return b"ENGINE=InnoDB" if match["engine"] else b""
-
-        return rewrite_option
+    def _rewrite_option(self, table: str, match: re.Match[bytes]) -> bytes:
+        """Return the replacement for a match of `_TABLE_OPTIONS`: every engine becomes InnoDB, other options go."""
+        if match["kept"]:
+            return match[0]
+        if match["engine"] and match["engine"].lower() != b"innodb":
+            self.contents.record_change("became InnoDB, the only engine that is replicated", table)
+        return b"ENGINE=InnoDB" if match["engine"] else b""
 
     def _primary_key_clause(self, table: str, columns: bytes) -> bytes:
         """Return a primary key clause for a new table without one. Some dumps add the key only after the rows."""
@@ -264,14 +263,10 @@ class DumpTranslator:
 
     def _auto_increment_key_clause(self, table: str, clauses: bytes, verb: bytes) -> bytes:
         """Return the key that InnoDB needs for an AUTO_INCREMENT column, if the table has none yet."""
-        without_strings, first_key_columns = (
-            _STRING.sub(b"", clauses),
-            self._first_key_columns.setdefault(table, set()),
-        )
-        first_key_columns.update(
-            column.lower()
-            for column in (*_FIRST_KEY_COLUMN.findall(without_strings), *_INLINE_KEY_COLUMN.findall(without_strings))
-        )
+        without_strings = _STRING.sub(b"", clauses)
+        first_key_columns = self._first_key_columns.setdefault(table, set())
+        for pattern in (_FIRST_KEY_COLUMN, _INLINE_KEY_COLUMN):
+            first_key_columns.update(column.lower() for column in pattern.findall(without_strings))
         if not (match := _AUTO_INCREMENT_COLUMN.search(without_strings)) or match[1].lower() in first_key_columns:
             return b""
         first_key_columns.add(match[1].lower())

@@ -17,57 +17,35 @@ _BOOLEANS = {"on": "ON", "true": "ON", "1": "ON", "off": "OFF", "false": "OFF", 
 # The same text goes into option files and SQL, which treat these characters differently.
 _UNSAFE = re.compile(r"[\x00-\x1f\x7f'\\]")
 
-# Why Holdfast manages a variable itself, and the hint for a user who sets it.
-_ADDRESSES = ("members and routers use it to find each other", "remove it")
-_FILES = ("the programs that start the server rely on this path", "remove it")
-_FIXED_AT_FIRST_START = ("it is fixed at the first start, for all members", "remove it")
-_CERTIFICATES = ("the cluster's own certificates are used", "remove it")
-_DURABILITY = ("no commit may be lost when all servers lose their power", "remove it")
-_REPLICATION = ("replication depends on it", "remove it")
-_BINLOG = ("point-in-time recovery depends on the binlog settings", "remove it")
-_MEMORY = ("it has an option of its own", "give the size as buffer_pool, beside parameters")
-_LOGIN = ("it would disable authentication, or block all logins", "remove it")
+# The variables that Holdfast manages itself, as patterns of their names, by the reason that a user is given.
 _MANAGED_VARIABLES = {
-    "auto_increment_increment": _REPLICATION,
-    "auto_increment_offset": _REPLICATION,
-    "basedir": _FILES,
-    "bind_address": _ADDRESSES,
-    "binlog_alter_two_phase": _BINLOG,
-    "binlog_checksum": _BINLOG,
-    "binlog_format": _REPLICATION,
-    "datadir": _FILES,
-    "default_storage_engine": _REPLICATION,
-    "encrypt_binlog": _BINLOG,
-    "enforce_storage_engine": _REPLICATION,
-    "extra_port": _ADDRESSES,
-    "gtid_domain_id": _BINLOG,
-    "init_file": _BINLOG,
-    "innodb_autoinc_lock_mode": _REPLICATION,
-    "innodb_buffer_pool_size": _MEMORY,
-    "innodb_data_file_path": _FIXED_AT_FIRST_START,
-    "innodb_data_home_dir": _FILES,
-    "innodb_doublewrite": _DURABILITY,
-    "innodb_flush_log_at_trx_commit": _DURABILITY,
-    "innodb_force_recovery": _DURABILITY,
-    "log_bin_compress": ("point-in-time recovery reads the binlog", "remove it: backups compress it"),
-    "innodb_log_group_home_dir": _FILES,
-    "innodb_page_size": _FIXED_AT_FIRST_START,
-    "innodb_read_only": _REPLICATION,
-    "innodb_undo_directory": _FILES,
-    "log_error": _FILES,
-    "log_slave_updates": _BINLOG,
-    "lower_case_table_names": _FIXED_AT_FIRST_START,
-    "pid_file": _FILES,
-    "port": _ADDRESSES,
-    "read_only": _REPLICATION,
-    "require_secure_transport": _CERTIFICATES,
-    "server_id": _BINLOG,
-    "skip_grant_tables": _LOGIN,
-    "skip_name_resolve": _ADDRESSES,
-    "skip_networking": _LOGIN,
-    "socket": _FILES,
-    "sync_binlog": _DURABILITY,
-    "transaction_read_only": _REPLICATION,
+    "members and routers use it to find each other": "bind_address|extra_port|port|skip_name_resolve",
+    "the programs that start the server rely on this path": (
+        "basedir|datadir|innodb_data_home_dir|innodb_log_group_home_dir|innodb_undo_directory|log_error|pid_file"
+        "|socket"
+    ),
+    "it is fixed at the first start, for all members": (
+        "innodb_data_file_path|innodb_page_size|lower_case_table_names"
+    ),
+    "the cluster's own certificates are used": "require_secure_transport|ssl_.*",
+    "no commit may be lost when all servers lose their power": (
+        "innodb_doublewrite|innodb_flush_log_at_trx_commit|innodb_force_recovery|sync_binlog"
+    ),
+    "replication depends on it": (
+        "auto_increment_increment|auto_increment_offset|binlog_format|default_storage_engine|enforce_storage_engine"
+        "|innodb_autoinc_lock_mode|innodb_read_only|read_only|transaction_read_only|wsrep_.*"
+    ),
+    "point-in-time recovery depends on the binlog settings": (
+        "binlog_alter_two_phase|binlog_checksum|encrypt_binlog|gtid_domain_id|init_file|log_slave_updates|server_id"
+    ),
+    "point-in-time recovery reads the binlog": "log_bin_compress",
+    "it has an option of its own": "innodb_buffer_pool_size",
+    "it would disable authentication, or block all logins": "skip_grant_tables|skip_networking",
+}
+# The hints for managed variables that need more than "remove it".
+_HINTS = {
+    "innodb_buffer_pool_size": "give the size as buffer_pool, beside parameters",
+    "log_bin_compress": "remove it: backups compress it",
 }
 # Galera's own variables that users may set: neither failover nor the other members depend on them.
 _ALLOWED_WSREP_VARIABLES = {
@@ -102,10 +80,8 @@ class Parameter:
 @cache
 def load_catalogue() -> Mapping[str, Parameter]:
     """Return every MariaDB variable that an option file can set, by name."""
-    return {
-        parameter.name: parameter
-        for parameter in (_parse_entry(*line.split(" ", 3)) for line in read_table(__package__, "settings"))
-    }
+    parameters = (_parse_entry(*line.split(" ", 3)) for line in read_table(__package__, "settings"))
+    return {parameter.name: parameter for parameter in parameters}
 
 
 def _parse_entry(name: str, kind: str, takes_effect: str, constraints: str = "") -> Parameter:
@@ -124,19 +100,12 @@ def validate_parameter(name: str, value: Scalar) -> ParameterProblem | None:
     """Return the error if MariaDB would refuse a parameter or Holdfast manages it, otherwise None."""
     parameter = load_catalogue().get(normalize_name(name))
     if parameter is None:
-        return ParameterProblem(
-            f"MariaDB 11.8 has no configurable variable {name[:60]!r}",
-            suggest_spelling(name, load_catalogue()),
-            on_key=True,
-        )
-    if parameter.name.startswith("wsrep_") and parameter.name not in _ALLOWED_WSREP_VARIABLES:
-        reason, hint = _REPLICATION
-    elif parameter.name.startswith("ssl_"):
-        reason, hint = _CERTIFICATES
-    else:
-        reason, hint = _MANAGED_VARIABLES.get(parameter.name, ("", ""))
-    if reason:
-        return ParameterProblem(f"{parameter.name} is set by Holdfast: {reason}", hint, on_key=True)
+        message = f"MariaDB 11.8 has no configurable variable {name[:60]!r}"
+        return ParameterProblem(message, suggest_spelling(name, load_catalogue()), on_key=True)
+    for reason, pattern in _MANAGED_VARIABLES.items():
+        if re.fullmatch(pattern, parameter.name) and parameter.name not in _ALLOWED_WSREP_VARIABLES:
+            hint = _HINTS.get(parameter.name, "remove it")
+            return ParameterProblem(f"{parameter.name} is set by Holdfast: {reason}", hint, on_key=True)
     return None if format_value(name, value) is not None else _describe_invalid_value(parameter, str(value))
 
 

@@ -65,12 +65,8 @@ def restore(
     # (``former``): after a power cut it may have the last commit, although it reports no position yet.
     archiving_hosts, job = {last_host, job.get("former")}, job | {"former": last_host}
     stop_order = sorted(contexts, key=lambda context: (context is not restorer, context.host.name == last_host))
-    hold_tasks = (
-        _hold_task(
-            context, restorer, job | {"former": context.host.name} if context.host.name in archiving_hosts else job
-        )
-        for context in stop_order
-    )
+    jobs_by_host = {host: job | {"former": host} for host in archiving_hosts}
+    hold_tasks = (_hold_task(context, restorer, jobs_by_host.get(context.host.name, job)) for context in stop_order)
     return (_prepare_task(restorer, job), *hold_tasks, _finish_task(restorer, job, contexts))
 
 

@@ -43,20 +43,19 @@ def account_statements(name: str, *passwords: str) -> tuple[str, ...]:
     authentication = "IDENTIFIED VIA " + " OR ".join(
         f"mysql_native_password USING {quoted(hash_password(password))}" for password in passwords
     )
-    # See `import_account.py`.
-    importer_statements = (
-        f"CREATE USER IF NOT EXISTS {importer} IDENTIFIED VIA mysql_native_password USING 'invalid' ACCOUNT LOCK",
-        f"GRANT ALL PRIVILEGES ON `{grant_patterns(name)[1]}`.* TO {importer}",
-    )
+    if name == REPLICATION_ACCOUNT:
+        extra_statements = [f"GRANT {REPLICATION_PRIVILEGES} ON *.* TO {user}"]
+    else:
+        # This locked account loads dumps; see `import_account.py`.
+        extra_statements = [
+            f"CREATE USER IF NOT EXISTS {importer} IDENTIFIED VIA mysql_native_password USING 'invalid' ACCOUNT LOCK",
+            f"GRANT ALL PRIVILEGES ON `{grant_patterns(name)[1]}`.* TO {importer}",
+        ]
     return (
         f"CREATE DATABASE IF NOT EXISTS `{name}`",
         f"CREATE USER IF NOT EXISTS {user} {authentication}",
         f"ALTER USER {user} {authentication}",
-        *(
-            (f"GRANT {REPLICATION_PRIVILEGES} ON *.* TO {user}",)
-            if name == REPLICATION_ACCOUNT
-            else importer_statements
-        ),
+        *extra_statements,
         *(f"GRANT ALL PRIVILEGES ON `{pattern}`.* TO {user}" for pattern in grant_patterns(name)),
     )
 

@@ -39,11 +39,9 @@ def explain_missing_vote(host: str, member_states: States) -> str:
     # If this host was a data member until now, a server with the old configuration still lists it under ``members``.
     if any(host in (*state.arbitrators, *state.members) for state in member_states.values()):
         return ""
-    return (
-        "has not joined the cluster yet"
-        if running_clusters(member_states)
-        else "waits until a server runs the cluster"
-    )
+    if running_clusters(member_states):
+        return "has not joined the cluster yet"
+    return "waits until a server runs the cluster"
 
 
 def main(facts: GaleraFacts, state_file: Path) -> None:

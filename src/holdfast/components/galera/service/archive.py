@@ -14,17 +14,16 @@ import sys
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from holdfast.host import commands, locks, records
 from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import RestoreTest, repository_fault
 from holdfast.host.waiting import holds_within
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, SKEW_S, is_backup_due, retry_at
-from holdfast.model.stored_keys import stored_keys
 
 from .archive_progress import FOLDER, ArchiveProgress, BackupRun, RepositoryState, read_progress, update_progress
-from .catalog import CatalogEntry, find_archive_position, find_gaps, has_gap_after, restorable_until
+from .catalog import CatalogEntry, LocalBinlog, find_archive_position, find_gaps, has_gap_after, restorable_until
 from .facts import DATA, HINTS, SOCKET, USER, GaleraFacts, read_facts_as_root
 from .peers import fetch_state, fetch_states
 from .roles import WRITER, choose_archivist, has_current_binlog
@@ -53,18 +52,6 @@ tail -n 1 {HINTS}/backup | grep -a . >&2 && exit 1
 grep -av '^ len ' "$folder/log" | grep -ai error | tail -n 3 >&2
 exit 1
 """
-
-
-@stored_keys(after_number="after", last_number="upto", created_at="made")
-@dataclass(frozen=True, slots=True)
-class LocalBinlog:
-    """A binlog file on this host. `catalog.CatalogEntry` explains the fields of the same names."""
-
-    path: str
-    name: str
-    after_number: int
-    last_number: int
-    created_at: int
 
 
 def local_binlogs() -> list[LocalBinlog]:
@@ -114,9 +101,8 @@ def archive_and_start_due_backup(facts: GaleraFacts) -> None:
     # A corrupt member keeps reporting its failed backup until it is rebuilt.
     is_other_responsible = has_current_binlog(state) and not is_source and not state.damage
     last_run = read_progress().last_run
-    if (
-        failures := unresolved_failures(last_run, repositories, is_other_responsible=is_other_responsible)
-    ) != last_run.errors:
+    failures = unresolved_failures(last_run, repositories, is_other_responsible=is_other_responsible)
+    if failures != last_run.errors:
         update_progress(last_run=replace(last_run, errors=failures))
     if is_source and due_repositories(time.time(), facts.schedule, read_progress()):
         commands.systemctl("start", "--no-block", BACKUP_UNIT).stdout_or_raise()
@@ -145,12 +131,9 @@ def archive_binlogs(facts: GaleraFacts, history: str, *, relist: bool = False) -
 
 def is_stale(recorded_state: RepositoryState | None, history: str, newest_number: int) -> bool:
     """Return whether a repository must be listed again before an upload. ``newest_number`` ends the local binlog."""
-    if (
-        not recorded_state
-        or recorded_state.history != history
-        or recorded_state.error
-        or time.time() - recorded_state.listed_at > RELIST_EVERY_S
-    ):
+    if not recorded_state or recorded_state.history != history or recorded_state.error:
+        return True
+    if time.time() - recorded_state.listed_at > RELIST_EVERY_S:
         return True
     return newest_number != recorded_state.last_archived and time.time() - recorded_state.updated_at > STALE_AFTER_S
 
@@ -210,18 +193,13 @@ def unresolved_failures(
     ``is_other_responsible`` means that another member or site now makes the backups. This member will never retry
     then, so all its failures count as resolved.
     """
-    superseded = {
-        name
-        for name, state in repositories.items()
-        if state.last_backup_at > last_run.started_at + last_run.duration_s
-    }
+    if is_other_responsible:
+        return {}
+    ended_at = last_run.started_at + last_run.duration_s
+    superseded = {name for name, state in repositories.items() if state.last_backup_at > ended_at}
     # A repository that has left the cluster file is never retried.
     resolved = superseded | {name for name in last_run.errors if repositories and name not in repositories}
-    return (
-        {}
-        if is_other_responsible
-        else {name: reason for name, reason in last_run.errors.items() if name not in resolved}
-    )
+    return {name: reason for name, reason in last_run.errors.items() if name not in resolved}
 
 
 def due_repositories(now: float, schedule: str, progress: ArchiveProgress) -> list[str]:
@@ -291,10 +269,8 @@ def list_repositories(facts: GaleraFacts, *, thorough: bool) -> list[dict[str, o
     state, problems = fetch_state(facts, facts.host), {}
     # The writer uploads its binlog as well: if the archivist has just had an SST, it lacks the binlog from before.
     if thorough and (state.role == WRITER or is_archivist(facts, state)):
-        problems = {
-            name: repository_state.error
-            for name, repository_state in archive_binlogs(facts, state.cluster, relist=True).items()
-        }
+        new_states = archive_binlogs(facts, state.cluster, relist=True)
+        problems = {name: new_state.error for name, new_state in new_states.items()}
     catalog, errors = read_catalog(facts)
     if state.damage or any("corrupt" in reason for reason in read_progress().last_run.errors.values()):
         problems |= list_damaged_attempts(facts.host, read_progress().last_run, catalog)

@@ -9,8 +9,10 @@ galera-tool binlog_files FACTS replay FILE FOLDER NUMBER TARGET
 import json
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing
+from dataclasses import replace
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +20,8 @@ from holdfast.host import records
 from holdfast.host.errors import HostError
 
 from .accounts import REPLICATION_ACCOUNT
-from .binlog import Transaction, read_binlog_header, read_domain, read_transactions, replay_statements
+from .binlog import read_binlog_header, read_domain, read_transactions, replay_statements
+from .catalog import LocalBinlog
 from .facts import DATA, TAKEOVER_FILE, GaleraFacts, read_facts
 from .session import Session
 from .state import RecoveryTarget
@@ -42,67 +45,52 @@ def list_binlog_paths() -> list[Path]:
     return [path for path in (DATA / line for line in lines) if path.exists()]
 
 
-def describe_files(domain: int) -> Iterator[dict[str, Any]]:
-    """Yield each binlog file as the JSON data of an `archive.LocalBinlog`."""
-    all_paths = list_binlog_paths()
-    headers = []
-    for path in all_paths:
+def describe_files(domain: int) -> Iterator[LocalBinlog]:
+    """Yield this host's binlog files, oldest first."""
+    paths, headers = list_binlog_paths(), []
+    for path in paths:
         with path.open("rb") as file:
             headers.append(read_binlog_header(file.read(HEAD_BYTES), domain))
-    for index, (path, header) in enumerate(zip(all_paths, headers, strict=True)):
-        if index + 1 < len(headers):
-            last_number = headers[index + 1].after_number
+    for path, header, next_header in zip(paths, headers, (*headers[1:], None), strict=False):
+        if next_header:
+            last_number = next_header.after_number
         else:
-            last_number = max(
-                (transaction.number for transaction in read_transactions(path.read_bytes(), domain)),
-                default=header.after_number,
-            )
+            numbers = (transaction.number for transaction in read_transactions(path.read_bytes(), domain))
+            last_number = max(numbers, default=header.after_number)
         name = f"{path.name}-{header.created_at}"
-        yield {
-            "path": str(path),
-            "name": name,
-            "after": header.after_number,
-            "upto": last_number,
-            "made": header.created_at,
-        }
+        yield LocalBinlog(str(path), name, header.after_number, last_number, header.created_at)
 
 
-def clip_to_takeover(takeover_number: int, binlogs: Iterator[dict[str, Any]]) -> list[dict[str, Any]]:
+def clip_to_takeover(takeover_number: int, binlogs: Iterable[LocalBinlog]) -> list[LocalBinlog]:
     """Return the files, clipped to begin at the transaction with which this site took over from the other site.
 
     Earlier transactions have other numbers at the other site, so they must not be archived with this history.
     """
     return [
-        binlog | {"after": takeover_number, "name": f"{binlog['name']}-{takeover_number}"}
-        if binlog["after"] < takeover_number
+        replace(binlog, after_number=takeover_number, name=f"{binlog.name}-{takeover_number}")
+        if binlog.after_number < takeover_number
         else binlog
         for binlog in binlogs
-        if binlog["upto"] >= takeover_number
+        if binlog.last_number >= takeover_number
     ]
 
 
-def read_takeover(state_file: Path, binlogs: list[dict[str, Any]]) -> int:
+def read_takeover(state_file: Path, binlogs: Iterable[LocalBinlog]) -> int:
     """Return the transaction at which this site took over from another site, which has since been removed.
 
     Returns 0 if all binlog files were created after the takeover, as they are after a restore.
     """
     takeover_number = records.read_or(int, state_file, 0)
-    return (
-        takeover_number
-        if takeover_number and any(binlog["made"] <= state_file.stat().st_mtime for binlog in binlogs)
-        else 0
-    )
+    if takeover_number and any(binlog.created_at <= state_file.stat().st_mtime for binlog in binlogs):
+        return takeover_number
+    return 0
 
 
 def find_last_drop(domain: int) -> dict[str, Any]:
     """Describe the last transaction that dropped or truncated user data; return {} if there is none."""
     for path in reversed(list_binlog_paths()):
-        drops = [
-            transaction
-            for transaction in read_transactions(path.read_bytes(), domain)
-            if is_user_data_drop(transaction.drop_description)
-        ]
-        if drops:
+        transactions = read_transactions(path.read_bytes(), domain)
+        if drops := [transaction for transaction in transactions if is_user_data_drop(transaction.drop_description)]:
             return {"before": drops[-1].number, "at": drops[-1].started_at, "what": drops[-1].drop_description}
     return {}
 
@@ -124,33 +112,20 @@ def replay(file: Path, folder: Path, number: int, target: RecoveryTarget) -> dic
     error).
     """
     binlog = file.read_bytes()
-    pending = [
-        transaction for transaction in read_transactions(binlog, read_domain(binlog)) if transaction.number > number
-    ]
-    selected = list(take_until_target(pending, target))
+    transactions = read_transactions(binlog, read_domain(binlog))
+    pending = [transaction for transaction in transactions if transaction.number > number]
+    selected = list(
+        takewhile(lambda transaction: target.includes(transaction.number, transaction.started_at), pending)
+    )
     if selected:
         with closing(Session(str(folder / "socket"))) as copy_session:
             for offset, statement in replay_statements(binlog, selected[0].start_offset, selected[-1].end_offset):
                 try:
                     copy_session.apply(statement, REPLAY_TIMEOUT_S)
                 except HostError as error:
-                    failed_transaction = next(
-                        transaction for transaction in selected if offset < transaction.end_offset
-                    )
-                    return {
-                        "failed": failed_transaction.number,
-                        "at": failed_transaction.started_at,
-                        "why": str(error),
-                    }
+                    culprit = next(transaction for transaction in selected if offset < transaction.end_offset)
+                    return {"failed": culprit.number, "at": culprit.started_at, "why": str(error)}
     return {"number": selected[-1].number if selected else number, "reached": len(selected) < len(pending)}
-
-
-def take_until_target(candidates: list[Transaction], target: RecoveryTarget) -> Iterator[Transaction]:
-    """Yield transactions up to, but not including, the first one beyond the target."""
-    for transaction in candidates:
-        if not target.includes(transaction.number, transaction.started_at):
-            return
-        yield transaction
 
 
 def main(facts: GaleraFacts, action: str, *args: str) -> None:
@@ -160,7 +135,7 @@ def main(facts: GaleraFacts, action: str, *args: str) -> None:
             json.loads(Path(facts.site_report_file).read_text())["details"]["opened"] if facts.site_report_file else 0
         )
         binlogs = list(describe_files(facts.gtid_domain))
-        print(json.dumps(clip_to_takeover(takeover_number or read_takeover(TAKEOVER_FILE, binlogs), iter(binlogs))))
+        print(records.to_json(clip_to_takeover(takeover_number or read_takeover(TAKEOVER_FILE, binlogs), binlogs)))
     elif action == "drop":
         print(json.dumps(find_last_drop(facts.gtid_domain)))
     else:

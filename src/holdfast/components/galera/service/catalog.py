@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
+from holdfast.host import records
 from holdfast.host.errors import HostError
 from holdfast.model.stored_keys import stored_keys
 
@@ -60,26 +61,24 @@ class CatalogEntry:
     tested_at: float = 0
 
 
+@stored_keys(after_number="after", last_number="upto", created_at="made")
+@dataclass(frozen=True, slots=True)
+class LocalBinlog:
+    """A binlog file on this host. `CatalogEntry` explains the fields of the same names."""
+
+    path: str
+    name: str
+    after_number: int
+    last_number: int
+    created_at: int
+
+
 def entry_from_stream(repository: str, stream: Mapping[str, Any]) -> CatalogEntry:
     """Return the entry for a stream, which is the backup store's term for one uploaded backup or binlog file."""
     tags = stream["words"]
-    return CatalogEntry(
-        repository,
-        id=stream["id"],
-        name=stream["name"],
-        host=stream["host"],
-        started_at=stream["begun"],
-        ended_at=stream["ended"],
-        data_bytes=stream["data_bytes"],
-        stored_bytes=stream["stored_bytes"],
-        is_full=stream["what"] == "full",
-        history=tags["history"],
-        after_number=int(tags["after"]),
-        last_number=int(tags.get("upto", 0)),
-        created_at=int(tags.get("made", 0)),
-        fault=stream.get("fault", ""),
-        tested_at=stream.get("tested", 0),
-    )
+    numbers = {"after": int(tags["after"]), "upto": int(tags.get("upto", 0)), "made": int(tags.get("made", 0))}
+    derived_keys = {"repository": repository, "full": stream["what"] == "full", "history": tags["history"], **numbers}
+    return records.load(CatalogEntry, {**stream, **derived_keys})
 
 
 def history_at(catalog: Iterable[CatalogEntry], errors: Mapping[str, str], unix_time: float) -> str:
@@ -123,18 +122,14 @@ def choose_base_backup(catalog: Sequence[CatalogEntry], target: RecoveryTarget) 
     # Sort by transaction number before time, because a clock may have been wrong.
     candidates.sort(key=lambda backup: (backup.after_number, backup.ended_at), reverse=True)
     clean_backup = next((backup for backup in candidates if not backup.fault), candidates[0])
-    return (
-        clean_backup
-        if last_reachable_transaction(catalog, clean_backup) >= candidates[0].after_number
-        else candidates[0]
-    )
+    reaches_newest = last_reachable_transaction(catalog, clean_backup) >= candidates[0].after_number
+    return clean_backup if reaches_newest else candidates[0]
 
 
 def last_reachable_transaction(catalog: Iterable[CatalogEntry], base: CatalogEntry) -> int:
     """Return the last transaction that a recovery from a backup can reach."""
-    return max(
-        (base.after_number, *(binlog.last_number for binlog in binlogs_after(catalog, base, base.after_number)))
-    )
+    binlogs = binlogs_after(catalog, base, base.after_number)
+    return binlogs[-1].last_number if binlogs else base.after_number
 
 
 def binlogs_after(catalog: Iterable[CatalogEntry], base: CatalogEntry, number: int) -> tuple[CatalogEntry, ...]:
@@ -205,8 +200,7 @@ def find_archive_position(catalog: Sequence[CatalogEntry], history: str, oldest_
     position = None
     bases = (entry for entry in catalog if entry.is_full and entry.history == history)
     for base in sorted(bases, key=lambda entry: entry.after_number):
-        binlogs = binlogs_after(catalog, base, base.after_number)
-        position = binlogs[-1].last_number if binlogs else base.after_number
+        position = last_reachable_transaction(catalog, base)
         if position >= oldest_number:
             break
     return position

@@ -81,11 +81,9 @@ def primary_key_clause(session: Session, database: str, table: str) -> str:
     auto_increment_columns = query_schema(
         session, "COLUMN_NAME", "COLUMNS", database, table, "AND EXTRA LIKE '%auto_increment%'"
     )
-    return (
-        f"ADD PRIMARY KEY ({identifier(auto_increment_columns[0])}),"
-        if auto_increment_columns
-        else f"ADD {ROW_ID_DEFINITION},"
-    )
+    if auto_increment_columns:
+        return f"ADD PRIMARY KEY ({identifier(auto_increment_columns[0])}),"
+    return f"ADD {ROW_ID_DEFINITION},"
 
 
 def safe_form_clauses(session: Session, database: str, table: str) -> str:
@@ -110,13 +108,8 @@ def begin_conversion(session: Session, database: str, table: str) -> None:
         raise HostError(refusal)
     if table_exists(session, database, prefixed_name(OLD_PREFIX, table)):
         raise HostError(f"{prefixed_name(OLD_PREFIX, table)} is left from an earlier conversion: see --drop-old")
-    record_old_table(
-        session,
-        database,
-        table,
-        replicated=query_schema(session, "ENGINE", "TABLES", database, table) == ["InnoDB"],
-        copied=False,
-    )
+    is_replicated = query_schema(session, "ENGINE", "TABLES", database, table) == ["InnoDB"]
+    record_old_table(session, database, table, replicated=is_replicated, copied=False)
     row = f"{quoted(database)}, {quoted(table)}, @@wsrep_node_name"
     session.query(f"REPLACE INTO holdfast.converting VALUES ({row})", DATA_TIMEOUT_S)  # noqa: S608
     # Alter and rename in one statement. Members refuse to rename a table that is not InnoDB, and the application must
@@ -192,17 +185,13 @@ def find_unfinished(session: Session) -> dict[tuple[str, str], str]:
     session.query(CREATE_OLD_TABLES, DATA_TIMEOUT_S)
     copied_tables = session.rows("SELECT db, name FROM holdfast.old_tables WHERE copied")
     journal = session.rows("SELECT db, name, member FROM holdfast.converting")
-    return {
-        (database, name): member
-        for database, name, member in journal
-        if is_unfinished(
-            *(
-                table_exists(session, database, prefixed_name(prefix, name))
-                for prefix in ("", OLD_PREFIX, NEW_PREFIX)
-            ),
-            copied=(database, prefixed_name(OLD_PREFIX, name)) in copied_tables,
-        )
-    }
+    unfinished = {}
+    for database, name, member in journal:
+        live_name, old_name, new_name = (prefixed_name(prefix, name) for prefix in ("", OLD_PREFIX, NEW_PREFIX))
+        versions_exist = (table_exists(session, database, version) for version in (live_name, old_name, new_name))
+        if is_unfinished(*versions_exist, copied=(database, old_name) in copied_tables):
+            unfinished[database, name] = member
+    return unfinished
 
 
 def convert(facts: GaleraFacts, session: Session) -> bool:
@@ -236,10 +225,8 @@ def drop_old(session: Session, *, force: bool) -> bool:
     kept_count = 0
     for table in (row for row in tables if row[1].startswith(OLD_PREFIX)):
         if table in needed_tables or not (force or table in replicated_tables):
-            print(
-                f"{'.'.join(table)}: kept: {UNFINISHED_REASON if table in needed_tables else UNREPLICATED_REASON}",
-                flush=True,
-            )
+            reason = UNFINISHED_REASON if table in needed_tables else UNREPLICATED_REASON
+            print(f"{'.'.join(table)}: kept: {reason}", flush=True)
             kept_count += 1
         else:
             session.query(f"DROP TABLE IF EXISTS {identifier(*table)}", DATA_TIMEOUT_S)

@@ -26,17 +26,9 @@ def dump(facts: GaleraFacts, target: RecoveryTarget, database: str) -> None:
         # An import may have changed the collation, and tables with different collations cannot be joined.
         collation = run_sql(socket, f"USE `{database}`; SELECT @@collation_database")
         print(f"ALTER DATABASE `{database}` COLLATE {collation};", file=output, flush=True)
-        options = (
-            "--no-defaults",
-            f"--socket={socket}",
-            LARGE_PACKETS,
-            "--routines",
-            "--skip-lock-tables",
-            "--hex-blob",
-        )
-        commands.output(
-            (*AS_SERVER, "mariadb-dump", *options, "--", database), DATA_TIMEOUT_S, stdout=output, cwd="/"
-        )
+        login = ("--no-defaults", f"--socket={socket}", LARGE_PACKETS)
+        argv = (*AS_SERVER, "mariadb-dump", *login, "--routines", "--skip-lock-tables", "--hex-blob", "--", database)
+        commands.output(argv, DATA_TIMEOUT_S, stdout=output, cwd="/")
 
 
 if __name__ == "__main__":

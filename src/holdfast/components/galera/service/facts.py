@@ -148,6 +148,11 @@ class ForcedBootstrap:
     lost_members: frozenset[str] = frozenset()
 
 
+def read_membership_record(facts: GaleraFacts) -> MembershipRecord:
+    """Return the membership that this member has last recorded. A missing or damaged record counts as empty."""
+    return records.read_or(MembershipRecord, facts.membership_file, MembershipRecord())
+
+
 def load_last_view() -> LastView | None:
     """Return Galera's record of the last primary component, or None if it is missing or unreadable."""
     try:

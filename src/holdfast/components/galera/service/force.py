@@ -11,7 +11,7 @@ from holdfast.host import records
 from holdfast.host.waiting import holds_within
 
 from .decision import READY, RUNS, discount_ended_histories
-from .facts import FORCED_BOOTSTRAP_FILE, ForcedBootstrap, GaleraFacts, MembershipRecord, read_facts
+from .facts import FORCED_BOOTSTRAP_FILE, ForcedBootstrap, GaleraFacts, read_facts, read_membership_record
 from .guard import kill_server, server_pid
 from .peers import fetch_state, fetch_states
 from .state import NO_QUORUM, MemberState
@@ -32,12 +32,11 @@ def main(facts: GaleraFacts, lost_hosts: list[str]) -> None:
         sys.exit("every member answers: there is nothing to force")
     if running_hosts := [name for name, state in member_states.items() if state.phase == RUNS]:
         sys.exit(f"{', '.join(running_hosts)} runs the cluster: there is nothing to force")
-    last_seen = records.read_or(MembershipRecord, facts.membership_file, MembershipRecord()).last_seen
+    last_seen = read_membership_record(facts).last_seen
     answers = discount_ended_histories({name: state.bootstrap_state for name, state in member_states.items()})
+    others_have_data = not all(answer.is_empty for answer in answers.values())
     for name in silent_hosts:
-        print(
-            describe_loss(name, last_seen, others_have_data=not all(answer.is_empty for answer in answers.values()))
-        )
+        print(describe_loss(name, last_seen, others_have_data=others_have_data))
     if sorted(lost_hosts) != sorted(silent_hosts):
         sys.exit(f"nothing was done. To accept the loss of their data, name them: force {' '.join(silent_hosts)}")
     if local_state.phase != READY:

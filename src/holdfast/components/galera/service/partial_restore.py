@@ -97,16 +97,8 @@ def load(copy_socket: Path, database: str, table: str = "") -> None:
     # `restore --before-drop` would take that for the operator's mistake.
     options = ("--single-transaction", "--skip-add-locks", "--skip-disable-keys", "--skip-add-drop-table")
     selection = (*dump_options(objects), "--", database, *filter(None, (table,)))
-    dump_argv = (
-        *AS_SERVER,
-        "mariadb-dump",
-        "--no-defaults",
-        f"--socket={copy_socket}",
-        LARGE_PACKETS,
-        SMALL_TRANSACTIONS,
-        *options,
-        *selection,
-    )
+    copy_login = ("--no-defaults", f"--socket={copy_socket}", LARGE_PACKETS)
+    dump_argv = (*AS_SERVER, "mariadb-dump", *copy_login, SMALL_TRANSACTIONS, *options, *selection)
     with closing(Session()) as live_session, confined_user(live_session, database) as user:
         login = (f"--socket={LIVE_SOCKET}", f"--user={user}", LARGE_PACKETS)
         client_argv = (*AS_SERVER, "mariadb", "--no-defaults", *login, "--binary-mode", "--", database)
@@ -120,10 +112,8 @@ def make_safe(copy_session: Session, database: str, table: str) -> None:
     """Give the tables of a copy the engine and the primary key that the running server requires."""
     for schema, name, *_ in find_unsafe_tables(copy_session):
         if schema == database and table in ("", name):
-            copy_session.query(
-                f"ALTER TABLE {identifier(schema, name)} {safe_form_clauses(copy_session, schema, name)}",
-                DATA_TIMEOUT_S,
-            )
+            clauses = safe_form_clauses(copy_session, schema, name)
+            copy_session.query(f"ALTER TABLE {identifier(schema, name)} {clauses}", DATA_TIMEOUT_S)
 
 
 def has_tables(database: str, table: str = "") -> bool:

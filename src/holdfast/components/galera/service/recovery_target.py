@@ -91,18 +91,11 @@ def plan_restore(
         drop = query_tool("binlog_files", "drop")
         if not drop:
             raise HostError("no dropped table or database was found in the binlog: give the time with --to")
-        return replace(
-            restore,
-            target_time=drop["at"],
-            description=drop["what"],
-            target=RecoveryTarget(history, drop["at"], drop["before"]),
-        )
+        target = RecoveryTarget(history, drop["at"], drop["before"])
+        return replace(restore, target_time=drop["at"], description=drop["what"], target=target)
     target_time = datetime.fromisoformat(request).astimezone(UTC).timestamp()
-    return replace(
-        restore,
-        target_time=target_time,
-        target=RecoveryTarget(history_at(*read_catalog(facts), target_time), target_time),
-    )
+    target = RecoveryTarget(history_at(*read_catalog(facts), target_time), target_time)
+    return replace(restore, target_time=target_time, target=target)
 
 
 if __name__ == "__main__":

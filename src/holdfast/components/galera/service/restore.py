@@ -45,11 +45,8 @@ STOP_TIMEOUT_S, START_TIMEOUT_S = 600.0, 180.0
 def record_phase(job: Restore, phase: str) -> None:
     """Record a phase in the journal, which also keeps the last finished restore for a rollback to reinstate."""
     journal = read_last_restore()
-    previous = (
-        replace(journal, previous=None)
-        if journal.phase == DONE and journal.planned_at != job.planned_at
-        else journal.previous
-    )
+    is_earlier_restore = journal.phase == DONE and journal.planned_at != job.planned_at
+    previous = replace(journal, previous=None) if is_earlier_restore else journal.previous
     finished_at = str(time.time()) if phase == DONE else job.finished_at
     # The journal must not reach the disk before the data that it describes.
     files.flush(DATA)
@@ -145,21 +142,11 @@ def hold(facts: GaleraFacts, job: Restore) -> None:
     run_as_server_user("rm", "-f", str(LAST_VIEW))
     if job.last_host == facts.host:
         repositories = archive_binlogs(facts, job.old_history, relist=True)
-        incomplete_repositories = [
-            f"{repository} ({reason})"
-            for repository, state in repositories.items()
-            if (reason := state.incomplete_reason)
+        failures = [
+            f"{name} ({state.incomplete_reason})" for name, state in repositories.items() if state.incomplete_reason
         ]
-        print(
-            f"the binlog is archived, except to {' and '.join(incomplete_repositories)}"
-            if incomplete_repositories
-            else "the binlog is archived"
-        )
-        failure_marker = (
-            {"what": "incomplete"}
-            if incomplete_repositories and len(incomplete_repositories) == len(repositories)
-            else {}
-        )
+        print("the binlog is archived" + (f", except to {' and '.join(failures)}" if failures else ""))
+        failure_marker = {"what": "incomplete"} if failures and len(failures) == len(repositories) else {}
         records.write(ARCHIVED_BINLOG_FILE, {"since": job.planned_at, **failure_marker})
     start_server()
 

@@ -23,11 +23,9 @@ from .state import RecoveryTarget
 from .store import download, query_tool, read_catalog, run_as_server_user
 
 UNIT = "galera-copy.service"
+_ISOLATED_SERVER = ("/usr/sbin/mariadbd", "--no-defaults", "--skip-networking", "--skip-log-bin")
 SERVER_COMMAND = (
-    "/usr/sbin/mariadbd",
-    "--no-defaults",
-    "--skip-networking",
-    "--skip-log-bin",
+    *_ISOLATED_SERVER,
     "--wsrep-on=OFF",
     "--event-scheduler=OFF",
     # Only root can write there, so no statement can create a file.
@@ -45,10 +43,7 @@ SERVER_COMMAND = (
 )
 # The server prints its last transaction only if it is configured as a cluster member. It joins no cluster.
 RECOVER_COMMAND = (
-    "/usr/sbin/mariadbd",
-    "--no-defaults",
-    "--skip-networking",
-    "--skip-log-bin",
+    *_ISOLATED_SERVER,
     "--binlog-format=ROW",
     "--wsrep-on=ON",
     "--wsrep-provider=/usr/lib/galera/libgalera_smm.so",
@@ -108,18 +103,17 @@ def recover(facts: GaleraFacts, folder: Path, target: RecoveryTarget, catalog: S
 
 def read_position(facts: GaleraFacts, folder: Path) -> int:
     """Return the last transaction in the files of a copy. Raises HostError."""
-    output = run_as_server_user(
-        "sh", "-c", '"$0" "$@" 2>&1', *RECOVER_COMMAND, *facts.copy_options, *path_options(folder)
-    )
+    output = run_as_server_user("sh", "-c", '"$0" "$@" 2>&1', *RECOVER_COMMAND, *server_options(facts, folder))
     match = re.search(r"Recovered position:\s*[0-9a-f-]{36}:-?\d+,\d+-\d+-(\d+)", output)
     if not match:
         raise HostError("cannot determine the last transaction of the backup")
     return int(match[1])
 
 
-def path_options(folder: Path) -> tuple[str, ...]:
-    """Return the options that keep a copy's data, socket and pid file in its folder, apart from the live server's."""
-    return (f"--datadir={folder}", f"--socket={folder / 'socket'}", f"--pid-file={folder / 'pid'}")
+def server_options(facts: GaleraFacts, folder: Path) -> tuple[str, ...]:
+    """Return the options of a copy's server. Its data, socket and pid file all lie in the copy's folder."""
+    paths = (f"--datadir={folder}", f"--socket={folder / 'socket'}", f"--pid-file={folder / 'pid'}")
+    return (*facts.copy_options, *paths)
 
 
 def start(facts: GaleraFacts, folder: Path) -> None:
@@ -127,7 +121,7 @@ def start(facts: GaleraFacts, folder: Path) -> None:
     log = f"--log-error={folder / 'server.log'}"
     # Detached, so that it leaves no zombie and `stop` sees it exit.
     run_as_server_user(
-        "sh", "-c", '"$0" "$@" >/dev/null 2>&1 &', *SERVER_COMMAND, *facts.copy_options, *path_options(folder), log
+        "sh", "-c", '"$0" "$@" >/dev/null 2>&1 &', *SERVER_COMMAND, *server_options(facts, folder), log
     )
     for _ in polls(START_TIMEOUT_S, 0.2):
         with suppress(HostError):
@@ -172,7 +166,7 @@ def temporary_copy(
 def open_copy(facts: GaleraFacts, target: RecoveryTarget) -> None:
     """Recover a copy, and leave it running. Raises HostError."""
     copy, catalog = copy_in(COPIES / "open"), read_catalog(facts, target.folder)[0]
-    server = (*SERVER_COMMAND, *facts.copy_options, *path_options(copy.folder))
+    server = (*SERVER_COMMAND, *server_options(facts, copy.folder))
     with copy.restoring_and_serving(
         choose_base_backup(catalog, target).data_bytes, UNIT, server, f"User={USER}"
     ) as folder:

@@ -36,10 +36,10 @@ from .facts import (
     START_EMPTY_FILE,
     ForcedBootstrap,
     GaleraFacts,
-    MembershipRecord,
     load_last_view,
     read_damage,
     read_facts,
+    read_membership_record,
     read_options,
 )
 from .peers import fetch_states
@@ -95,11 +95,7 @@ def main(facts: GaleraFacts) -> None:
         cluster, start_position = f"restored {restore.planned_at}", f"{NO_CLUSTER}:-1"
     print(f"has position {position} of cluster {cluster}", flush=True)
     view = load_last_view()
-    was_synced = (
-        view is not None
-        and view.view_id
-        == records.read_or(MembershipRecord, facts.membership_file, MembershipRecord()).synced_view_id
-    )
+    was_synced = view is not None and view.view_id == read_membership_record(facts).synced_view_id
     answer = BootstrapState(
         READY, cluster, position, view, ended_histories=ended_clusters, was_synced=was_synced, damage=read_damage()
     )
@@ -159,11 +155,8 @@ def wait_for_free_space(facts: GaleraFacts) -> None:
 
 def count_failed_starts(previous: MemberState, now_s: float) -> int:
     """Return how many starts in a row have failed. ``previous`` is the state that the last start published."""
-    return (
-        previous.failed_starts + 1
-        if previous.started_s is not None and now_s - previous.started_s < EARLY_EXIT_S
-        else 0
-    )
+    has_exited_early = previous.started_s is not None and now_s - previous.started_s < EARLY_EXIT_S
+    return previous.failed_starts + 1 if has_exited_early else 0
 
 
 def describe_start(failed_starts: int) -> str:
@@ -241,10 +234,8 @@ def wait_for_turn(facts: GaleraFacts, own_answer: BootstrapState) -> list[str]:
     logged_reason, logged_s = "", 0.0
     # A missing member may have the newest data, so only an operator may end this wait.
     for _ in polls(FOREVER, POLL_S):
-        own_answer = replace(
-            own_answer,
-            lost_members=records.read_or(ForcedBootstrap, FORCED_BOOTSTRAP_FILE, ForcedBootstrap()).lost_members,
-        )
+        forced_bootstrap = records.read_or(ForcedBootstrap, FORCED_BOOTSTRAP_FILE, ForcedBootstrap())
+        own_answer = replace(own_answer, lost_members=forced_bootstrap.lost_members)
         member_states = fetch_states(facts, facts.other_members)
         answers = {name: state.bootstrap_state for name, state in member_states.items()} | {facts.host: own_answer}
         decision, seed = decide(facts.host, facts.members, answers), None
@@ -253,12 +244,8 @@ def wait_for_turn(facts: GaleraFacts, own_answer: BootstrapState) -> list[str]:
             own_answer, decision = replace(own_answer, last_view=None), Decision("wait", decision.reason)
         if decision.action == "join" and SST_REFUSED.exists() and (refusal := check_space(DATA)):
             decision = Decision("wait", f"needs a full state transfer, and cannot keep its old data: {refusal}")
-        if (
-            decision.action == "start"
-            and own_answer.is_empty
-            and facts.store_program
-            and not START_EMPTY_FILE.exists()
-        ):
+        may_have_backups = facts.store_program and not START_EMPTY_FILE.exists()
+        if decision.action == "start" and own_answer.is_empty and may_have_backups:
             SEED_WANTED.touch()
             seed = records.read_or(SeedingProgress, SEED_PROGRESS_FILE, SeedingProgress())
             decision = Decision("wait", describe_seeding(seed, facts.host))
@@ -273,16 +260,13 @@ def wait_for_turn(facts: GaleraFacts, own_answer: BootstrapState) -> list[str]:
     SST_REFUSED.unlink(missing_ok=True)
     if decision.action == "join":
         # Only now is it certain that the cluster continues with the restored data.
-        running_members = [answer for answer in answers.values() if answer.phase == RUNS]
-        write_ended_histories(
-            facts.ended_histories_file, own_answer.ended_histories | ended_histories(running_members)
-        )
-        if own_answer.cluster in ended_histories(running_members):
+        histories = ended_histories(answer for answer in answers.values() if answer.phase == RUNS)
+        write_ended_histories(facts.ended_histories_file, own_answer.ended_histories | histories)
+        if own_answer.cluster in histories:
             OBSOLETE_DATA_FILE.touch()
         return donor_options(member_states)
     # The operator may have forced the start on another host.
-    is_forced = any(answer.lost_members for answer in answers.values())
-    is_forced = is_forced or (
+    is_forced = any(answer.lost_members for answer in answers.values()) or (
         ABANDONED_HISTORY_FILE.exists() and ABANDONED_HISTORY_FILE.read_text() == own_answer.cluster
     )
     allow_bootstrap(new_uuid=is_forced)

@@ -17,7 +17,7 @@ from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import refuse_outdated
 from holdfast.model.backup_schedule import format_utc_second
 
-from .catalog import binlogs_after, choose_seed_backup, lacks_binlog, restorable_until
+from .catalog import binlogs_after, choose_seed_backup, lacks_binlog, last_reachable_transaction, restorable_until
 from .decision import READY, RESTORES
 from .facts import (
     SEED_BEFORE,
@@ -83,19 +83,11 @@ def seed(facts: GaleraFacts, other_folder: str) -> None:
         print("no repository has a backup: this is a new database")
         allow_empty()
         return
-    records.write(
-        SEED_PROGRESS_FILE,
-        dump_without_none(
-            SeedingProgress(
-                backup_description=f"the backup of {format_utc_second(base.started_at)} from {base.repository}"
-            )
-        ),
-    )
+    description = f"the backup of {format_utc_second(base.started_at)} from {base.repository}"
+    records.write(SEED_PROGRESS_FILE, dump_without_none(SeedingProgress(description)))
     # If the binlog has a gap, restore up to the gap. No better data exists, and there may be no operator to ask.
     usable_entries = (base, *binlogs_after(catalog, base, base.after_number))
-    has_gap = lacks_binlog(
-        catalog, base, RecoveryTarget(base.history), max(base.after_number, usable_entries[-1].last_number)
-    )
+    has_gap = lacks_binlog(catalog, base, RecoveryTarget(base.history), last_reachable_transaction(catalog, base))
     target = RecoveryTarget(base.history, before_number=records.read_or(int, SEED_BEFORE, 0))
     try:
         recover_beside_database(facts, target, usable_entries if has_gap else catalog)

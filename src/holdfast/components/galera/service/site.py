@@ -61,9 +61,8 @@ class SiteMember:
 
     def read_heartbeat_and_lineage(self) -> tuple[Heartbeat, Lineage]:
         """Read the heartbeat and the lineage from the database."""
-        return records.parse(Heartbeat, self._read_value(HEARTBEAT)), records.parse(
-            Lineage, self._read_value(LINEAGE)
-        )
+        heartbeat = records.parse(Heartbeat, self._read_value(HEARTBEAT))
+        return heartbeat, records.parse(Lineage, self._read_value(LINEAGE))
 
     def _read_value(self, table: str) -> str:
         try:
@@ -102,10 +101,8 @@ def load_site_member(facts: GaleraFacts, session: Session, settings_file: Path) 
 
 def lead(member: SiteMember, view: SiteView) -> None:
     """Take the next step of the site in charge."""
-    (heartbeat, lineage), remote_reports = (
-        member.read_heartbeat_and_lineage(),
-        view.reports(member.layer, member.remote_hosts),
-    )
+    heartbeat, lineage = member.read_heartbeat_and_lineage()
+    remote_reports = view.reports(member.layer, member.remote_hosts)
     step = leading_step(member.site, view.term, heartbeat, lineage, remote_reports)
     if step is Step.FOLLOW:
         follow(member, view, lineage)
@@ -156,16 +153,8 @@ def stand_by(member: SiteMember, view: SiteView, active_hosts: set[str]) -> None
 def record_source(member: SiteMember, lineage: Lineage, writer: Report, start_number: int) -> None:
     """Record that this site's data equals that of the other site's ``writer`` as of transaction ``start_number``."""
     stale_number = read_last_logged_number(member.session, member.remote_domain)
-    member.write_value(
-        LINEAGE,
-        replace(
-            lineage,
-            source_history=writer.details["history"],
-            start_number=start_number,
-            stale_number=stale_number,
-            is_copying=False,
-        ),
-    )
+    lineage = replace(lineage, source_history=writer.details["history"], is_copying=False)
+    member.write_value(LINEAGE, replace(lineage, start_number=start_number, stale_number=stale_number))
 
 
 def follow(member: SiteMember, view: SiteView, lineage: Lineage) -> None:
@@ -180,11 +169,8 @@ def follow(member: SiteMember, view: SiteView, lineage: Lineage) -> None:
         return
     disconnect(member.session)
     host, last_number = max(sources.values()), read_last_logged_number(member.session, member.remote_domain)
-    replication.connect(
-        member.session,
-        member.source(host),
-        lineage.start_number if last_number == lineage.stale_number else last_number,
-    )
+    after_number = lineage.start_number if last_number == lineage.stale_number else last_number
+    replication.connect(member.session, member.source(host), after_number)
     print(f"this site follows {host}")
 
 
@@ -203,10 +189,8 @@ def copy_other_site(member: SiteMember, host: str, writer: Report) -> None:
     if not lineage.is_copying:
         # There are two quarantines, so that data which is merely outdated never displaces writes that only this site
         # has.
-        quarantine_folder, dump_folder = (
-            COPIES / ("diverged" if heartbeat.site == member.site else "outdated"),
-            COPIES / "dump",
-        )
+        quarantine_folder = COPIES / ("diverged" if heartbeat.site == member.site else "outdated")
+        dump_folder = COPIES / "dump"
         replication.dump(dump_folder / "all.sql.gz")
         move_to_quarantine(dump_folder, quarantine_folder)
     # Dumps take long: this site may have been put in charge meanwhile.

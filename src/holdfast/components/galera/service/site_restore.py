@@ -23,10 +23,8 @@ def main(member: SiteMember) -> None:
     The session of ``member`` is connected to the restored copy.
     """
     view = sites.read_view()
-    local_reports, remote_reports = (
-        view.reports(member.layer, member.local_hosts),
-        view.reports(member.layer, member.remote_hosts),
-    )
+    local_reports = view.reports(member.layer, member.local_hosts)
+    remote_reports = view.reports(member.layer, member.remote_hosts)
     if refusal := check_restore(view.term, *member.read_heartbeat_and_lineage(), local_reports, remote_reports):
         raise HostError(f"{refusal}, or restore with --database or --table. Nothing was changed")
 

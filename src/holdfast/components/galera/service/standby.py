@@ -95,11 +95,8 @@ def leading_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, 
     if heartbeat.site != site:
         # Data with the other site's heartbeat, but without a source, comes from that site's backups.
         is_restored = has_no_remote_writes and not lineage.source_history
-        return (
-            Step.OPEN
-            if is_other_site_lost or is_restored or (heartbeat.is_final and heartbeat.term == term.number)
-            else Step.FOLLOW
-        )
+        is_handed_over = heartbeat.is_final and heartbeat.term == term.number
+        return Step.OPEN if is_other_site_lost or is_restored or is_handed_over else Step.FOLLOW
     return Step.BEAT if is_other_site_lost or (has_no_remote_writes and not heartbeat.is_final) else Step.WAIT
 
 

@@ -35,6 +35,7 @@ from .facts import (
     load_last_view,
     read_damage,
     read_facts,
+    read_membership_record,
 )
 from .guard import NO_FC_LIMIT, Guard, kill_server, server_pid
 from .metrics import METRICS_QUERY, render_metrics
@@ -212,7 +213,7 @@ class MemberMonitor:
         """Record the cluster's members for `force.py`, and that this member is synced in the view for `run.py`."""
         if self._record_thread.is_alive():
             return
-        membership = records.read_or(MembershipRecord, self.facts.membership_file, MembershipRecord())
+        membership = read_membership_record(self.facts)
         is_unchanged = (server.members, view_id) == (membership.members, membership.synced_view_id)
         if is_unchanged and time.monotonic() - self._recorded_at_s < RECORD_MEMBERS_S:
             return

@@ -64,12 +64,8 @@ def stored_objects(source: Session, database: str) -> Iterator[StoredObject]:
 
 def dump_options(objects: Sequence[StoredObject]) -> tuple[str, ...]:
     """Return the options that make mariadb-dump skip the stored objects."""
-    views = (
-        f"--ignore-table={stored_object.database}.{stored_object.name}"
-        for stored_object in objects
-        if stored_object.kind == VIEW
-    )
-    return ("--skip-routines", "--skip-triggers", "--skip-events", *views)
+    view_names = (f"{view.database}.{view.name}" for view in objects if view.kind == VIEW)
+    return ("--skip-routines", "--skip-triggers", "--skip-events", *(f"--ignore-table={name}" for name in view_names))
 
 
 def create_all(objects: Sequence[StoredObject]) -> None:

@@ -63,14 +63,13 @@ def choose_remedy(signs: StuckSigns) -> tuple[Remedy, str]:
         return Remedy.KILL, f"has not answered for {signs.silent_s:.0f} s"
     is_pausing = signs.pausing_s >= PAUSING_S
     if signs.aside_pausing_s is None:
-        return (Remedy.STAND_ASIDE, "cannot keep up") if is_pausing else (Remedy.NOTHING, "")
-    if is_pausing:
-        return (
-            (Remedy.KILL, "keeps holding up all writes")
-            if signs.aside_pausing_s >= STILL_PAUSING_S
-            else (Remedy.NOTHING, "")
-        )
-    return (Remedy.RETURN, "has caught up") if signs.caught_up_s >= CAUGHT_UP_S else (Remedy.NOTHING, "")
+        if is_pausing:
+            return Remedy.STAND_ASIDE, "cannot keep up"
+    elif is_pausing and signs.aside_pausing_s >= STILL_PAUSING_S:
+        return Remedy.KILL, "keeps holding up all writes"
+    elif not is_pausing and signs.caught_up_s >= CAUGHT_UP_S:
+        return Remedy.RETURN, "has caught up"
+    return Remedy.NOTHING, ""
 
 
 def is_dispensable(

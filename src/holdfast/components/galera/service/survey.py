@@ -128,7 +128,5 @@ class Survey:
         is_due = schema_change_count != self._schema_change_count or self.tables.unreplicated
         if is_due and time.monotonic() - self._scanned_at_s > TABLE_SCAN_INTERVAL_S:
             self._scanned_at_s = time.monotonic()
-            self.tables, self._schema_change_count = (
-                summarize_tables(find_unsafe_tables(self._session)),
-                schema_change_count,
-            )
+            self.tables = summarize_tables(find_unsafe_tables(self._session))
+            self._schema_change_count = schema_change_count

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from holdfast.host import commands, files, records
+from holdfast.host import commands, files
 from holdfast.host.errors import HostError
 
 from .archive import local_binlogs
@@ -17,8 +17,8 @@ from .facts import (
     LAST_VIEW,
     USER,
     GaleraFacts,
-    MembershipRecord,
     read_facts_as_root,
+    read_membership_record,
 )
 from .peers import fetch_state
 from .run import recover_position
@@ -36,7 +36,7 @@ def format_time(unix_time: float) -> str:
 def assess(facts: GaleraFacts) -> None:
     """Print how recent this member's data is, compared with the backups. Raises HostError if the data is unusable."""
     state = fetch_state(facts, facts.host)
-    synced_at = records.read_or(MembershipRecord, facts.membership_file, MembershipRecord()).last_seen.get(facts.host)
+    synced_at = read_membership_record(facts).last_seen.get(facts.host)
     if (DATA / INCOMPLETE_MARKER_FOLDER).exists() or not (DATA / "grastate.dat").exists() or not synced_at:
         raise HostError(f"{DATA} is incomplete: its state transfer did not finish")
     if state.cluster in ("", NO_CLUSTER):
@@ -63,15 +63,14 @@ def compare_with_archive(
     """Describe whether the archive has later transactions of this copy's history, or a later history."""
     if not catalog:
         return "there is no archived binlog to compare with"
-    newer_times = [
-        entry.ended_at
-        for entry in catalog
-        if (
-            max(entry.after_number, entry.last_number) > last_transaction
-            if entry.history == history
-            else entry.started_at > synced_at
-        )
-    ]
+    newer_times = []
+    for entry in catalog:
+        if entry.history == history:
+            is_newer = max(entry.after_number, entry.last_number) > last_transaction
+        else:
+            is_newer = entry.started_at > synced_at
+        if is_newer:
+            newer_times.append(entry.ended_at)
     if not newer_times:
         return "the archive has nothing newer"
     restore_time = format_time(max(newer_times) + 1)
