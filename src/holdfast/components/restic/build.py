@@ -122,17 +122,17 @@ def build(context: Context) -> tuple[Part, ...]:
         _settings_file(context, host_endpoints),
         launcher_file("restic-files", f"{PACKAGE} "),
         *program_parts(__package__, PACKAGE),
-        *((Package("restic-rest-server"), Package("socat")) if has_repository else ()),
-        *(
-            part
-            for endpoint in host_endpoints
-            if has_repository
-            for part in _server_parts(endpoint, context.host.address)
-        ),
+        *(_repository_parts(context, host_endpoints) if has_repository else ()),
         *_timer_parts(TIMER, MAINTENANCE_UNIT, CHECK_UNIT),
         *(_timer_parts(STATE_TIMER, STATE_UNIT) if state_storages(context) else ()),
         *map(_initial_restore_step, layers_with_files(context.spec, host)),
     )
+
+
+def _repository_parts(context: Context, host_endpoints: tuple[Endpoint, ...]) -> Iterable[Part]:
+    yield from (Package("restic-rest-server"), Package("socat"))
+    for endpoint in host_endpoints:
+        yield from _server_parts(endpoint, context.host.address)
 
 
 def _store_key_parts() -> Iterable[Part]:
@@ -144,11 +144,8 @@ def _signing_key_parts(context: Context) -> Iterable[Part]:
     yield Directory(f"{FOLDER}/signing", mode=0o700)
     for name in signed_layers(context.spec, context.layer, context.host.name):
         secret = f"backup/signing/{name}"
-        yield Secret(
-            secret,
-            length=48,
-            no_rotation_reason="existing backups are signed with it. It is useless without access to them",
-        )
+        reason = "existing backups are signed with it. It is useless without access to them"
+        yield Secret(secret, length=48, no_rotation_reason=reason)
         yield File(f"{FOLDER}/signing/{name}", value_mark(secret), mode=0o600, sensitive=True)
 
 
@@ -174,13 +171,9 @@ def _storage_parts(repository: Repository) -> Iterable[Part]:
     if isinstance(repository.offsite, Sftp):
         yield Package("openssh-client")
     for option, path in repository.offsite.files.items():
-        yield Secret(f"{repository.secret_prefix}/{option}", file=path)
-        yield File(
-            f"{FOLDER}/{repository.number}.{option}",
-            value_mark(f"{repository.secret_prefix}/{option}"),
-            mode=0o600,
-            sensitive=True,
-        )
+        secret = f"{repository.secret_prefix}/{option}"
+        yield Secret(secret, file=path)
+        yield File.private(f"{FOLDER}/{repository.number}.{option}", value_mark(secret), "root")
 
 
 def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> File:
@@ -239,15 +232,12 @@ def _connection_settings(
     With ``sends_state``, they include the location of the repository for the cluster's state.
     """
     if repository.offsite:
-        path_prefix = f"{FOLDER}/{repository.number}."
-        state_url = storage_settings(
-            repository.offsite, f"{offsite_folder_of(spec)}/{STATE_REPOSITORY}", path_prefix
-        )["repository"]
-        state = {"state": state_url} if sends_state else {}
-        return {
-            **storage_settings(repository.offsite, f"{offsite_folder_of(spec)}/{endpoint.name}", path_prefix),
-            **state,
-        }
+        folder, path_prefix = offsite_folder_of(spec), f"{FOLDER}/{repository.number}."
+        settings = dict(storage_settings(repository.offsite, f"{folder}/{endpoint.name}", path_prefix))
+        if sends_state:
+            state_settings = storage_settings(repository.offsite, f"{folder}/{STATE_REPOSITORY}", path_prefix)
+            settings["state"] = state_settings["repository"]
+        return settings
     if repository.host == host:
         return {"repository": endpoint.folder}
     return {

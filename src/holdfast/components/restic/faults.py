@@ -20,17 +20,8 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
     def flood(host: str) -> Injection:
         # This backup never ends, so it never becomes a snapshot. The next prune removes its data.
-        endless_backup = (
-            PROGRAM,
-            "keep",
-            repository_by_host[host],
-            "drill",
-            "log",
-            "drill",
-            "--",
-            "cat",
-            "/dev/urandom",
-        )
+        upload = (PROGRAM, "keep", repository_by_host[host], "drill", "log", "drill")
+        endless_backup = (*upload, "--", "cat", "/dev/urandom")
         percent = BACKUPS_REFUSED_PERCENT - HEADROOM_PERCENT
         return fill_disk(host, percent, endless_backup, "kept for databases", "the backup was cut off")
 

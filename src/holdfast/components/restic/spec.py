@@ -22,11 +22,8 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 def source_hosts_of(spec: Spec) -> tuple[str, ...]:
     """Return the hosts with files to back up, or with a database that makes its own backups, sorted."""
-    return tuple(
-        sorted(
-            host.name for host in spec.hosts if layers_with_files(spec, host.name) or has_database(spec, host.name)
-        )
-    )
+    names = sorted(host.name for host in spec.hosts)
+    return tuple(name for name in names if layers_with_files(spec, name) or has_database(spec, name))
 
 
 def maintained_repositories(context: Context) -> tuple[Repository, ...]:

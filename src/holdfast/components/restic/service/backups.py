@@ -56,9 +56,8 @@ def back_up(name: str, repositories: Sequence[Repository], *tags: str, lock_wait
     """
     failures = prepare_all(repositories)
     ready_repositories = [repository for repository in repositories if repository.label not in failures]
-    return failures | {
-        label: str(error) for label, error in back_up_to(name, ready_repositories, *tags, lock_wait=lock_wait).items()
-    }
+    errors = back_up_to(name, ready_repositories, *tags, lock_wait=lock_wait)
+    return failures | {label: str(error) for label, error in errors.items()}
 
 
 def prepare_all(repositories: Sequence[Repository]) -> dict[str, str]:
@@ -107,11 +106,8 @@ def back_up_one(
     parent_id_file = parent_file(repository, tags[0], host)
     # Shared folders are read from their copy on the local disk, which is faster. One backup a day reads through the
     # mount instead, so that backups do not depend on a single disk.
-    if (
-        application.shared_folders
-        and not local_copy.is_mount_due(parent_id_file)
-        and (copy := current_copy(application))
-    ):
+    may_read_copy = application.shared_folders and not local_copy.is_mount_due(parent_id_file)
+    if may_read_copy and (copy := current_copy(application)):
         # The local copy has other inodes and times than the mount, so its snapshots need their own parent snapshot.
         started_at, local_parent_id_file = time.time(), parent_file(repository, tags[0], f"{host} local")
         wrapper = local_copy.bind_mount_wrapper(copy, no_symlinks_wrapper(application))
@@ -224,14 +220,11 @@ def back_up_as_standby(name: str, repository: Repository, lock_wait: str, overdu
     """
     application = read_settings().applications[name]
     shared_part = Application(application.standby_folders, application.user, application.standby_folders)
-    all_snapshots = select_file_backups(list_snapshots(repository))
-    regular_backups = [
-        backup
-        for backup in all_snapshots
-        if backup.application == name and not backup.is_undo and not backup.is_standby_backup
-    ]
     end_times = [
-        backup.ended_at for backup in regular_backups if backup.tags.get(INODES) == inode_fingerprint(shared_part)
+        backup.ended_at
+        for backup in select_file_backups(list_snapshots(repository))
+        if backup.application == name and not backup.is_undo and not backup.is_standby_backup
+        if backup.tags.get(INODES) == inode_fingerprint(shared_part)
     ]
     if not end_times and not overdue_after_s:
         raise HostError(
@@ -251,14 +244,12 @@ def inode_fingerprint(application: Application) -> str:
 
 def count_backed_up_files(all_snapshots: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[int, int]]:
     """Return, by application, the file count of a host's newest backup and the highest count within a week."""
-    host_backups = [
-        backup for backup in select_file_backups(all_snapshots) if backup.host == host and not backup.is_undo
-    ]
-    recent_backups = [backup for backup in host_backups if now - backup.ended_at < WEEK_S]
-    return {
-        name: (file_count, max(backup.file_count for backup in recent_backups if backup.application == name))
-        for name, file_count in {backup.application: backup.file_count for backup in recent_backups}.items()
-    }
+    file_counts: dict[str, tuple[int, int]] = {}
+    for backup in select_file_backups(all_snapshots):
+        if backup.host == host and not backup.is_undo and now - backup.ended_at < WEEK_S:
+            _, peak_count = file_counts.get(backup.application, (0, 0))
+            file_counts[backup.application] = backup.file_count, max(peak_count, backup.file_count)
+    return file_counts
 
 
 def stop_upkeep() -> None:
@@ -284,12 +275,10 @@ def verify_if_due() -> None:
         # The week of the last success selects the sample of the data that is read. So a failed sample is repeated
         # until it passes; another sample would hide the damage.
         check = partial(verify, repository, int(previous.last_passed_at // WEEK_S))
+        if not repository.is_maintained_here or not is_due(time.time(), previous.started_at, period_s):
+            continue
         try:
-            if (
-                repository.is_maintained_here
-                and is_due(time.time(), previous.started_at, period_s)
-                and exists(repository)
-            ):
+            if exists(repository):
                 result = record_attempt(check, previous)
                 # Check twice: restic reports a lost connection or a concurrent prune as damage.
                 if result.failure_reason and not previous.failure_reason and exists(repository):

@@ -77,19 +77,12 @@ def restore_via_staging(
     del changes
     with TemporaryDirectory(dir=ROOT, prefix=STAGING_PREFIX) as temp_dir:
         (staging := Path(temp_dir, "files")).mkdir()
+        staging_args = (*restore_args, "--quiet", "--target", str(staging))
         if restores_everything:
-            restic(repository, *restore_args, "--quiet", "--target", str(staging))
+            restic(repository, *staging_args)
         elif patterns:
             Path(temp_dir, "patterns").write_text("".join(f"{pattern}\n" for pattern in patterns))
-            restic(
-                repository,
-                *restore_args,
-                "--quiet",
-                "--target",
-                str(staging),
-                "--include-file",
-                f"{temp_dir}/patterns",
-            )
+            restic(repository, *staging_args, "--include-file", f"{temp_dir}/patterns")
         commands.output(("chown", "-hR", f"{owner.st_uid}:{owner.st_gid}", "--", staging), DATA_STALL)
         is_loaded = (
             bool(bulk_load_command)

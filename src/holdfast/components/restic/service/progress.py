@@ -9,8 +9,6 @@ from holdfast.host import files, locks, records
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.stored_keys import stored_keys
 
-from .settings import read_settings
-
 ROOT = Path("/var/lib/restic")
 PROGRESS, LOCK = ROOT / "note.json", ROOT / "lock"
 # Holds one file per application, which records whether its files are known to be on this host.
@@ -85,11 +83,9 @@ def set_restore_status(name: str, *restoring_folders: str) -> None:
 
 def interrupted_folders(name: str) -> list[str]:
     """Return the folders whose first restore was interrupted."""
-    status, *folders = (
-        (RESTORE_STATUS_FOLDER / name).read_text().split("\n") if (RESTORE_STATUS_FOLDER / name).exists() else [""]
-    )
-    # Older versions listed no folders, which meant all of them.
-    return (folders or list(read_settings().applications[name].folders)) if status == BEGUN else []
+    path = RESTORE_STATUS_FOLDER / name
+    status, *folders = path.read_text().split("\n") if path.exists() else [""]
+    return folders if status == BEGUN else []
 
 
 def has_complete_files(name: str) -> bool:

@@ -102,19 +102,12 @@ def sync_spare_keys(root: Path, spare: Path) -> bool:
 
 def find_damaged_files(root: Path) -> Iterator[Path]:
     """Yield the files that are empty or fail their checksum."""
-    hashed_files = (
-        file
-        for name in (*METADATA_FOLDERS, DATA_FOLDER)
-        for file in (root / name).rglob("*")
-        if SHA256_NAME.fullmatch(file.name)
-    )
-    for file in hashed_files:
-        try:
-            if not file.stat().st_size or has_wrong_checksum(file, root):
-                yield file
-        except FileNotFoundError:
-            # A lock that its owner has just removed.
-            continue
+    for name in (*METADATA_FOLDERS, DATA_FOLDER):
+        for file in (root / name).rglob("*"):
+            # A lock may be removed by its owner at any moment.
+            with suppress(FileNotFoundError):
+                if SHA256_NAME.fullmatch(file.name) and (not file.stat().st_size or has_wrong_checksum(file, root)):
+                    yield file
 
 
 def has_wrong_checksum(file: Path, root: Path) -> bool:

@@ -56,11 +56,8 @@ def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
         set_restore_status(name, *empty_folders)
         notes = [note for source in sources for note in restore_folders(*source, only_missing=False, was_empty=True)]
         notes += add_newer_files(name, sources, math.inf, only_missing=False)
-        print(
-            f"the files of {name} are those of {format_utc_second(choice[1].started_at)}, from {choice[0].label}",
-            *notes,
-            sep="; ",
-        )
+        backup_time = format_utc_second(choice[1].started_at)
+        print(f"the files of {name} are those of {backup_time}, from {choice[0].label}", *notes, sep="; ")
     set_restore_status(name)
     start_upkeep()
 
@@ -121,16 +118,12 @@ def add_newer_files(
     Yields notes for the operator. Raises HostError.
     """
     for repository, restored_backup, application in sources:
-        later_backups = (
+        incomplete = [
             backup
             for backup in list_snapshots(repository)
             if restored_backup.started_at < backup.started_at <= latest_time
-        )
-        expected_key = (name, restored_backup.host, False, INCOMPLETE)
-        incomplete = [
-            backup
-            for backup in later_backups
-            if (backup.application, backup.host, backup.is_undo, backup.fault) == expected_key
+            if backup.application == name and backup.host == restored_backup.host
+            if backup.fault == INCOMPLETE and not backup.is_undo
         ]
         if incomplete:
             restore_folders(repository, incomplete[-1], application, only_missing, delete=False)
@@ -197,15 +190,12 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     refuse_unverified(sources)
     # Save the current files even when resuming a restore, because the application may have received uploads since.
     undo_backup = save_undo_backup(name, repository, only_missing)
-    saved_at = time.time()
+    saved_at, backup_time = time.time(), format_utc_second(backup.started_at)
     is_recent = saved_at - undo_times.get(name, 0) < REPEATED_WITHIN_S
     is_resumed = read_progress().interrupted_restore == name
     if undo_backup and not folder and not is_resumed and not snapshots_differ(repository, undo_backup, backup):
         update_progress(undo_saved_at=undo_times if is_recent else undo_times | {name: saved_at})
-        finish_restore(
-            name,
-            f"nothing was restored: the files of {name} are those of {format_utc_second(backup.started_at)} already",
-        )
+        finish_restore(name, f"nothing was restored: the files of {name} are those of {backup_time} already")
         return
     # For another site's backup, a dry run shows whether the files are in place: `restic diff` cannot compare
     # snapshots of different repositories.
@@ -225,8 +215,8 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     if target == UNDO:
         update_progress(undo_saved_at=undo_times | {name: saved_at})
     relation = "were compared with" if only_missing else "are"
-    message = f"the files of {name} {relation} those of {format_utc_second(backup.started_at)}"
-    finish_restore(name, "; ".join((f"{message}, from {repository.label}", *notes)))
+    message = f"the files of {name} {relation} those of {backup_time}, from {repository.label}"
+    finish_restore(name, "; ".join((message, *notes)))
 
 
 def resolve_target(name: str, target: str, latest_time: float, folder: str) -> tuple[Repository, Snapshot]:
@@ -334,15 +324,8 @@ def restore_folders(
                 continue
         # Restore in place: a new server may lack the space for a staged copy of the whole folder.
         Path(folder).mkdir(parents=True, exist_ok=True)
-        restic(
-            repository,
-            *restore_args,
-            "--quiet",
-            "--target",
-            folder,
-            *options,
-            wrapper=no_symlinks_wrapper(application),
-        )
+        wrapper = no_symlinks_wrapper(application)
+        restic(repository, *restore_args, "--quiet", "--target", folder, *options, wrapper=wrapper)
         # The user may have another UID on a new server. Before the application's first start the user does not
         # exist, and systemd changes the folder's owner at that start.
         chown = ("chown", "-hR", f"{application.user}:{application.user}", "--", folder)

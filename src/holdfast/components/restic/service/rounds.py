@@ -86,16 +86,10 @@ def run_round(
             running_backups[name] = backup = start_backup(name, ready_repositories, overdue_after_s)
             if wait([backup.outcome], TURN_S).done:
                 errors = backup.outcome.result().failures
-                ready_repositories = [
-                    repository
-                    for repository in ready_repositories
-                    if not isinstance(errors.get(repository.label), LockedError)
-                ]
-    outcomes = {
-        name: running_backups.pop(name).outcome.result()
-        for name in list(running_backups)
-        if running_backups[name].outcome.done()
-    }
+                locked_labels = {label for label, error in errors.items() if isinstance(error, LockedError)}
+                ready_repositories = [ready for ready in ready_repositories if ready.label not in locked_labels]
+    finished_names = [name for name, backup in running_backups.items() if backup.outcome.done()]
+    outcomes = {name: running_backups.pop(name).outcome.result() for name in finished_names}
     for outcome in outcomes.values():
         failures = {label: str(error) for label, error in outcome.failures.items()} | failures
     succeeded = {repository.label: started_at for repository in repositories if repository.label not in failures}
@@ -158,14 +152,12 @@ def due_repositories() -> list[Repository]:
     state, repositories = read_progress(), read_settings().file_repositories
     if folders_to_back_up() - state.folders:
         return list(repositories)
-    # A repository whose last backup failed is due at once; otherwise that failure would be forgotten.
-    backup_times = {
-        label: begun_at for label, begun_at in state.newest_backup_at.items() if label not in state.errors
-    }
     return [
         repository
         for repository in repositories
-        if is_due(time.time(), backup_times.get(repository.label, 0), HOUR_S)
+        # A repository whose last backup failed is due at once; otherwise that failure would be forgotten.
+        if repository.label in state.errors
+        or is_due(time.time(), state.newest_backup_at.get(repository.label, 0), HOUR_S)
     ]
 
 
