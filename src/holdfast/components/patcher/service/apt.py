@@ -156,20 +156,11 @@ def free_space_for_kernel() -> None:
     names = [package.name for package in list_installed()]
     if removable_kernels := [name for name in old_kernels(names, os.uname().release) if name in automatic_names]:
         log_progress(f"removing old kernels: {', '.join(removable_kernels)}")
-        purge_argv = (
-            "apt-get",
-            "purge",
-            "--quiet",
-            "--yes",
-            "-o",
-            f"DPkg::Lock::Timeout={LOCK_TIMEOUT_S:.0f}",
-            "--",
-            *removable_kernels,
-        )
+        arguments = ("--quiet", "--yes", "-o", f"DPkg::Lock::Timeout={LOCK_TIMEOUT_S:.0f}", "--", *removable_kernels)
         # Purge only if no dependent package, such as the kernel metapackage, would be removed too.
-        simulation = commands.output((*purge_argv[:2], "--simulate", *purge_argv[2:]), COMMAND_TIMEOUT_S)
+        simulation = commands.output(("apt-get", "purge", "--simulate", *arguments), COMMAND_TIMEOUT_S)
         if simulation.count("\nPurg ") == len(removable_kernels):
-            commands.output(purge_argv, DOWNLOAD_TIMEOUT_S)
+            commands.output(("apt-get", "purge", *arguments), DOWNLOAD_TIMEOUT_S)
     # Allow twice the size of the running kernel's files, because the new initrd briefly exists twice.
     needed_bytes = 2 * sum(path.stat().st_size for path in BOOT.glob(f"*-{os.uname().release}"))
     if (free_bytes := shutil.disk_usage(BOOT).free) < needed_bytes:

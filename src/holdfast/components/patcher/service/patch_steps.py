@@ -113,15 +113,11 @@ def _enter_phase(turn: Turn, phase: Phase) -> Turn:
 def _begin_turn(settings: PatcherSettings, saved_request: SavedRequest, previous_turn: Turn) -> Turn:
     """Do the steps that interrupt no service, and return the new turn; the previous one if there is nothing to do."""
     request = saved_request.request
-    earlier_updates = previous_turn.updates if request.roll_back or previous_turn.unfinished else ()
+    continues_previous_turn = request.roll_back or previous_turn.unfinished
+    earlier_updates = previous_turn.updates if continues_previous_turn else ()
     new_updates = _select_updates(request)
-    if not (
-        earlier_updates
-        or new_updates
-        or previous_turn.unfinished
-        or restarts.find_outdated_services()
-        or restarts.reboot_reason()
-    ):
+    has_work = earlier_updates or new_updates or previous_turn.unfinished
+    if not (has_work or restarts.find_outdated_services() or restarts.reboot_reason()):
         return previous_turn
     updates = merge_updates(earlier_updates, new_updates)
     if not request.roll_back:
@@ -133,32 +129,29 @@ def _begin_turn(settings: PatcherSettings, saved_request: SavedRequest, previous
     versions = {update.apt_argument for update in updates}
 
     def objections(health: ClusterHealth) -> list[str]:
-        if request.roll_back or previous_turn.unfinished:
+        if continues_previous_turn:
             return gate.objections_to_leave(health, request.ignored_applications)
         return gate.objections_to_begin(health, request.scheduled, request.ignored_applications, versions)
 
     cluster_health = _wait_for_gate(settings, request.timeout_s, objections)
-    if cluster_health.unhealthy_applications and not (request.roll_back or previous_turn.unfinished):
+    if cluster_health.unhealthy_applications and not continues_previous_turn:
         time.sleep(RECOVERY_S)
         cluster_health = _wait_for_gate(settings, request.timeout_s, objections)
     if request.scheduled and (rolled_back := cluster_health.rejected_versions & versions):
         raise HostError(
             f"{', '.join(sorted(rolled_back))} was rolled back, so only holdfast host patch installs it again"
         )
-    base_turn = previous_turn if request.roll_back or previous_turn.unfinished else Turn(request.run_id, time.time())
-    standbys = previous_turn.standby_counts if previous_turn.unfinished else dict(cluster_health.standbys)
-    ailing = (
-        previous_turn.unhealthy_applications if previous_turn.unfinished else cluster_health.unhealthy_applications
+    turn = previous_turn if continues_previous_turn else Turn(request.run_id, time.time())
+    if not previous_turn.unfinished:
+        # The retry of a failed turn must restore the health from before that turn, so it keeps these two fields.
+        unhealthy_applications = cluster_health.unhealthy_applications
+        turn = replace(
+            turn, standby_counts=dict(cluster_health.standbys), unhealthy_applications=unhealthy_applications
+        )
+    excused_members = gate.find_excused(
+        cluster_health, previous_turn, request.roll_back, request.ignored_applications
     )
-    excused = gate.find_excused(cluster_health, previous_turn, request.roll_back, request.ignored_applications)
-    turn = replace(
-        base_turn,
-        updates=updates,
-        is_rollback=request.roll_back,
-        ignored_members=excused,
-        standby_counts=standbys,
-        unhealthy_applications=ailing,
-    )
+    turn = replace(turn, updates=updates, is_rollback=request.roll_back, ignored_members=excused_members)
     for member in cluster_health.unhealthy_members:
         if member.application and member.is_excused(turn):
             log_progress(f"continuing although {member.name} is unhealthy: {member.reason or member.state}")
@@ -329,10 +322,8 @@ def _wait_for_gate(
         nonlocal logged_reason, logged_at
         if not (reasons := objections(cluster_health := queries.query_health(settings))):
             return cluster_health
-        progress, now_s = (
-            {member.name: member.work for member in cluster_health.unhealthy_members if member.work},
-            time.monotonic(),
-        )
+        progress = {member.name: member.work for member in cluster_health.unhealthy_members if member.work}
+        now_s = time.monotonic()
         gate_clock.update(progress.items(), any(member.lasting for member in cluster_health.members), now_s)
         if gate_clock.has_timed_out:
             raise HostError(f"{gate_clock.timeout_message}: {'; '.join(reasons)}")

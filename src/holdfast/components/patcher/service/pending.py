@@ -51,11 +51,9 @@ def find_pending(names: Sequence[str] = (), everything: bool = False) -> Pending
     except HostError:
         save_state("open", _load_open_updates()._replace(fetch_problem="the package lists could not be fetched"))
         raise
-    fetch_problem = (
-        f"updates from {', '.join(skipped_sources)} are left out, as its lists could not be fetched"
-        if skipped_sources
-        else ""
-    )
+    fetch_problem = ""
+    if skipped_sources:
+        fetch_problem = f"updates from {', '.join(skipped_sources)} are left out, as its lists could not be fetched"
     save_state("open", _load_open_updates()._replace(fetched_s=time.time(), fetch_problem=fetch_problem))
     upgrades, held_names, security_names = record_open_updates()
     selected_versions = [

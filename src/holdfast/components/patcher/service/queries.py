@@ -79,11 +79,10 @@ def query_dcs(settings: PatcherSettings, question: str) -> dict[str, str]:
 def query_host(record_type: type[T], settings: PatcherSettings, host: str, question: str) -> T:
     """Query a host, and return its answer as ``record_type``. Raises HostError."""
     try:
-        response = (
-            records.dump(_compute_answer(settings, host, question))
-            if host == settings.host
-            else _ask_remote(settings, host, question)
-        )
+        if host == settings.host:
+            response = records.dump(_compute_answer(settings, host, question))
+        else:
+            response = _ask_remote(settings, host, question)
     except peers.PEER_ERRORS as error:
         raise HostError(f"{host} does not answer: {error}") from error
     if isinstance(response.get("error"), str):
