@@ -32,6 +32,7 @@ CHRONYD = "/usr/local/lib/holdfast/base-chronyd"
 POLICY = "/usr/sbin/policy-rc.d"
 HOSTS, HOSTS_COPY = "/etc/hosts", "/etc/holdfast/hosts"
 SSHD_CONFIG = "/etc/ssh/sshd_config.d/60-holdfast.conf"
+JOURNAL_CONFIG, SYSCTL_CONFIG = "/etc/systemd/journald.conf.d/holdfast.conf", "/etc/sysctl.d/60-holdfast.conf"
 PACKAGES = ("ca-certificates", "chrony", "curl", "distro-info-data", "openssl", "socat")
 JOURNAL_UNIT, SYSCTL_UNIT, CLOCK_UNIT = "systemd-journald.service", "systemd-sysctl.service", "chrony.service"
 
@@ -45,8 +46,9 @@ def build(context: Context) -> tuple[Part, ...]:
         *(Package(name) for name in PACKAGES),
         *_hosts_file_parts(context.spec.hosts),
         *_clock_parts(context.spec.time_servers),
-        *_journal_parts(),
-        *_sysctl_parts(),
+        # These units have no `Unit` part, because they belong to the system. We manage only their configuration.
+        File(JOURNAL_CONFIG, render(__package__, "journald.conf.j2"), unit=JOURNAL_UNIT, effect=Effect.RESTART),
+        File(SYSCTL_CONFIG, render(__package__, "sysctl.conf.j2"), unit=SYSCTL_UNIT, effect=Effect.RESTART),
         # Restart sshd, because a socket-activated one may not survive a reload. A restart ends no session.
         File(SSHD_CONFIG, render(__package__, "sshd.conf.j2"), unit="ssh.service", effect=Effect.RESTART),
         *_operator_key_parts(context.spec.ssh),
@@ -106,16 +108,3 @@ def _clock_parts(servers: tuple[str, ...]) -> tuple[Part, ...]:
         systemd_drop_in(CLOCK_UNIT, drop_in),
         Unit(CLOCK_UNIT),
     )
-
-
-def _journal_parts() -> tuple[Part, ...]:
-    content = render(__package__, "journald.conf.j2")
-    path = "/etc/systemd/journald.conf.d/holdfast.conf"
-    # No Unit part: the unit belongs to systemd, and we manage only its configuration.
-    return (File(path, content, unit=JOURNAL_UNIT, effect=Effect.RESTART),)
-
-
-def _sysctl_parts() -> tuple[Part, ...]:
-    content = render(__package__, "sysctl.conf.j2")
-    path = "/etc/sysctl.d/60-holdfast.conf"
-    return (File(path, content, unit=SYSCTL_UNIT, effect=Effect.RESTART),)

@@ -64,24 +64,23 @@ def configuration(
 def _mail_service_settings(mail_service: MailService, sender: str, path_prefix: str) -> dict[str, Any]:
     """Return the settings that send mail through the cluster's mail service."""
     hostname, port = mail_service.endpoint
-    login = {"auth_username": escape_marks(mail_service.user), "auth_password_file": f"{path_prefix}.password"}
     return {
         "from": escape_marks(sender or mail_service.sender),
         "smarthost": f"{hostname}:{port}",
         "require_tls": bool(mail_service.user or mail_service.ca) and port != IMPLICIT_TLS_PORT,
-        **(login if mail_service.user else {}),
+        **_login_settings(mail_service.user, f"{path_prefix}.password"),
         **({"tls_config": {"ca_file": f"{path_prefix}.ca"}} if mail_service.ca else {}),
     }
+
+
+def _login_settings(user: str, password_file: str) -> dict[str, str]:
+    return {"auth_username": escape_marks(user), "auth_password_file": password_file} if user else {}
 
 
 def _receiver_settings(receiver: Receiver, path_prefix: str, address: str) -> tuple[str, dict[str, Any]]:
     """Return a receiver's configuration key and settings. The paths of its secrets start with ``path_prefix``."""
     title, text = '{{ template "title" . }}', '{{ template "text" . }}'
     if receiver.mail:
-        login = {
-            "auth_username": escape_marks(receiver.mail.user),
-            "auth_password_file": f"{path_prefix}.mail.password",
-        }
         server = receiver.mail.server if ":" in receiver.mail.server else f"{receiver.mail.server}:25"
         return "email_configs", {
             "to": escape_marks(", ".join(receiver.mail.to)),
@@ -89,7 +88,7 @@ def _receiver_settings(receiver: Receiver, path_prefix: str, address: str) -> tu
             "smarthost": server,
             # Many servers refuse the default, "localhost".
             "hello": f"[{address}]",
-            **(login if receiver.mail.user else {}),
+            **_login_settings(receiver.mail.user, f"{path_prefix}.mail.password"),
             # This option means STARTTLS. Port 465 uses TLS from the first byte instead.
             "require_tls": bool(receiver.mail.user) and not server.endswith(f":{IMPLICIT_TLS_PORT}"),
             "headers": {"Subject": title},

@@ -2,11 +2,11 @@
 
 from collections.abc import Mapping
 from functools import partial
-from itertools import groupby
 from typing import Any
 
 from holdfast.model.alert import Alert
 from holdfast.model.component import Binding
+from holdfast.model.grouping import group_by_key
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.terms import AlertsTerms
 
@@ -41,10 +41,8 @@ def configuration(
 def _group_by_job(metrics: Metrics) -> dict[str, Metrics]:
     """Group the scrape targets by job name, in sorted order."""
 
-    def job_name(binding: Binding[MetricsTerms]) -> str:
-        return binding.offer.terms.job or binding.server.component
-
-    return {job: tuple(bindings) for job, bindings in groupby(sorted(metrics, key=job_name), key=job_name)}
+    jobs = group_by_key((binding.offer.terms.job or binding.server.component, binding) for binding in metrics)
+    return {job: tuple(jobs[job]) for job in sorted(jobs)}
 
 
 def _scrape_config(name: str, bindings: Metrics, tls_config: Mapping[str, str]) -> dict[str, Any]:

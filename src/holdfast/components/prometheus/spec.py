@@ -119,23 +119,15 @@ def check_file_contents(
     expected_formats = {
         option: key_files.PASSWORD if option.endswith("password") else key_files.TOKEN for option in texts
     }
-    problems = tuple(
-        Problem(
-            (
-                "layers",
-                layer.name,
-                *(int(segment) if segment.isdigit() else segment for segment in option.split(".")),
-            ),
-            "this file contains no URL",
-            "one line that begins with https://",
-        )
-        for option, text in texts.items()
-        if not option.endswith("password") and not text.strip().startswith(("https://", "http://"))
-    )
-    return problems or (
-        *key_files.find_malformed_files(layer, texts, expected_formats),
-        *_weak_urls(spec, layer, texts),
-    )
+    problems = []
+    for option, text in texts.items():
+        if not option.endswith("password") and not text.strip().startswith(("https://", "http://")):
+            keys = (int(key) if key.isdigit() else key for key in option.split("."))
+            hint = "one line that begins with https://"
+            problems.append(Problem(("layers", layer.name, *keys), "this file contains no URL", hint))
+    if problems:
+        return tuple(problems)
+    return (*key_files.find_malformed_files(layer, texts, expected_formats), *_weak_urls(spec, layer, texts))
 
 
 def _weak_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Iterator[Finding]:

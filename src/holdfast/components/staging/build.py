@@ -45,11 +45,9 @@ PHP_CHILDREN = 6
 def place(spec: Spec, production: Layer) -> tuple[str, ...]:
     """Return the host of an application's copy, for as long as the application runs there."""
     staging = spec.stagings.get(production.name)
-    return (
-        (staging.host,)
-        if staging and staging.host in production.hosts and not find_obstacle(spec, production)
-        else ()
-    )
+    if staging and staging.host in production.hosts and not find_obstacle(spec, production):
+        return (staging.host,)
+    return ()
 
 
 def find_obstacle(spec: Spec, production: Layer) -> str:
@@ -181,13 +179,9 @@ def _as_application(context: Context) -> Context:
         bindings.append(replace(binding, offer=Offer(terms, port), need=need))
         route = Offer(LocalSqlTerms(port, (port, port)), port)
         bindings.append(Binding(binding.client, binding.client, context.host, route, need))
-    outgoing = replace(
-        context.egress,
-        ports=tuple(outgoing_port for outgoing_port in context.egress.ports if outgoing_port != port),
-    )
-    return replace(
-        context, layer=staging_layer(context.spec, context.layer), bindings=tuple(bindings), egress=outgoing
-    )
+    other_ports = tuple(other_port for other_port in context.egress.ports if other_port != port)
+    layer, egress = staging_layer(context.spec, context.layer), replace(context.egress, ports=other_ports)
+    return replace(context, layer=layer, bindings=tuple(bindings), egress=egress)
 
 
 def _unit_properties(production: Layer, copy_layer: Layer) -> tuple[str, ...]:

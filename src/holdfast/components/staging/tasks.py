@@ -30,15 +30,8 @@ def fill_task(context: Context, dump: tuple[str, ...], requested_at: datetime) -
     """
     description = f"{context.member.name} gets the live release, the files and the data of {context.layer.name}"
     reason = "the database comes from the backups; the files of production are only read"
-    return data_task(
-        context.member,
-        StagingNames(context.layer).tool_command("fill", *dump),
-        description,
-        reason,
-        "made",
-        requested_at,
-        low_priority=False,
-    )
+    argv = StagingNames(context.layer).tool_command("fill", *dump)
+    return data_task(context.member, argv, description, reason, "made", requested_at, low_priority=False)
 
 
 def halt_command(production: Layer) -> tuple[str, ...]:
@@ -50,17 +43,8 @@ def halt_command(production: Layer) -> tuple[str, ...]:
 def purge_command(production: Layer) -> tuple[str, ...]:
     """Return the command that removes a copy's leftovers from a host once it has left the design."""
     names = StagingNames(production)
-    return (
-        "bash",
-        "-c",
-        _PURGE,
-        "purge",
-        ROOT,
-        names.user,
-        names.folder,
-        f"/var/lib/{names.user}",
-        names.config_path(""),
-    )
+    folders = (names.folder, f"/var/lib/{names.user}", names.config_path(""))
+    return ("bash", "-c", _PURGE, "purge", ROOT, names.user, *folders)
 
 
 def update_command(production: Layer, plugins: tuple[str, ...]) -> tuple[str, ...]:

@@ -38,22 +38,12 @@ PROGRAM_FOLDERS = ("/usr/lib", "/usr/share")
 
 def reserve_paths(mounts: str) -> list[Path]:
     """Return the path of each reserve: `MAIN_RESERVE`, and one on every disk mounted where engines keep data."""
-    data_mounts = [
-        mount_point
-        for mount_point, kind in file_systems(mounts).items()
-        if mount_point.startswith(DATA_PREFIX) and kind in DISK_FILE_SYSTEMS
-    ]
-    mount_points = sorted(
-        {Path(mount_point) for mount_point in data_mounts if not mount_point.startswith(CONTAINERS_FOLDER)}
-    )
-    return [
-        MAIN_RESERVE,
-        *(
-            mount_point / ".holdfast-reserve"
-            for mount_point in mount_points
-            if not MAIN_RESERVE.is_relative_to(mount_point)
-        ),
-    ]
+    paths = [MAIN_RESERVE]
+    for mount_point, kind in sorted(file_systems(mounts).items()):
+        holds_data = mount_point.startswith(DATA_PREFIX) and not mount_point.startswith(CONTAINERS_FOLDER)
+        if holds_data and kind in DISK_FILE_SYSTEMS and not MAIN_RESERVE.is_relative_to(mount_point):
+            paths.append(Path(mount_point, ".holdfast-reserve"))
+    return paths
 
 
 def reserve_size_mib(total_mib: int) -> int:
@@ -103,15 +93,9 @@ def describe_usage(folder: Path, total_mib: int) -> str:
     """Describe the paths that take at least a tenth of ``total_mib``. Return "" if du timed out without any."""
     # `du -x` is not used: on an overlay file system, each file seems to be on a different device than its folder.
     skipped_folders, min_mib = (*PROGRAM_FOLDERS, *mounted_below(folder, MOUNTS.read_text())), max(total_mib // 10, 1)
-    argv = [
-        "du",
-        "-am",
-        f"--threshold={min_mib}M",
-        *(f"--exclude={excluded}" for excluded in skipped_folders),
-        str(folder),
-    ]
+    options = ("-am", f"--threshold={min_mib}M", *(f"--exclude={path}" for path in skipped_folders))
     # Use timeout(1), which preserves the output that du has printed so far.
-    result = commands.run(["timeout", f"{DU_TIMEOUT_S:g}", *argv], 2 * DU_TIMEOUT_S)
+    result = commands.run(["timeout", f"{DU_TIMEOUT_S:g}", "du", *options, str(folder)], 2 * DU_TIMEOUT_S)
     sizes = [
         (int(size_mib), path) for size_mib, _, path in (line.partition("\t") for line in result.stdout.splitlines())
     ]

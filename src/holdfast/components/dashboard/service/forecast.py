@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from statistics import linear_regression, pvariance
 
 DAY_S = 86400.0
 # A fit to fewer points, or over a shorter time, is meaningless.
@@ -29,13 +30,12 @@ def forecast_exhaustion(points: Sequence[tuple[float, float]]) -> Forecast | Non
     """
     if len(points) < MIN_POINTS or points[-1][0] - points[0][0] < MIN_SPAN_S:
         return None
-    count = len(points)
-    mean_time_s, mean_share = sum(time_s for time_s, _ in points) / count, sum(share for _, share in points) / count
-    spread = sum((time_s - mean_time_s) ** 2 for time_s, _ in points)
-    slope = sum((time_s - mean_time_s) * (share - mean_share) for time_s, share in points) / spread
-    residuals = sum((share - mean_share - slope * (time_s - mean_time_s)) ** 2 for time_s, share in points)
-    slope_margin = STANDARD_ERRORS * (residuals / (count - 2) / spread) ** 0.5
-    free_share = 1.0 - (mean_share + slope * (points[-1][0] - mean_time_s))
+    # Times count from the last point, so the intercept is the share that is in use now.
+    times_s, shares = [time_s - points[-1][0] for time_s, _ in points], [share for _, share in points]
+    slope, used_share = linear_regression(times_s, shares)
+    residuals = sum((share - used_share - slope * time_s) ** 2 for time_s, share in zip(times_s, shares, strict=True))
+    slope_margin = STANDARD_ERRORS * (residuals / (len(points) - 2) / (len(points) * pvariance(times_s))) ** 0.5
+    free_share = 1.0 - used_share
     if slope <= slope_margin or free_share / slope > HORIZON_DAYS * DAY_S:
         return None
     return Forecast(

@@ -1,6 +1,7 @@
 """Recent events in the cluster: leader changes, host outages and operator actions."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
 
 Curve = tuple[Mapping[str, str], Sequence[tuple[float, float]]]
 Change = tuple[float, str]
@@ -17,11 +18,9 @@ def find_leader_changes(curves: Iterable[Curve]) -> Iterator[Change]:
             host_by_time = holders.setdefault((labels["member"], labels["role"]), {})
             host_by_time |= {time_s: labels["host"] for time_s, _ in points}
     for (member, role), timeline in holders.items():
-        previous_host = ""
-        for time_s, host in sorted(timeline.items()):
-            if previous_host and host != previous_host:
+        for (_, previous_host), (time_s, host) in pairwise(sorted(timeline.items())):
+            if host != previous_host:
                 yield time_s, f"{member}: {host} is {role} now; before it was {previous_host}"
-            previous_host = host
 
 
 def find_host_outages(curves: Iterable[Curve], step_s: float) -> Iterator[Change]:

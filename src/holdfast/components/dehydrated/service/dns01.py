@@ -81,11 +81,8 @@ def format_nsupdate_input(server: str, action: Action, record: TxtRecord) -> str
 
 def _change_record(dns: DnsSettings, action: Action, record: TxtRecord) -> None:
     if dns.server:
-        result = commands.run(
-            ("nsupdate", "-v", "-k", dns.key_file),
-            TIMEOUT_S,
-            stdin_data=format_nsupdate_input(dns.server, action, record),
-        )
+        script = format_nsupdate_input(dns.server, action, record)
+        result = commands.run(("nsupdate", "-v", "-k", dns.key_file), TIMEOUT_S, stdin_data=script)
     else:
         environment = os.environ | {
             "HOLDFAST_ACTION": action,
@@ -95,10 +92,8 @@ def _change_record(dns: DnsSettings, action: Action, record: TxtRecord) -> None:
         }
         result = commands.run(("sh", "-ec", dns.command), TIMEOUT_S, env=environment)
     if not result.ok:
-        reason = (
-            masked_last_line(result.stderr or result.stdout, dns.key_file.read_text())
-            or f"exit code {result.exit_code}"
-        )
+        last_line = masked_last_line(result.stderr or result.stdout, dns.key_file.read_text())
+        reason = last_line or f"exit code {result.exit_code}"
         raise HostError(f"acme_dns could not {action} {record.name}: {reason}")
 
 
@@ -119,17 +114,8 @@ def _is_served(record: TxtRecord, servers: Iterable[str]) -> bool:
 
 def _dig(servers: Iterable[str], name: str, record_type: str) -> list[str] | None:
     """Return the records with exactly this name and type, from a server or the resolver; None if dig fails."""
-    argv = (
-        "dig",
-        "+noall",
-        "+answer",
-        "+time=3",
-        "+tries=1",
-        *(f"@{server}" for server in servers),
-        f"{name}.",
-        record_type,
-    )
-    result = commands.run(argv, TIMEOUT_S)
+    options = ("+noall", "+answer", "+time=3", "+tries=1", *(f"@{server}" for server in servers))
+    result = commands.run(("dig", *options, f"{name}.", record_type), TIMEOUT_S)
     if not result.ok:
         return None
     rows = (line.split(maxsplit=4) for line in result.stdout.splitlines())

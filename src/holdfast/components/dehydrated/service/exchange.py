@@ -38,10 +38,8 @@ class Survey:
 
 def survey_peers(settings: AcmeSettings) -> Survey:
     """Offer this host's certificate to all peers, and adopt the best of theirs. Raises HostError."""
-    local_message, context = (
-        _make_message(store.find_best_certificate(settings)),
-        peers.client_tls_context(settings.tls_dir),
-    )
+    local_message = _make_message(store.find_best_certificate(settings))
+    context = peers.client_tls_context(settings.tls_dir)
 
     def query_peer(host: str) -> Message:
         address = settings.peers[host]

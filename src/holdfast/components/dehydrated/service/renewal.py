@@ -37,11 +37,9 @@ def decide_turn(host: str, peer_survey: Survey, waited_s: float) -> Turn:
     """Return the host's next action. Of two hosts that see each other's flag, the first by name keeps its flag up."""
     if any(other < host for other in peer_survey.ordering_peers):
         return Turn.GIVE_WAY
-    return (
-        Turn.WAIT
-        if peer_survey.ordering_peers or (peer_survey.unreachable_peers and waited_s < UNREACHABLE_WAIT_S)
-        else Turn.ORDER
-    )
+    if peer_survey.ordering_peers or (peer_survey.unreachable_peers and waited_s < UNREACHABLE_WAIT_S):
+        return Turn.WAIT
+    return Turn.ORDER
 
 
 def is_due(peer_survey: Survey, host_count: int, now: float) -> bool:
@@ -80,11 +78,9 @@ def _take_turn(settings: AcmeSettings) -> str | None:
             case Turn.ORDER:
                 refusal = _order_with_fallback(settings, orders)
                 exchange.survey_peers(settings)
-                return (
-                    f"refused for {', '.join(selection.new_names)}: {refusal}"
-                    if refusal
-                    else _describe_missing_names(selection)
-                )
+                if refusal:
+                    return f"refused for {', '.join(selection.new_names)}: {refusal}"
+                return _describe_missing_names(selection)
     return None
 
 

@@ -224,16 +224,13 @@ def main(verb: str, *args: str) -> None:
     if verb == "test":
         deliver_test(message_id)
     elif verb == "status":
-        sys.stdout.write(
-            json.dumps({"silent": check_relay(), "runner": is_runner_active, "queued": list(summarize_queues())})
-            + "\n"
-        )
+        print(json.dumps({"silent": check_relay(), "runner": is_runner_active, "queued": list(summarize_queues())}))
     elif verb == "run":
         run_queues()
     elif verb == "list":
         for entry in list_entries():
             with suppress(FileNotFoundError):
-                sys.stdout.write(records.to_json(describe_entry(entry)) + "\n")
+                print(records.to_json(describe_entry(entry)))
     else:
         ids = set(sys.stdin.read().split())
         {"show": show, "retry": retry, "drop": drop}[verb]([entry for entry in list_entries() if entry.id in ids])

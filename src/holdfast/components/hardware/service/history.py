@@ -31,11 +31,9 @@ def take_snapshot(devices: Sequence[Device], now_s: float) -> Snapshot:
 def add_snapshot(history: Sequence[Snapshot], current: Snapshot) -> list[Snapshot]:
     """Return the history without expired snapshots, and with ``current`` added if the last one is a day old."""
     retained_snapshots = [entry for entry in history if 0 <= current["at_s"] - entry["at_s"] <= RETENTION_S]
-    return (
-        retained_snapshots
-        if retained_snapshots and current["at_s"] - retained_snapshots[-1]["at_s"] < DAY_S
-        else [*retained_snapshots, current]
-    )
+    if retained_snapshots and current["at_s"] - retained_snapshots[-1]["at_s"] < DAY_S:
+        return retained_snapshots
+    return [*retained_snapshots, current]
 
 
 def build_report(devices: Sequence[Device], history: Sequence[Snapshot], now_s: float) -> dict[str, Any]:

@@ -53,12 +53,10 @@ def _read_counters(report: Json) -> dict[str, float]:
         "logged errors": _lookup(report, "ata_smart_error_log", "summary", "count"),
         "failed self-tests": _lookup(report, "ata_smart_self_test_log", "standard", "error_count_total"),
     }
-    ata_counters = {
-        ATA_COUNTERS[attribute["id"]]: _raw_value(attribute)
-        for attribute in _ata_attributes(report)
-        if attribute["id"] in ATA_COUNTERS
-    }
-    return drop_missing(counters | ata_counters)
+    for attribute in _ata_attributes(report):
+        if attribute["id"] in ATA_COUNTERS:
+            counters[ATA_COUNTERS[attribute["id"]]] = _raw_value(attribute)
+    return drop_missing(counters)
 
 
 def _raw_value(attribute: Json) -> int | None:
@@ -68,26 +66,22 @@ def _raw_value(attribute: Json) -> int | None:
 
 
 def _wear_percent(report: Json) -> float | None:
-    candidates = (
+    percentages = [
         _lookup(report, NVME_LOG, "percentage_used"),
         report.get("scsi_percentage_used_endurance_indicator"),
-        *(
-            max(0, 100 - attribute["value"])
-            for attribute in _ata_attributes(report)
-            if attribute["name"] in ATA_LIFE_LEFT
-        ),
-    )
-    return next((percent for percent in candidates if percent is not None), None)
+    ]
+    for attribute in _ata_attributes(report):
+        if attribute["name"] in ATA_LIFE_LEFT:
+            percentages.append(max(0, 100 - attribute["value"]))
+    return next((percent for percent in percentages if percent is not None), None)
 
 
 def _find_failures(report: Json) -> Iterator[str]:
     if _lookup(report, "smart_status", "passed") is False:
         yield "fails its own health check"
-    yield from (
-        f"is past its limit of {attribute['name']}"
-        for attribute in _ata_attributes(report)
-        if attribute.get("when_failed") == "now"
-    )
+    for attribute in _ata_attributes(report):
+        if attribute.get("when_failed") == "now":
+            yield f"is past its limit of {attribute['name']}"
     bits = _lookup(report, NVME_LOG, "critical_warning") or 0
     yield from (warning for bit, warning in enumerate(NVME_WARNINGS) if bits >> bit & 1)
 

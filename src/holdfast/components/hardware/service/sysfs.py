@@ -52,16 +52,10 @@ def _read_sensors(sysfs: Path) -> Iterator[Device]:
 
 def _read_temperatures_c(chip: Path) -> Iterator[tuple[int, int]]:
     for sensor in chip.glob("temp*_input"):
-        temperature, critical_temperature = (
-            _read_number(sensor),
-            _read_number(chip / sensor.name.replace("input", "crit")),
-        )
-        if (
-            temperature is not None
-            and critical_temperature is not None
-            and critical_temperature // 1000 in PLAUSIBLE_LIMITS_C
-        ):
-            yield temperature // 1000, critical_temperature // 1000
+        millidegrees = _read_number(sensor)
+        critical_c = (_read_number(chip / sensor.name.replace("input", "crit")) or 0) // 1000
+        if millidegrees is not None and critical_c in PLAUSIBLE_LIMITS_C:
+            yield millidegrees // 1000, critical_c
 
 
 def _read_interfaces(sysfs: Path) -> Iterator[Device]:

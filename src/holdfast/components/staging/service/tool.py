@@ -83,15 +83,8 @@ class StagingSettings:
 
 def as_user(user: str, *argv: str | Path) -> str:
     """Return a shell command that runs ``argv`` as ``user``."""
-    setpriv_argv = (
-        "setpriv",
-        f"--reuid={user}",
-        f"--regid={user}",
-        "--clear-groups",
-        "--no-new-privs",
-        "--reset-env",
-    )
-    return shlex.join((*setpriv_argv, "--", *map(str, argv)))
+    options = (f"--reuid={user}", f"--regid={user}", "--clear-groups", "--no-new-privs", "--reset-env")
+    return shlex.join(("setpriv", *options, "--", *map(str, argv)))
 
 
 def run_shell(settings: StagingSettings, script: str) -> str:
@@ -232,26 +225,15 @@ def main(settings_path: str, verb: str, *dump: str) -> None:
     if verb == "fill":
         fill(settings, settings_path, dump)
     elif verb == "note":
-        new_baseline = baseline | json.load(sys.stdin)
-        files.replace(
-            settings.baseline_file,
-            json.dumps({name: digest for name, digest in new_baseline.items() if digest}),
-            0o600,
-        )
+        new_baseline = {name: digest for name, digest in (baseline | json.load(sys.stdin)).items() if digest}
+        records.write(settings.baseline_file, new_baseline, 0o600)
     else:
         commands.become_user(settings.user)
         if verb == "send":
             send(settings, json.load(sys.stdin))
         else:
-            print(
-                json.dumps(
-                    {
-                        "before": baseline,
-                        "now": dict(hash_code_files(settings)),
-                        "why": disks.find_copy_obstacle(settings.folder),
-                    }
-                )
-            )
+            digests, obstacle = dict(hash_code_files(settings)), disks.find_copy_obstacle(settings.folder)
+            print(json.dumps({"before": baseline, "now": digests, "why": obstacle}))
 
 
 if __name__ == "__main__":

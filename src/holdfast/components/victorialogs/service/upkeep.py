@@ -129,10 +129,8 @@ def copy_missing_lines(local: LogServerClient, remote: LogServerClient, end_time
         if local_hours.get((source, begin_s), 0) >= count or end_s <= begin_s:
             continue
         hour_condition = span_condition(source, begin_s, end_s)
-        local_minutes, remote_minutes = (
-            local.count_lines(hour_condition, MINUTE_S),
-            remote.count_lines(hour_condition, MINUTE_S),
-        )
+        local_minutes = local.count_lines(hour_condition, MINUTE_S)
+        remote_minutes = remote.count_lines(hour_condition, MINUTE_S)
         if not local_minutes and remote_minutes:
             local.insert(remote.query_lines(hour_condition))
             copied_count += sum(remote_minutes.values())
@@ -152,9 +150,8 @@ def backfill(new_server: LogServerClient, old_server: LogServerClient) -> None:
     # The loop ends because the journals are finite.
     for elapsed_s in polls(FOREVER, SETTLED_S / 3):
         newest_times = new_server.fetch_newest_times()
-        if (
-            progress := {source: min(end_s, newest_times.get(source, 0)) for source, end_s in end_times.items()}
-        ) != last_progress:
+        progress = {source: min(end_s, newest_times.get(source, 0)) for source, end_s in end_times.items()}
+        if progress != last_progress:
             last_progress, changed_s = progress, elapsed_s
         if elapsed_s - changed_s >= (SETTLED_S if last_progress == end_times else STALLED_S):
             break
