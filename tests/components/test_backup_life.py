@@ -286,7 +286,7 @@ def test_a_gap_in_the_binlog_is_reported() -> None:
     assert "on b has a gap" in found.warnings[Code.ARCHIVING_FAILING]
 
 
-def test_a_failed_backup_stands_until_a_later_one_or_another_archivist() -> None:
+def test_a_failed_backup_stands_until_a_later_one_or_another_archiver() -> None:
     last = BackupRun(NOON, 5, {"b": "off", "c": "full"})
     places = {"b": RepositoryState(last_backup_at=NOON + 60), "c": RepositoryState(last_backup_at=NOON - 60)}
     assert unresolved_failures(last, places, is_other_responsible=False) == {"c": "full"}
@@ -347,13 +347,13 @@ def test_only_a_check_that_fails_twice_in_a_repository_that_answers_is_damage(
     assert len(set(samples)) == 1
 
 
-def test_before_a_restore_the_writer_archives_what_the_archivist_may_lack(
+def test_before_a_restore_the_writer_archives_what_the_archiver_may_lack(
     mariadb: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     backup = CatalogEntry("b", "1", "all", "c", 1, 2, 1, 1, True, "one", after_number=5)
     monkeypatch.setattr(archive, "read_catalog", lambda _: ((backup,), {}))
     monkeypatch.setattr(archive, "fetch_state", lambda *_: MemberState("runs", "writer", cluster="one"))
-    monkeypatch.setattr(archive, "is_archivist", lambda *_: False)
+    monkeypatch.setattr(archive, "is_archiver", lambda *_: False)
     for thorough in (False, True):
         archive.list_repositories(mariadb, thorough=thorough)
     assert mariadb.uploads == ["b"]

@@ -24,7 +24,7 @@ from holdfast.components.galera.service.catalog import (
     without_newest_backup,
 )
 from holdfast.components.galera.service.restore import PUT_IN_PLACE_SCRIPT, ROLL_BACK_SCRIPT
-from holdfast.components.galera.service.roles import choose_archivist
+from holdfast.components.galera.service.roles import choose_archiver
 from holdfast.components.galera.service.session import read_first_error
 from holdfast.components.galera.service.state import MemberState, RecoveryTarget
 from holdfast.components.restic.service.repository import Snapshot
@@ -120,10 +120,10 @@ def test_a_backup_is_due_once_a_day_and_when_log_is_missing() -> None:
 
 
 def test_who_takes_no_writes_makes_the_backups_if_there_is_such_a_member() -> None:
-    assert choose_archivist(("a", "b", "c"), "a") == "c"
-    assert choose_archivist(("a", "b", "c"), "c") == "b"
-    assert choose_archivist(("a",), "a") == "a"
-    assert choose_archivist((), "a") == ""
+    assert choose_archiver(("a", "b", "c"), "a") == "c"
+    assert choose_archiver(("a", "b", "c"), "c") == "b"
+    assert choose_archiver(("a",), "a") == "a"
+    assert choose_archiver((), "a") == ""
 
 
 @pytest.mark.parametrize(("b", "archives"), [("replica", False), ("", True)])
@@ -134,7 +134,7 @@ def test_the_writer_archives_when_all_others_are_joining(
         archive, "fetch_states", lambda *_: {"b": MemberState("runs", b), "c": MemberState("runs", wsrep_state=1)}
     )
     writer = MemberState("runs", "writer", members=("a", "b", "c"), writer="a")
-    assert archive.is_archivist(member_a(Path("/")), writer) is archives
+    assert archive.is_archiver(member_a(Path("/")), writer) is archives
 
 
 def test_a_restore_test_begins_with_the_backup_before_only_if_binlog_leads_on_from_there() -> None:

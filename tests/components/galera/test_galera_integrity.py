@@ -8,7 +8,7 @@ import pytest
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import corruption, datadir, drift, run, switchover
 from holdfast.components.galera.service.decision import BootstrapState, LastView, decide
-from holdfast.components.galera.service.roles import choose_archivist
+from holdfast.components.galera.service.roles import choose_archiver
 from holdfast.components.galera.service.standby import Heartbeat, Lineage, check_restore
 from holdfast.components.galera.service.state import dump_without_none
 from holdfast.host import files, quarantine, records
@@ -45,7 +45,7 @@ def test_a_corrupt_member_is_the_last_donor_writer_and_backup_source() -> None:
     corrupt = replace(REPLICA, damage="a page", position=9)
     assert run.donor_options({"b": corrupt, "c": WRITER}) == ["--wsrep-sst-donor=c"]
     assert run.donor_options({"b": corrupt}) == []
-    assert choose_archivist(ORDER, "a", corrupt_members=("b", "c")) == "a"
+    assert choose_archiver(ORDER, "a", corrupt_members=("b", "c")) == "a"
     assert switchover.choose_successor({"b": corrupt, "c": REPLICA}, "") == "c"
     with pytest.raises(HostError, match="a page"):
         switchover.choose_successor({"b": corrupt, "c": REPLICA}, "b")

@@ -38,7 +38,7 @@ ALERTS = (
     ),
     Alert(
         "DatabaseFlowControl",
-        # All members pause together; the one that requested the pause is the slow one.
+        # All members pause together. The slow member is the one that has requested the pause.
         "rate(mysql_global_status_wsrep_flow_control_sent[2m]) > 0 "
         f"and on (job) max by (job) ({_PAUSED.format('2m')}) > 0.1",
         "flow control: all writes to {{ $labels.job }} wait for {{ $labels.host }}, which is slower than the others",

@@ -115,8 +115,8 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
     candidates = [context for context in contexts if find_store_terms(context)]
     if not candidates:
         return ()
-    # The contexts are ordered: corrupt members, then the writer, then the replicas. So the last one is the best
-    # choice. On the writer, a backup would block commits while a slow repository receives the last files.
+    # The contexts list corrupt members first, then the writer, then the replicas, so the last one is the best choice.
+    # A backup on the writer would block commits while a slow repository receives the last files.
     chosen = candidates[-1]
     store = find_store_terms(chosen)
     description = f"backup of all data of {chosen.layer.name} to {' and '.join(store.repositories if store else ())}"
@@ -152,7 +152,7 @@ def restore_part(
 def open_copy(
     context: Context, database: str, target: tuple[str, ...], requested_at: datetime
 ) -> InspectableCopy | None:
-    """Return the task that restores and starts a copy beside this host's database, and the client command for it."""
+    """Return the task that starts a restored copy beside this host's database, and the command to connect to it."""
     if database != context.member.component or not find_store_terms(context):
         return None
     task = open_copy_task(

@@ -192,7 +192,7 @@ def _server_parts(context: Context, tools: Iterable[Part], programs_digest: str)
                 reload=tool_argv("reload"),
             ),
         ),
-        # Replaces Debian's file, with which every update would open the socket's folder to all users.
+        # This replaces Debian's file, which would open the socket's folder to all users at every update.
         File("/etc/tmpfiles.d/mariadb.conf", f"d /run/mysqld 0750 {USER} {USER} -\n"),
         File(FLAGS_SCRIPT, render(__package__, "flags.sh.j2", data=DATA), mode=0o755),
         File("/etc/apt/apt.conf.d/91holdfast-mariadb", render(__package__, "apt.conf.j2", script=FLAGS_SCRIPT)),
@@ -244,7 +244,7 @@ def certificate_parts(host: str, unit: str, effect: Effect) -> Iterable[Part]:
 
 
 def _data_member_addresses(context: Context) -> dict[str, str]:
-    """Return name → address of the members that keep data."""
+    """Return the address of each member that keeps data, by its name."""
     arbitrator = GaleraOptions.of(context.layer).arbitrator
     return {peer.name: peer.address for peer in context.peers if peer.name != arbitrator}
 
@@ -259,7 +259,7 @@ def _group_options(host: Host) -> str:
         "gmcast.listen_addr": f"ssl://{host.address}:{GROUP_PORT}",
         # A member that joins a cluster which has just gone down should retry soon.
         "pc.wait_prim_timeout": "PT15S",
-        # A dead member blocks all commits until the others agree that it is gone, 1.5 s after its last message.
+        # A dead member blocks all commits until the others agree that it is gone. They do so after 1.5 s of silence.
         "evs.keepalive_period": "PT0.25S",
         "evs.inactive_check_period": "PT0.25S",
         "evs.join_retrans_period": "PT0.25S",

@@ -4,12 +4,12 @@ from holdfast.model.sql import SqlDialect
 
 DIALECT = SqlDialect(
     driver="aiomysql",
-    # Server-side timeouts, so that a disconnected client does not hold its locks for long.
+    # These timeouts on the server keep a disconnected client from holding its locks for long.
     settings=(
         ("max_statement_time", "20"),
         ("innodb_lock_wait_timeout", "5"),
         ("idle_transaction_timeout", "10"),
-        # No warning for dropping a table that does not exist.
+        # Suppress the warning about dropping a table that does not exist.
         ("sql_notes", "0"),
         # The query `keys` below returns all keys of the ledger as one string.
         ("group_concat_max_len", "1073741824"),

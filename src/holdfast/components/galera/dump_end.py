@@ -27,7 +27,8 @@ class EndCheck:
     """Tracks the statements and comments of a dump to detect truncation.
 
     A complete dump ends with the comment that its header requires. If the header requires none, the dump ends by
-    restoring all settings that it saved. A dump with neither (``--compact``) is indistinguishable from a cut-off one.
+    restoring all settings that it saved. A dump that has neither ending, as with ``--compact``, cannot be told from a
+    truncated one.
     """
 
     def __init__(self) -> None:
@@ -71,6 +72,6 @@ class EndCheck:
         for header, marker in _MARKERS.items():
             if comment.text.startswith(header):
                 if self._marker:
-                    # Two dumps in one file, such as structure and rows: the first must be complete too.
+                    # A second dump begins here, as when rows follow the structure. The first one must be complete.
                     self.require_end()
                 self._marker, self._in_header, self._at_end = marker, True, False

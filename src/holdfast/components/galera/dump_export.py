@@ -29,7 +29,7 @@ _LITERAL_BACKSLASH = re.compile(rb"NO_BACKSLASH_ESCAPES|ANSI_QUOTES")
 _MARIADB_ONLY = re.compile(rb"/\*M![\w @=,.]*\*/")
 # The words with which a statement may begin. Any other word could be a client command, such as `system` or `source`.
 _SQL = re.compile(rb"\s*(?:\Z|/\*!|(?:ALTER|COMMIT|CREATE|DO|DROP|INSERT|SELECT|SET)\b)")
-# A client command, the delimiter, or text that only some clients treat as a comment.
+# Matches a client command, the delimiter, or text that only some clients treat as a comment.
 _UNSAFE = re.compile(rb"\\|;;|;\Z|/\*M!|--[^!-~]")
 
 

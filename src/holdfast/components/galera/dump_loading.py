@@ -125,7 +125,7 @@ def _swap_in_tables(
         moves = (*(yield from _rename_clauses(database, old_database)), *moves)
         # The old views are dropped too, because one may have the name of a new table.
         yield from _drop_all(database, "TRIGGER", "VIEW")
-    # A single statement, so it is atomic even in a crash.
+    # All tables move in a single statement, which is atomic even in a crash.
     yield _make_query(f"RENAME TABLE {', '.join(moves)}")
     if replace:
         yield from _drop_all(database, "EVENT", "PROCEDURE", "FUNCTION")

@@ -37,7 +37,7 @@ _COLUMN_LIST = re.compile(rb"\s*\(([^)]+)\)")
 _TYPE_BYTES = {b"tinytext": 255, b"tinyblob": 255, b"text": 65535, b"blob": 65535}
 _TOGGLE_KEYS = re.compile(rb"\b(?:DISABLE|ENABLE)\s+KEYS\b", re.IGNORECASE)
 
-# Clauses that are removed before a statement is classified by its first two words.
+# The following clauses are removed before a statement is classified by its first two words.
 _ACCOUNT_PART = rb"(?:`[^`]*`|'[^']*'|[\w.%-]+)"
 _DEFINER = re.compile(rb"\bDEFINER\s*=\s*" + _ACCOUNT_PART + rb"(?:\s*@\s*" + _ACCOUNT_PART + rb")?", re.IGNORECASE)
 _MODIFIERS = re.compile(
@@ -244,7 +244,7 @@ class DumpTranslator:
         return head + self._auto_increment_key_clause(name, text, b"KEY") + text
 
     def _rewrite_option(self, table: str, match: re.Match[bytes]) -> bytes:
-        """Return the replacement for a match of `_TABLE_OPTIONS`: every engine becomes InnoDB, other options go."""
+        """Return the replacement for a table option. Every engine becomes InnoDB, and storage options are removed."""
         if match["kept"]:
             return match[0]
         if match["engine"] and match["engine"].lower() != b"innodb":

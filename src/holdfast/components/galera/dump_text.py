@@ -19,7 +19,7 @@ _VERSIONED_COMMENT_STARTS = (b"/*!", b"/*M!")
 # write /*! instead of /*M!.
 SANDBOX = rb"/*M!999999\- enable the sandbox mode */"
 _SANDBOXES = (SANDBOX, SANDBOX.replace(b"M!", b"!"))
-# This many bytes are needed to identify the token at which the scan stopped.
+# When the scan stops at a possible comment or delimiter, this many bytes are needed to tell which it is.
 _LOOKAHEAD_BYTES = 4
 # Group 1 is a string value in a row. Quoted names and double-quoted strings are matched only to skip them, because
 # they may contain a single quote.

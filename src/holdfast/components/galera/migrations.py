@@ -1,4 +1,4 @@
-"""Estimate how long a migration blocks writes. Galera changes a schema on all members at once, while writes wait."""
+"""Estimate how long a migration blocks writes. All writes wait while Galera changes a schema on its members."""
 
 from holdfast.model.probes import Output, Probe, Reading, State
 

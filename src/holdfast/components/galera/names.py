@@ -10,7 +10,7 @@ VOTE_FILE = f"/run/{ARBITRATOR_FOLDER}/vote.json"
 USER = "mysql"
 # An account and database that always exist, for clients that are not applications in the cluster file.
 ACCOUNT = "holdfast_drill"
-# The account that the other site uses; its database holds the heartbeat.
+# The account with which the other site replicates. Its database holds the heartbeat (see `service/standby.py`).
 REPLICATION_ACCOUNT, SITE_UNIT = "holdfast_site", "galera-site.service"
 SECRETS = "galera"
 CONFIGURATION = "/etc/mysql"
@@ -23,7 +23,7 @@ ACCOUNTS_FILE = f"{CONFIGURATION}/accounts.json"
 FACTS_FILE = "/etc/holdfast/galera.json"
 STARTING_FILE = "/run/mysqld/starting.json"
 LEAVING_FILE = "/run/mysqld/leaving.json"
-# Log lines about damage, for `service/corruption.py`.
+# The folder for log lines that report damaged pages, which `service/corruption.py` verifies.
 HINTS = "/run/mysqld/hints"
 STATUS_STATE_FOLDER = "galera"
 # The units that make backups and archive the binlog. They run as root, because only root can open the repositories.

@@ -61,8 +61,9 @@ def restore(
     if job.get("given_up"):
         return (_undo_task(restorer, job),)
     last_host = _find_last_to_stop({context.host.name: readings[context.member] for context in contexts}, job)
-    # The host that stops last archives its binlog. So does the host that an interrupted attempt had chosen for that
-    # (``former``): after a power cut it may have the last commit, although it reports no position yet.
+    # The host that stops last archives its binlog; the key "former" names that host. If an interrupted attempt had
+    # chosen another host, that one archives too. It may have the last commit, and after a power cut it reports no
+    # position that would show this.
     archiving_hosts, job = {last_host, job.get("former")}, job | {"former": last_host}
     stop_order = sorted(contexts, key=lambda context: (context is not restorer, context.host.name == last_host))
     jobs_by_host = {host: job | {"former": host} for host in archiving_hosts}
@@ -71,7 +72,7 @@ def restore(
 
 
 def _find_last_to_stop(readings: Mapping[str, Reading], job: Mapping[str, Any]) -> str:
-    """Return the host whose binlog will have the last commit. A resumed restore may find another host than before."""
+    """Return the host whose binlog will have the last commit. It may differ when a restore is resumed."""
     if serving_hosts := [name for name, reading in readings.items() if reading.role]:
         # The restoring host stops first, and another one takes the writes then.
         return max(serving_hosts, key=lambda name: (name != job["host"], readings[name].role == "writer"))
@@ -110,11 +111,12 @@ def _hold_task(context: Context, restorer: Context, job: Mapping[str, Any]) -> T
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         phase, reading = _read_phase(readings[restorer.member], job), readings[context.member]
-        # That a member has stopped is not enough: after a power cut it may have binlog that it has not archived. A
-        # host that is down reports no ``archived_restore_id``, and is not waited for.
+        # The last member must also have archived its binlog, which a power cut may have prevented. Its fact
+        # "handed_over" names the last restore for which it did. A host that is down has no facts, and is not waited
+        # for.
         owes_binlog = is_last and reading.facts.get("handed_over", job["since"]) != job["since"]
-        # The task must also run for a server that was stopped by hand. It starts that server, whose answer the
-        # restoring member needs before it bootstraps.
+        # The task must also run for a server that was stopped by hand. It starts that server again, because the
+        # restoring member cannot bootstrap until every member has answered.
         is_held = phase == HELD and not (
             reading.role or reading.timed_out or owes_binlog or reading.facts.get("server")
         )

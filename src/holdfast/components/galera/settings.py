@@ -16,10 +16,11 @@ DEFAULTS: Mapping[str, str] = {
     "log_bin_trust_function_creators": "ON",
     # MySQL's default: large rows that are imported from MySQL must fit.
     "max_allowed_packet": "67108864",
-    # Without a key, the other members read the whole table for each row that changes, and all writes wait for that.
+    # If a table has no key, the other members read the whole table for each row that changes, and all writes wait for
+    # that.
     "innodb_force_primary_key": "ON",
-    # The other members apply a schema change with their own values of these two, not with those of the client's
-    # session. With stricter values, a change that succeeded for the client could fail on those members.
+    # The other members apply a schema change with their own values of the next two variables, not with those of the
+    # client's session. With stricter values, a change that succeeded for the client could fail on those members.
     "innodb_strict_mode": "OFF",
     "system_versioning_alter_history": "KEEP",
     # Temporary tables are not replicated, and need no key.

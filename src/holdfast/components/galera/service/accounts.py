@@ -24,7 +24,7 @@ ATTEMPTS = 5
 # The account with which the other site reads the binlog and makes dumps.
 REPLICATION_ACCOUNT = "holdfast_site"
 REPLICATION_PRIVILEGES = "REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, TRIGGER, EVENT"
-# These tables are not replicated, so every member loads them itself.
+# The time zone tables are not replicated, so every member loads them itself.
 TIME_ZONES_COMMAND = ("mariadb-tzinfo-to-sql", "--skip-write-binlog", "/usr/share/zoneinfo")
 
 

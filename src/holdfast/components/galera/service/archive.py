@@ -6,7 +6,7 @@ run           back up into every repository now
 list [--try]  print the contents of the repositories as JSON; --try archives new binlog first
 list --from FOLDER   the same for another site's folder in the storages
 
-One member, the archivist, does this for the whole cluster (`roles.choose_archivist`). While the archivist is joining
+One member, the archiver, does this for the whole cluster (`roles.choose_archiver`). While the archiver is joining
 the cluster, another member archives the binlog in its place.
 """
 
@@ -26,12 +26,12 @@ from .archive_progress import FOLDER, ArchiveProgress, BackupRun, RepositoryStat
 from .catalog import CatalogEntry, LocalBinlog, find_archive_position, find_gaps, has_gap_after, restorable_until
 from .facts import DATA, HINTS, SOCKET, USER, GaleraFacts, read_facts_as_root
 from .peers import fetch_state, fetch_states
-from .roles import WRITER, choose_archivist, has_current_binlog
+from .roles import WRITER, choose_archiver, has_current_binlog
 from .state import MemberState
 from .store import query_tool, read_catalog, upload
 
 BACKUP_UNIT = "galera-backup.service"
-# A repository's recorded state is trusted for this long. Later, another member may have archived binlog there too.
+# A repository's recorded state is trusted for this long. After that, another member may have uploaded binlog to it.
 STALE_AFTER_S = 600.0
 # Repositories are also listed regularly. If a repository's host is replaced while the database has no writes, its
 # backups are gone, but no upload fails to reveal that.
@@ -69,34 +69,34 @@ def read_last_transaction() -> int:
 # Binlog
 
 
-def is_archivist(facts: GaleraFacts, state: MemberState) -> bool:
+def is_archiver(facts: GaleraFacts, state: MemberState) -> bool:
     """Return whether this member archives the binlog. At a standby site no member does."""
     if not has_current_binlog(state) or state.read_only:
         return False
-    if choose_archivist(state.members, state.writer) == facts.host and not state.damage:
+    if choose_archiver(state.members, state.writer) == facts.host and not state.damage:
         return True
     members = fetch_states(facts, facts.other_members) | {facts.host: state}
     candidates = [name for name in state.members if name in members and has_current_binlog(members[name])]
     corrupt = [name for name in candidates if members[name].damage]
-    return choose_archivist(candidates, state.writer, corrupt) == facts.host
+    return choose_archiver(candidates, state.writer, corrupt) == facts.host
 
 
 def is_backup_source(facts: GaleraFacts, state: MemberState) -> bool:
     """Return whether full backups are this member's duty, given that it archives the binlog."""
-    if choose_archivist(state.members, state.writer) == facts.host:
+    if choose_archiver(state.members, state.writer) == facts.host:
         return True
     corrupt = [name for name, other in fetch_states(facts, facts.other_members).items() if other.damage]
-    return choose_archivist(state.members, state.writer, corrupt) == facts.host
+    return choose_archiver(state.members, state.writer, corrupt) == facts.host
 
 
 def archive_and_start_due_backup(facts: GaleraFacts) -> None:
     """Archive new binlog and start a backup that is due, if these are this member's duties."""
     state = fetch_state(facts, facts.host)
-    # The list of repositories is empty while an apply removes the backups: it changes the facts before this timer.
-    repositories = archive_binlogs(facts, state.cluster) if facts.repositories and is_archivist(facts, state) else {}
+    # An apply that removes the backups empties the list of repositories first, and removes this timer only later.
+    repositories = archive_binlogs(facts, state.cluster) if facts.repositories and is_archiver(facts, state) else {}
     update_progress(timer_ran_at=time.time(), repositories=repositories)
-    # While the usual archivist is joining, the member that archives in its place may be the writer or the donor. A
-    # full backup would slow those down, so it waits for the usual archivist, even if it becomes overdue.
+    # While the usual archiver is joining, the member that archives in its place may be the writer or the donor. A
+    # full backup would slow those down, so it waits for the usual archiver, even if it becomes overdue.
     is_source = bool(repositories) and is_backup_source(facts, state)
     # A corrupt member keeps reporting its failed backup until it is rebuilt.
     is_other_responsible = has_current_binlog(state) and not is_source and not state.damage
@@ -130,7 +130,10 @@ def archive_binlogs(facts: GaleraFacts, history: str, *, relist: bool = False) -
 
 
 def is_stale(recorded_state: RepositoryState | None, history: str, newest_number: int) -> bool:
-    """Return whether a repository must be listed again before an upload. ``newest_number`` ends the local binlog."""
+    """Return whether a repository must be listed again before an upload.
+
+    ``newest_number`` is the last transaction in this host's binlog.
+    """
     if not recorded_state or recorded_state.history != history or recorded_state.error:
         return True
     if time.time() - recorded_state.listed_at > RELIST_EVERY_S:
@@ -220,7 +223,7 @@ def back_up(facts: GaleraFacts, *, only_due: bool = False) -> dict[str, str]:
     """
     with locks.hold_lock(FOLDER / "backup.lock", DATA_TIMEOUT_S):
         started_at, failures = time.time(), dict[str, str]()
-        # Decided under the lock: a backup that has just ended may have been the one that was due.
+        # Choose the repositories under the lock, because a backup that has just ended may be the one that was due.
         repositories = (
             due_repositories(started_at, facts.schedule, read_progress()) if only_due else facts.repositories
         )
@@ -267,8 +270,8 @@ def back_up_now(facts: GaleraFacts) -> None:
 def list_repositories(facts: GaleraFacts, *, thorough: bool) -> list[dict[str, object]]:
     """Describe every repository. If ``thorough``, archive new binlog first and report its failures."""
     state, problems = fetch_state(facts, facts.host), {}
-    # The writer uploads its binlog as well: if the archivist has just had an SST, it lacks the binlog from before.
-    if thorough and (state.role == WRITER or is_archivist(facts, state)):
+    # The writer uploads its binlog as well, because after a state transfer the archiver lacks all earlier binlog.
+    if thorough and (state.role == WRITER or is_archiver(facts, state)):
         new_states = archive_binlogs(facts, state.cluster, relist=True)
         problems = {name: new_state.error for name, new_state in new_states.items()}
     catalog, errors = read_catalog(facts)
@@ -291,7 +294,7 @@ def list_damaged_attempts(host: str, last_run: BackupRun, catalog: Sequence[Cata
 
 
 def list_folder(facts: GaleraFacts, folder: str) -> list[dict[str, object]]:
-    """Describe another site's folder in every off-site storage. Such a repository has a colon in its name."""
+    """Describe another site's folder in every off-site storage. Only those have a colon in their name."""
     catalog, errors = read_catalog(facts, folder)
     return [
         describe_repository(name, catalog, errors.get(name, "")) | {"proven": 0}
@@ -301,7 +304,11 @@ def list_folder(facts: GaleraFacts, folder: str) -> list[dict[str, object]]:
 
 
 def describe_repository(repository: str, catalog: Sequence[CatalogEntry], problem: str) -> dict[str, object]:
-    """Describe a repository: its backups, the latest time that it can restore, and the gaps before that."""
+    """Describe a repository: its backups, the latest time that it can restore, and the gaps before that time.
+
+    The operator's side reads these keys. "place" is the repository, "is_cut" means that the binlog after the newest
+    backup has a gap, and "proven" is the time of the last restore test that passed.
+    """
     entries = [entry for entry in catalog if entry.repository == repository]
     full_backups = sorted((entry for entry in entries if entry.is_full), key=lambda entry: entry.ended_at)
     test_results = [

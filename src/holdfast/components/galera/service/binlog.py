@@ -25,7 +25,8 @@ PIECE_BYTES = 4 * 2**20
 # The flag of a statement that is a transaction by itself, with no COMMIT after it.
 _STANDALONE = 1
 _CHECKSUM_BYTES = 4
-# DROP TEMPORARY TABLE does not match, on purpose: such a table would have ended with its session anyway.
+# This deliberately does not match DROP TEMPORARY TABLE, because such a table would have ended with its session
+# anyway.
 _DROP = re.compile(
     rb"\s*(?:/\*.*?\*/\s*)*(DROP\s+(?:TABLE|DATABASE|SCHEMA)|TRUNCATE(?:\s+TABLE)?)\s+(?:IF\s+EXISTS\s+)?(.+)",
     re.IGNORECASE | re.DOTALL,
@@ -80,7 +81,7 @@ def read_domain(binlog: bytes) -> int:
 def read_transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
     """Yield a file's transactions of the cluster's GTID ``domain``, in order. Raises HostError.
 
-    The last one is left out if it is incomplete: it is still being written, or a power cut interrupted it.
+    An incomplete last transaction is left out. It is either still being written, or a power cut interrupted it.
     """
     current: tuple[int, int, int] | None = None
     drop_description, is_standalone = "", False

@@ -33,9 +33,9 @@ HEAD_BYTES = 1 << 16
 LOADING_TABLE = "holdfast_loading"
 # Holdfast's own objects. Dropping them loses no user data.
 INTERNAL_OBJECTS = ("holdfast.", LOADING_TABLE, REPLICATION_ACCOUNT)
-# Drops in the databases of an import. No application's name contains a "-".
+# Matches a drop in the temporary databases of an import. No application's name contains a "-".
 _IMPORT_DROP = re.compile(r"(DROP DATABASE|.* in) \w+-(import|replaced)")
-# One transaction may rewrite the largest table.
+# The limit is long, because a single transaction may rewrite the largest table.
 REPLAY_TIMEOUT_S = 86400.0
 
 

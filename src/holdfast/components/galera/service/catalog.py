@@ -193,9 +193,8 @@ def lacks_binlog(catalog: Sequence[CatalogEntry], base: CatalogEntry, target: Re
 def find_archive_position(catalog: Sequence[CatalogEntry], history: str, oldest_number: int) -> int | None:
     """Return the transaction after which archiving must continue, or None if the history has no backup.
 
-    The server still has the binlog that follows the transaction ``oldest_number``. Archiving continues from the
-    oldest backup whose archived binlog reaches that far, so that as many backups as possible are connected without a
-    gap.
+    The server still has the binlog that follows the transaction ``oldest_number``. This function looks for the oldest
+    backup whose archived binlog reaches that transaction. Continuing from there closes as many gaps as possible.
     """
     position = None
     bases = (entry for entry in catalog if entry.is_full and entry.history == history)

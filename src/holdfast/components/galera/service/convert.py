@@ -1,11 +1,13 @@
 """Make tables safe for Galera: galera-tool convert FACTS [--drop-old [--force]], on the writer.
 
-Each table that is not InnoDB, or has no primary key, is copied into a new one. ALTER TABLE alone would not do: each
-member converts the rows that it has, and numbers them in its own order, so they would diverge permanently.
+Each table that is not InnoDB, or has no primary key, is copied into a new one. ALTER TABLE alone would not be
+enough. Each member would convert its own rows and number them in its own order, so the members would diverge.
 
-All writes wait while a table is altered, and it is missing while it is copied. The old one stays as
-`holdfast_old_NAME`, with the rows of each member, until --drop-old; never change its rows. If this is interrupted,
-the same command resumes. An old table that was not InnoDB may have other rows on each member: only --force drops it.
+All writes wait while a table is altered, and the table is missing while its rows are copied. If the conversion is
+interrupted, the same command resumes it.
+
+The old table stays as `holdfast_old_NAME` until --drop-old removes it; never change its rows. An old table that was
+not InnoDB may have different rows on each member, so it is dropped only with --force.
 """
 
 import sys
@@ -33,7 +35,8 @@ MAX_NAME_LENGTH = 64
 # binlog.
 NEEDED_COPIES = 3
 ROW_ID_DEFINITION = "`holdfast_row` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY"
-# Streaming replication lets a table be larger than a write-set. The sql_mode preserves an id of 0.
+# With streaming replication, a table can be copied even if it exceeds the size limit of a write-set. The sql_mode
+# keeps an AUTO_INCREMENT value of 0 from being replaced with a new number.
 SESSION_SETTINGS = (
     "SET wsrep_trx_fragment_size = 16777216, wsrep_trx_fragment_unit = bytes, sql_mode = NO_AUTO_VALUE_ON_ZERO"
 )

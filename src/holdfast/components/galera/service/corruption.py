@@ -55,7 +55,7 @@ def read_page(path: Path, number: int) -> bytes:
 
 
 def check_page(data_dir: Path, hint: str) -> str:
-    """Verify the checksum of the page that a hint names. Describe the damage, or return "" if none is proven."""
+    """Verify the checksum of the page that a hint names. Describe the damage, or return "" if none is found."""
     file_match, page_match = _FILE_NAME.search(hint), re.search(r"page (\d{1,10})", hint)
     if not file_match:
         return ""

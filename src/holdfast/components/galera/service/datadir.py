@@ -40,7 +40,11 @@ def has_databases(data_dir: Path) -> bool:
 
 
 def list_quarantines(data_dir: Path) -> tuple[str, ...]:
-    """Return the quarantines that are not empty. One is for state transfers, one for a lost site's own writes."""
+    """Return the quarantines that are not empty.
+
+    One keeps the data that state transfers have replaced. The other keeps the writes that only this site had when it
+    was declared lost.
+    """
     folders = (data_dir / QUARANTINE, data_dir / COPIES.name / "diverged")
     return tuple(str(folder) for folder in folders if quarantine.list_entries(folder))
 
@@ -57,7 +61,7 @@ def clear(data_dir: Path, *, keep: bool = True) -> None:
     """Mark a data directory as incomplete; quarantine its contents if ``keep``, else delete them. Raises OSError."""
     files.make_folder(data_dir / INCOMPLETE_MARKER_FOLDER, 0o700)
     outgoing = data_dir / OUTGOING_FOLDER
-    # Only real data enters the quarantine. An empty database or an incomplete transfer would displace an older entry.
+    # An empty database or an incomplete transfer is not quarantined, because it would displace an older entry.
     if keep and has_databases(data_dir) and not (data_dir / CLEARED_MARKER).exists():
         files.make_folder(outgoing, 0o700)
     for path in list_contents(data_dir):

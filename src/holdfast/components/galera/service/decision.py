@@ -79,7 +79,11 @@ class BootstrapState:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """A member's next action and its reason: ``join``, ``start`` a cluster, ``wait``, or ``forget`` its last view."""
+    """A member's next action, and the reason for it.
+
+    The ``action`` is to "join" a running cluster, to "start" a new one, to "wait", or to "forget" the member's record
+    of the last primary component.
+    """
 
     action: str
     reason: str
@@ -111,7 +115,8 @@ def decide(host: str, member_names: Iterable[str], answers: Mapping[str, Bootstr
             "wait", f"waits for the restored data: {', '.join(outdated)} only have data from before the restore"
         )
     if bootstrapper == host:
-        # Only the member that would bootstrap discards its record. Otherwise two could decide by different rules.
+        # Only the member that would bootstrap may discard its record. Otherwise two members could apply different
+        # rules, and both bootstrap.
         for name, other in ready.items():
             if other.cluster == ready[host].cluster and other.position > ready[host].position:
                 return Decision("forget", f"{name} has newer data than the last primary component on this disk")
@@ -187,7 +192,8 @@ def _explain_choice(name: str, ready: Mapping[str, BootstrapState]) -> str:
 def is_stranded(phases: Collection[str], no_donor_s: float) -> bool:
     """Return whether a joiner waits for a state transfer although no donor is left. Galera would wait forever.
 
-    ``phases``: those of the other members that answer. ``no_donor_s``: the time since any of them reported `RUNS`.
+    ``phases`` are the phases of the other members that answer. ``no_donor_s`` is the time since any member last
+    reported `RUNS`.
     """
     return no_donor_s > (STRANDED_S if READY in phases else NO_DONOR_S)
 

@@ -68,7 +68,7 @@ def compare_settings(facts: GaleraFacts, session: Session) -> dict[str, tuple[st
         # With two sites, `site.py` switches read_only on and off.
         del expected["read_only"]
     if "expire_logs_days" in options:
-        # Both variables control the same setting, so the user's expire_logs_days overrides our value.
+        # expire_logs_days and binlog_expire_logs_seconds control the same setting, and the user's value wins.
         del expected["binlog_expire_logs_seconds"]
     names = ", ".join(map(quoted, (*expected, "wsrep_provider_options")))
     actual = {row[0]: row[1] for row in session.rows(f"SHOW GLOBAL VARIABLES WHERE Variable_name IN ({names})")}

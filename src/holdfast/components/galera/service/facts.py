@@ -16,7 +16,8 @@ LARGE_PACKETS = "--max-allowed-packet=1G"
 # while it applies a large one.
 SMALL_TRANSACTIONS = "--skip-no-autocommit"
 SOCKET = "/run/mysqld/mysqld.sock"
-# The connection to the other site is named, because Galera would also obey the filters of the unnamed connection.
+# The name of the replication connection to the other site. The default connection is not used, because Galera would
+# apply that connection's table filters to its own replication too.
 SITE_CONNECTION = "other_site"
 # Galera's record of the last primary component.
 LAST_VIEW = DATA / "gvwstate.dat"
@@ -52,7 +53,7 @@ SEED_PROGRESS_FILE = Path("/run/galera-seed/note.json")
 SEED_MESSAGE_FILE = Path("/var/lib/galera-archive/seeded")
 # An operator writes a transaction number into this file, to end the seeded data before that transaction.
 SEED_BEFORE = Path("/run/galera-seed/before")
-# The changes that a member has received and not applied, when they outgrow the ring buffer.
+# The files in which Galera keeps the changes that a member has yet to apply, once its ring buffer is full.
 GCACHE_PAGES = "gcache.page.*"
 
 

@@ -75,8 +75,8 @@ class Guard:
 
     def _update_signs(self, server: ServerStatus, elapsed_s: float) -> StuckSigns:
         self._silent_s += elapsed_s
-        # The length of the queue counts too. In measurements, a slow member showed its pause request only a third of
-        # the time although the cluster was nearly always paused, while its queue stayed at the limit.
+        # A full receive queue also counts as pausing the others. In measurements, a slow member paused the cluster
+        # nearly all the time and its queue stayed full, but it showed a pause request in only a third of the polls.
         is_pausing = server.requests_flow_control or (
             server.receive_queue_length >= FC_LIMIT and not server.stands_aside
         )
@@ -89,7 +89,7 @@ class Guard:
         return StuckSigns(disk_fault, self._silent_s, self._pausing_s, self._aside_pausing_s, self._caught_up_s)
 
     def _apply_remedy(self, action: Remedy, reason: str, server: ServerStatus) -> None:
-        if action is not Remedy.RETURN and not self._is_spare(server):
+        if action is not Remedy.RETURN and not self._is_dispensable(server):
             return
         if action is Remedy.KILL:
             kill_server(server_pid(), reason)
@@ -101,7 +101,7 @@ class Guard:
             session.query(f"SET GLOBAL wsrep_provider_options = 'gcs.fc_limit={limit}'")
         print(f"{reason}: {message}", flush=True)
 
-    def _is_spare(self, server: ServerStatus) -> bool:
+    def _is_dispensable(self, server: ServerStatus) -> bool:
         facts = self._facts
         arbitrator_count = sum(name not in facts.members for name in server.members)
         others = fetch_states(facts, [name for name in facts.other_members if name in server.members])

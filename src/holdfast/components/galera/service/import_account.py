@@ -2,9 +2,9 @@
 
 The login works on this member only, and only in the database of its own name. `create` reads the password from stdin.
 
-A trial loads a dump only to test it. The other members apply statements without checking privileges, so privileges
-fully confine only a session that is not replicated. A trial's database therefore has a procedure that switches the
-session's replication off. Only a superuser can switch it on again.
+A trial loads a dump only to test it. Privileges fully confine a session only if it is not replicated, because the
+other members apply statements without checking privileges. A trial's database therefore has a procedure that switches
+the session's replication off. Only a superuser can switch it on again.
 
 For a real import, this program only unlocks an account that `accounts.py` has created. That account is the definer
 of the dump's functions, so it must exist on all members of both sites. A member without it could not create a view

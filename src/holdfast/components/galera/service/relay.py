@@ -11,8 +11,8 @@ from holdfast.host.errors import HostError
 CLIENT_SSL = 0x08
 # A request for TLS consists of the first bytes of a login packet, up to the user's name.
 SSL_REQUEST_BYTES = 32
-# Twice the maximum size of a login's connection attributes. The protocol would let an unauthenticated client send 16
-# MB.
+# This is twice the maximum size of a login's connection attributes. Without a limit, the protocol would let an
+# unauthenticated client send 16 MB.
 LOGIN_MAX_BYTES = 2**17
 OK, ERROR = b"\x00", b"\xff"
 
@@ -20,7 +20,7 @@ OK, ERROR = b"\x00", b"\xff"
 async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> relay.Stream:
     """Request TLS on the client's behalf, and forward its login. Raises HostError.
 
-    The client does not count that request, so the server's sequence numbers are one ahead until the login ends.
+    The client does not know of that request, so until the login ends the server numbers its packets one higher.
     """
     client.writer.write(encode_packet(*await read_packet(server)))
     number, login = await read_packet(client.reader)

@@ -43,7 +43,7 @@ STOP_TIMEOUT_S, START_TIMEOUT_S = 600.0, 180.0
 
 
 def record_phase(job: Restore, phase: str) -> None:
-    """Record a phase in the journal, which also keeps the last finished restore for a rollback to reinstate."""
+    """Record a phase in the journal, which also keeps the last finished restore in case of a rollback."""
     journal = read_last_restore()
     is_earlier_restore = journal.phase == DONE and journal.planned_at != job.planned_at
     previous = replace(journal, previous=None) if is_earlier_restore else journal.previous
@@ -78,8 +78,8 @@ def prepare(facts: GaleraFacts, job: Restore) -> None:
         archive_binlogs(facts, job.old_history, relist=True)
     catalog, errors = read_catalog(facts, job.target.folder)
     last_number = recover_beside_database(facts, job.target, catalog, check_sites=bool(facts.site_report_file))
-    # --undo must be able to return to the current data. If the copy has just replayed the whole binlog, the existing
-    # backups are proven to lead there. Otherwise make a new backup.
+    # --undo must be able to return to the current data. If the copy has just replayed the whole binlog, that shows
+    # that the existing backups lead to the current data. Otherwise a new backup is needed.
     if role and job.target != RecoveryTarget(job.old_history):
         back_up_current_data(
             facts, job, [repository for repository in facts.repositories if repository not in errors]
@@ -92,7 +92,10 @@ def prepare(facts: GaleraFacts, job: Restore) -> None:
 
 
 def back_up_current_data(facts: GaleraFacts, job: Restore, repositories: Iterable[str]) -> None:
-    """Back up the data for --undo in the first repository that accepts it. If none does, `finish` keeps the data."""
+    """Back up the current data for --undo, in the first repository that accepts it.
+
+    If no repository does, `finish` keeps the replaced data on this host's disk instead.
+    """
     for repository in repositories:
         try:
             upload_backup(facts, repository, job.old_history)

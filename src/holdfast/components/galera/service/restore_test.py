@@ -1,7 +1,7 @@
 """The restore test: galera-tool restore_test FACTS weekly|now
 
-weekly  restore a backup beside the database, read all of it, and remove it; not on the writer
-now     the same, within the limits of the weekly unit; prints the result
+weekly  restore a backup beside the database, read all of it, and remove it. The writer leaves this to a replica
+now     start the unit of the weekly test, so that its resource limits apply, and print the result
 """
 
 import sys
@@ -28,7 +28,7 @@ from .state import RecoveryTarget
 from .store import read_catalog, run_as_server_user, upload
 
 UNIT, READER = "galera-proof.service", "holdfast_reader"
-# How long a gap in the binlog may take to close: three runs of the archive timer.
+# How long to wait for missing binlog to be uploaded. The archive timer runs three times in this period.
 GAP_TIMEOUT_S = 90.0
 
 
@@ -91,7 +91,7 @@ def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
 
 def record_test_result(facts: GaleraFacts, backup: CatalogEntry, passed: bool) -> None:
     """Store the result of a test beside the backup. Raises HostError."""
-    # Version 1.0.0 reads every upload that is not a full backup as binlog, and fails without the first two tags.
+    # Version 1.0.0 takes this upload for a binlog file, and would fail if it lacked the tags "history" and "after".
     tags = (f"history={backup.history}", "after=0", f"passed={'yes' if passed else 'no'}")
     upload(facts, backup.repository, "test", backup.id, tags, "echo")
 
@@ -99,7 +99,7 @@ def record_test_result(facts: GaleraFacts, backup: CatalogEntry, passed: bool) -
 def wait_for_catalog(facts: GaleraFacts, history: str, repository: str) -> list[CatalogEntry]:
     """Return a repository's catalog, once a gap after its newest backup has had time to close. Raises HostError.
 
-    After an SST this member lacks the earlier binlog. The archivist has it, and uploads it in its next run.
+    After an SST this member lacks the earlier binlog. The archiver has it, and uploads it in its next run.
     """
     for _ in polls(GAP_TIMEOUT_S, 10.0):
         all_entries, errors = read_catalog(facts)

@@ -31,7 +31,7 @@ SERVER_COMMAND = (
     # Only root can write there, so no statement can create a file.
     f"--secure-file-priv={FOLDER}",
     "--performance-schema=OFF",
-    # A row event has the whole row, and that of an update has it twice.
+    # Packets can be large: a row event contains the whole row, and for an update it contains the row twice.
     LARGE_PACKETS,
     "--innodb-buffer-pool-size=256M",
     # The cluster accepted every statement in the binlog, perhaps under more lenient settings than it has today. So
@@ -41,7 +41,8 @@ SERVER_COMMAND = (
     # Commits need not be durable, because the copy can be recreated at any time.
     "--innodb-flush-log-at-trx-commit=0",
 )
-# The server prints its last transaction only if it is configured as a cluster member. It joins no cluster.
+# This command prints the last transaction in a copy. The server must be configured as a cluster member to do that,
+# but it joins no cluster.
 RECOVER_COMMAND = (
     *_ISOLATED_SERVER,
     "--binlog-format=ROW",
@@ -119,7 +120,7 @@ def server_options(facts: GaleraFacts, folder: Path) -> tuple[str, ...]:
 def start(facts: GaleraFacts, folder: Path) -> None:
     """Start a server on a copy, reachable only through its socket. Raises HostError."""
     log = f"--log-error={folder / 'server.log'}"
-    # Detached, so that it leaves no zombie and `stop` sees it exit.
+    # The server is detached from this process. Otherwise it would remain as a zombie, and `stop` would wait for it.
     run_as_server_user(
         "sh", "-c", '"$0" "$@" >/dev/null 2>&1 &', *SERVER_COMMAND, *server_options(facts, folder), log
     )

@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from .state import MemberState
 
 WRITER, REPLICA = "writer", "replica"
-# The values of `wsrep_local_state` for a member that gives a state transfer, and for one that has all changes.
+# Values of `wsrep_local_state`. A donor is sending its data to a joining member; a synced member has all changes.
 DONOR, SYNCED = 2, 4
 
 
 @dataclass(frozen=True, slots=True)
 class ServerStatus:
-    """A server's status, from its status variables and the writer's row.
+    """A server's status, taken from its status variables and from the table that names the writer.
 
     - ``is_primary``: it is in the primary component, which has a quorum.
     - ``cluster`` and ``position``: the UUID of its history, and its last commit in that history.
@@ -77,10 +77,11 @@ def has_current_binlog(state: MemberState) -> bool:
     return bool(state.role) or state.wsrep_state == SYNCED
 
 
-def choose_archivist(members: Sequence[str], writer: str, corrupt_members: Collection[str] = ()) -> str:
+def choose_archiver(members: Sequence[str], writer: str, corrupt_members: Collection[str] = ()) -> str:
     """Return the member that makes the backups, or "" if there are no members.
 
-    Members that are not corrupt are preferred, then those that take no writes, then the last in the list.
+    A member that is not corrupt is preferred. Among those, a replica is preferred to the writer. If several members
+    remain, the last one in ``members`` is chosen.
     """
     return max(
         members, key=lambda name: (name not in corrupt_members, name != writer, members.index(name)), default=""
@@ -98,9 +99,10 @@ def should_claim(server: ServerStatus) -> bool:
 
 
 def is_left_out(host: str, others: Iterable[MemberState]) -> bool:
-    """Return whether the other members, by their states, serve in a cluster without ``host``.
+    """Return whether the other members report that they serve in a cluster without ``host``.
 
-    Its own status does not show this: a member whose transfer failed for good looks like one that is catching up.
+    A member cannot tell this from its own status, which is the same after a failed state transfer as while it is
+    catching up.
     """
     clusters = [state.members for state in others if state.role]
     return bool(clusters) and not any(host in members for members in clusters)

@@ -54,7 +54,7 @@ BOOTSTRAP = "--wsrep-new-cluster"
 # Bash sources this before the SST script, which then finds our `mariadb-backup`. Setting PATH here would not work:
 # the server puts /usr/bin in front of it.
 SST_ENVIRONMENT = "/usr/local/lib/holdfast/galera-sst/environment"
-# As Debian does when the package is installed.
+# Debian runs this same command when it installs the package.
 INSTALL = (
     "/usr/bin/mariadb-install-db",
     "--user=mysql",
@@ -102,7 +102,7 @@ def main(facts: GaleraFacts) -> None:
     options = wait_for_turn(facts, answer)
     # Galera would bootstrap by itself from this file, but only `decision.py` may decide that.
     LAST_VIEW.unlink(missing_ok=True)
-    # Publish a joiner's pid, which exec preserves. The server writes its pid file only after the state transfer.
+    # A joining server writes its pid file only after the state transfer. So publish our pid, which exec preserves.
     joiner_pid = None if BOOTSTRAP in options else os.getpid()
     publish_state(
         facts, replace(starting_state, failed_starts=failed_starts, started_s=time.monotonic(), joiner_pid=joiner_pid)
@@ -144,8 +144,8 @@ def wait_for_free_space(facts: GaleraFacts) -> None:
     # First delete what a killed server leaves behind: its temporary tables, and the changes that it had yet to apply.
     for path in (DATA / "ibtmp1", *DATA.glob(GCACHE_PAGES)):
         path.unlink(missing_ok=True)
-    # An interrupted ALTER TABLE leaves a copy of the table. The server removes it when it starts, so it counts as
-    # free.
+    # An interrupted ALTER TABLE leaves a copy of the table. The server removes that copy when it starts, so its space
+    # counts as free.
     freed_mib = sum(path.stat().st_size for path in DATA.glob("*/#sql-*.ibd")) // disks.MIB
     for _ in polls(FOREVER, 2 * POLL_S):
         if not (reason := disks.describe_full_disk(DATA, disks.START_FREE_MIB - freed_mib)):

@@ -193,7 +193,7 @@ def copy_other_site(member: SiteMember, host: str, writer: Report) -> None:
         dump_folder = COPIES / "dump"
         replication.dump(dump_folder / "all.sql.gz")
         move_to_quarantine(dump_folder, quarantine_folder)
-    # Dumps take long: this site may have been put in charge meanwhile.
+    # The dumps may have taken so long that this site has been put in charge meanwhile.
     if sites.read_view().term.site != member.site:
         member.write_value(LINEAGE, Lineage(is_copying=True))
         replication.load(fetched_dump)
@@ -213,9 +213,9 @@ def set_writable(session: Session, writable: bool) -> None:
 
 
 def demote(session: Session) -> None:
-    """Stop writes, then end all sessions: one that stayed would read stale rows once the other site writes."""
+    """Stop writes, then end all sessions. A remaining session would read stale rows once the other site writes."""
     set_writable(session, False)
-    # A client that is killed earlier would reconnect at once.
+    # Wait until the routers have noticed. A client whose session is killed before that would reconnect at once.
     time.sleep(ALL_ROUTERS_S)
     for session_id in list_client_sessions(session):
         kill_session(session, session_id)
@@ -227,8 +227,8 @@ def read_membership(session: Session) -> tuple[str | None, str, list[str]]:
     try:
         (answer,) = session.query(_CLUSTER)
     except SqlError:
-        # Reset it after a failure too. Without a quorum, every later statement of this session would fail, including
-        # the one that makes this member read-only.
+        # Reset wsrep_sync_wait after a failure too. Without a quorum, every later statement of this session would
+        # fail, including the one that makes this member read-only.
         session.query("SET wsrep_sync_wait = 0")
         raise
     session.query("SET wsrep_sync_wait = 0")

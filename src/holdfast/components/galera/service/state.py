@@ -168,7 +168,7 @@ class MemberState:
     restore: Restore | None = None
     # The `Restore.planned_at` of the last restore for which this member had to archive its binlog.
     archived_restore_id: str | None = None
-    # The same value if that archiving was incomplete in every repository; otherwise None.
+    # Equal to ``archived_restore_id`` if no repository received all of that binlog; otherwise None.
     unarchived_restore_id: str | None = None
 
     @property

@@ -55,7 +55,7 @@ FRESH_S = 3.0
 RECORD_MEMBERS_S = 20.0
 # The shortest interval at which Prometheus scrapes.
 METRICS_S = 5.0
-# How long a member without a quorum waits for the others to return, before it checks whether they wait for it.
+# A member without a quorum waits this long for the others to return. Then it checks whether they are waiting for it.
 ALONE_S = 5.0
 # The server is killed after this many consecutive checks show that the others serve without it. After a network
 # partition it rejoins sooner than that. After a failed state transfer or a lost inconsistency vote it never does.
@@ -74,7 +74,8 @@ _STATUS = f"""SELECT JSON_SET(JSON_OBJECTAGG(LOWER(VARIABLE_NAME), VARIABLE_VALU
     '$.read_only', IF(@@read_only, 'ON', 'OFF'),
     '$.stands_aside', IF(@@wsrep_provider_options LIKE '%gcs.fc_limit = {NO_FC_LIMIT};%', 'ON', 'OFF'))
     FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_VARIABLE_NAMES})"""  # noqa: S608
-# Not `wsrep_incoming_addresses`: when two members join together, one may never list the other there.
+# The variable wsrep_incoming_addresses is not used, because of two members that join together, one may never list
+# the other in it.
 _MEMBERS = "SELECT node_name FROM mysql.wsrep_cluster_members"
 _CREATE_WRITER_TABLE = (
     "CREATE DATABASE IF NOT EXISTS holdfast",
@@ -103,7 +104,8 @@ class MemberMonitor:
 
     def reconcile(self) -> None:
         """Poll the server's status, and act on it."""
-        # Read the view first. The status is then at least as new as the view for which it is recorded.
+        # Read the primary component before the status. Otherwise an older status could mark this member as synced in
+        # a newer component.
         view = load_last_view()
         try:
             self._server = server = self._query_status()
@@ -195,7 +197,7 @@ class MemberMonitor:
         """
         starting, now_s = self._read_starting_state(), time.monotonic()
         pid = starting.joiner_pid
-        # An SST that has arrived needs no donor, and may be the last copy of the data.
+        # A joiner that has received a complete SST needs no donor any more, and may have the last copy of the data.
         if pid in (None, server_pid()) or (SST_RECEIVED_FILE.exists() and (DATA / INCOMPLETE_MARKER_FOLDER).exists()):
             self._donor_seen_s = now_s
         elif now_s - self._donor_asked_s > ALONE_S:
@@ -221,7 +223,7 @@ class MemberMonitor:
         membership = MembershipRecord(
             server.members, membership.last_seen | dict.fromkeys(server.members, time.time()), view_id
         )
-        # In another thread, because a busy disk may take longer than `FRESH_S` to flush the file.
+        # Write in another thread, because a busy disk may take longer than `STATUS_VALID_S` to flush the file.
         self._record_thread = threading.Thread(target=self._write_when_applied, args=(membership,), daemon=True)
         self._record_thread.start()
 

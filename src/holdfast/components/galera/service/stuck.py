@@ -3,8 +3,8 @@
 Galera evicts only silent members. A member that stays but applies nothing stops all writes by flow control. So it
 stands aside by itself, provided that the healthy members keep a quorum without it:
 
-- If it cannot keep up, it lifts its own flow control limit, and serves no clients until it has caught up. (Not by
-  ``wsrep_desync``: that request would wait behind the very pause that it should end.)
+- If it cannot keep up, it lifts its own flow control limit, and serves no clients until it has caught up. It does not
+  set ``wsrep_desync``, because that request would itself wait for the pause that it is meant to end.
 - If its disk is full or stalled, it does not answer, or the pause still continues, it is killed and rejoins.
 """
 
@@ -14,8 +14,9 @@ from enum import Enum
 
 from .state import MemberState
 
-# A member reports that it pauses the others after `PAUSING_REPORTED_S`, and stands aside after `PAUSING_S`. In
-# between, the members see each other's reports, so two of them never stand aside for the same large change.
+# A member reports that it pauses the others after `REPORT_PAUSING_AFTER_S`, and stands aside after
+# `STAND_ASIDE_AFTER_S`. In between, the members see each other's reports, so two of them never stand aside for the
+# same large change.
 PAUSING_REPORTED_S, PAUSING_S = 1.0, 3.0
 # The leaky bucket of `update_pausing` drains this many times faster than it fills. So its level rises only if the
 # member pauses the others for more than 3/4 of the time.
@@ -25,7 +26,7 @@ LEAK_FACTOR = 3
 STILL_PAUSING_S = 30.0
 # How long the receive queue must stay short before the member serves again.
 CAUGHT_UP_S = 5.0
-# Five unanswered polls in a row. A busy host misses one or two.
+# In this time five polls in a row go unanswered. A host that is merely busy misses one or two.
 SILENT_S = 12.0
 
 Remedy = Enum("Remedy", "NOTHING STAND_ASIDE RETURN KILL")

@@ -1,4 +1,4 @@
-"""A background thread for two slow checks of the server: the change that it is stuck on, and unsafe tables.
+"""A background thread that finds out which long change the server is applying, and which tables are unsafe.
 
 A table is unsafe if it is not InnoDB or has no primary key. The server refuses to create such tables, but older ones
 may exist, and CREATE TABLE … SELECT bypasses that check.
@@ -82,7 +82,8 @@ def limit_temporary_files(session: Session, options: Mapping[str, str]) -> None:
     user has set in ``options`` is left alone. Raises HostError, OSError.
     """
     folder = Path(options.get("tmpdir", "/tmp").strip("'").partition(":")[0])  # noqa: S108
-    # This service has a private /tmp and /var/tmp, on the same disks but without their subfolders.
+    # This service has a private /tmp and /var/tmp, so the folder may not exist here. Its parents are on the same
+    # disk.
     device = next(path for path in (folder, *folder.parents) if path.exists()).stat().st_dev
     if "max_tmp_total_space_usage" in options or device != DATA.stat().st_dev:
         return

@@ -22,7 +22,8 @@ from .state import MemberState
 TIMEOUT_S = 20.0
 # Every router notices a change within this time, as it checks three times a second.
 ROUTERS_S = 0.5
-# New sessions wait at the routers for 5 s at most, and the next writer needs a part of that.
+# The limit for draining. New sessions wait at the routers for at most 5 s, and the next writer must take over in that
+# time too.
 DRAIN_S = 2.5
 # Polling faster would gain nothing, because the server refreshes INNODB_TRX only every 0.1 s.
 POLL_S = 0.12
