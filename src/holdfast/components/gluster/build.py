@@ -58,14 +58,14 @@ OPTIONS = {
     "auth.ssl-allow": "*",
     "client.ssl": "on",
     "server.ssl": "on",
-    # A change fails unless two of three bricks have it.
+    # A change fails unless at least two of the three bricks have stored it.
     "cluster.quorum-type": "auto",
     # A power cut of all servers can interrupt a rename. Without this, the name gives errors until it is repaired by
     # hand.
     "cluster.favorite-child-policy": "majority",
     # The interval between rounds of self-heal; the default is ten minutes.
     "cluster.heal-timeout": "10",
-    # Healing a small file is mostly waiting for round trips and disks; by default files are healed one at a time.
+    # Heal several files at once, because healing a small file is mostly waiting for round trips and disks.
     "cluster.shd-max-threads": "4",
     # Self-heal requests have the lowest priority, which by default gets one thread. While such a request waits for
     # that thread, the other threads spin.
@@ -80,7 +80,7 @@ OPTIONS = {
     "performance.cache-invalidation": "on",
     "performance.md-cache-timeout": "60",
     "storage.reserve": str(100 - UPLOADS_REFUSED_PERCENT),
-    # Otherwise a brick logs 7 kB for every file name that is too long, on the disk that the database uses too.
+    # At the default level a brick logs 7 kB for every file name that is too long, and could fill the database's disk.
     # Clients still log their errors to the journal.
     "diagnostics.brick-log-level": "CRITICAL",
     # The locks of a dead host are released after 6 s; the default is 40 s.

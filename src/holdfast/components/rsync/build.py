@@ -15,7 +15,7 @@ PORT, PURPOSE = 8874, "mirror"
 FOLDER = "/etc/holdfast/mirror"
 SERVER, MIRROR = "holdfast-mirror-server.service", "holdfast-mirror.service"
 PACKAGE = "files_mirror"
-# In socat's syntax. socat verifies the peer by default.
+# The TLS options for socat, which verifies the peer's certificate by default.
 TLS = f"cert={FOLDER}/host.pem,cafile={FOLDER}/ca.crt,nodelay"
 
 

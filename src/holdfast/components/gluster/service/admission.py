@@ -1,7 +1,8 @@
 """Compare a brick with the others before it is served, because its disk may have been reverted to a snapshot.
 
-The engine marks the changes that a brick misses while it is offline, but not data that it once had and has lost. This
-module gives such entries the same marks. Clients then read them only from other bricks, and self-heal replaces them.
+The engine marks the changes that a brick misses while it is offline, but not data that the brick had and then lost.
+This module gives such entries the same marks. Clients then read them only from other bricks, and self-heal replaces
+them.
 """
 
 import os
@@ -30,8 +31,8 @@ from .witness import WitnessReply, WitnessRequest, ask_witness
 # another server can answer. An operator can remove it to force a start.
 REQUIRED_MARKER = STATE_FOLDER / "comparison-required"
 CLOCK_TOLERANCE_S = 24 * 3600
-# After TIMEOUT_S the start fails, and systemd restarts the unit. For GRACE_S, servers that boot at the same time wait
-# for the slowest one, so that all bricks are compared.
+# If no comparison succeeds within TIMEOUT_S, the start fails, and systemd restarts the unit. During the first
+# GRACE_S, servers that boot at the same time wait for the slowest one, so that all bricks are compared.
 TIMEOUT_S, GRACE_S, RETRY_S = 30.0, 10.0, 1.0
 
 

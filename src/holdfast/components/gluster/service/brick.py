@@ -7,7 +7,7 @@ gluster-brick current        succeed if this server's brick lacks nothing, and s
 gluster-brick rebuild UNIT   replace this server's brick with a new copy from the others
 """
 
-# These commands are separate from gluster-tool, which probes start often: it would have to load TLS every time.
+# These commands are separate from gluster-tool, which probes start often, so that it need not load the TLS library.
 
 import sys
 from pathlib import Path

@@ -30,7 +30,7 @@ HEAL_SPLIT_BRAIN = "glusterfs.heal-sbrain"
 MISSING_CONTENTS_MARK = PendingCounters(data=1).pack()
 # The pause between two comparisons of a file. It is longer than the kernel caches the file's attributes.
 PAUSE_S = 1.5
-# Small files cost round trips, not work, so several threads read them, in batches.
+# Reading a small file is mostly waiting for round trips, so several threads read files, in batches.
 READERS, BATCH_SIZE = 8, 256
 # A full scrub has fewer readers. After each file, a reader sleeps for REST_FACTOR times the time that the file took,
 # so the scrub slows down when customers keep the servers busy.
@@ -48,9 +48,11 @@ SPARSE_BYTES, SPARSE_SHARE = 2**20, 0.1
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """One brick's version of a path. ``content``: the SHA-256 of a file, the target of a link, or an error.
+    """One brick's version of a path.
 
-    ``permissions``: mode, user and group.
+    - ``kind``: "file", "directory", "link", "unreadable", or the kind of `MISSING` or `PRESENT`.
+    - ``content``: the SHA-256 of a file, the target of a link, or an error message.
+    - ``permissions``: the mode, the user and the group.
     """
 
     kind: str
@@ -59,8 +61,9 @@ class Version:
     permissions: tuple[int, ...] = ()
 
 
+# PRESENT stands for an entry that is not examined further: a special file, or an entry that another brick lacks.
 MISSING, PRESENT = Version("missing"), Version("present")
-# Keyed by the engine's name for each brick.
+# The versions of one path, keyed by the engine's name for each brick.
 Versions = Mapping[str, Version]
 
 
@@ -107,7 +110,7 @@ def heal_differences(mounts: Mounts, differences: dict[Path, Versions]) -> tuple
     attempts, changes = Counter[Path](), Counter[Path]()
     unmarked_paths, failed_paths = set[Path](), set[Path]()
     preserved = dict[Path, Versions]()
-    # No timeout of its own: each file is given up after `MAX_ATTEMPTS` or `MAX_CHANGES`.
+    # The loop needs no timeout, because each file is given up after `MAX_ATTEMPTS` or `MAX_CHANGES`.
     pauses = islice(polls(FOREVER, PAUSE_S), 1, None)
     while differences:
         is_overdue = next(pauses) > HEAL_TIMEOUT_S
@@ -181,7 +184,8 @@ def is_marked_by_engine(mounts: Mounts, path: Path, versions: Versions) -> bool:
 def find_outvoted_bricks(versions: Versions) -> list[str]:
     """Return the bricks whose version differs from that of a majority; none if there is no majority.
 
-    Empty files never outvote contents: disks that lose their caches in the same power cut agree on an empty file.
+    Empty files never outvote a file with contents, because two disks that lose their caches in the same power cut can
+    both be left with an empty file.
     """
     ((majority_version, votes),) = Counter(versions.values()).most_common(1)
     if majority_version.kind == "unreadable" or 2 * votes <= len(versions):

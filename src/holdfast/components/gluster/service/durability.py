@@ -18,7 +18,7 @@ from .facts import INTERNAL_PREFIX
 # From linux/fs.h.
 GET_FLAGS, SET_FLAGS = 0x80086601, 0x40086602
 SYNC, NO_ATIME = 0x08, 0x80
-# The top directory gets NO_ATIME last, to record that everything below it has SYNC.
+# NO_ATIME serves as a marker. It is set on the top directory last, and shows that everything below it has SYNC.
 COMPLETE_FLAGS = SYNC | NO_ATIME
 UNSUPPORTED_ERRNOS = (errno.ENOTTY, errno.EOPNOTSUPP)
 _OPEN_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK

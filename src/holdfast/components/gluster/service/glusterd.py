@@ -54,14 +54,14 @@ def prepare() -> None:
 
 
 def reload(pid: int) -> None:
-    """Restart glusterd, which reads its peers only once. Raises HostError."""
+    """Restart glusterd, because it reads its list of peers only at its start. Raises HostError."""
     process = Path(f"/proc/{pid}")
     argv = (process / "cmdline").read_text().rstrip("\0").split("\0")
     # Use SIGKILL, because glusterd sometimes crashes on SIGTERM.
     os.kill(pid, signal.SIGKILL)
     wait_until("glusterd to exit", lambda: not process.exists(), EXIT_TIMEOUT_S, POLL_S)
     write_identity()
-    # No pipes: the daemon that it forks would keep them open.
+    # The output is not captured, because the daemon that this command forks would keep the pipes open.
     if not commands.run(argv, COMMAND_TIMEOUT_S, stdout=None, stderr=None).ok:
         raise HostError("glusterd does not start again")
 

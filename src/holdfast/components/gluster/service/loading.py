@@ -53,7 +53,7 @@ def load_tree(source: Path, target: Path) -> None:
         for connection in connections.values():
             peers.send(connection, WitnessRequest(settings.local_host, bulk_load=announcement))
         _await_replies(connections)
-        # The bricks' locks exclude other loads from here on.
+        # From here on, each receiver holds a lock on its brick, so no other load can be using the landing folder.
         files.discard(landing_folder)
         landing_folder.mkdir(0o700)
         try:

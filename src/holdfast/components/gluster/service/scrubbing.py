@@ -32,7 +32,8 @@ DUE_FILE, REPORT_FILE = STATE_FOLDER / "scrub-due", STATE_FOLDER / "scrub.json"
 TORN_SINCE_FILE, DIFFERING_FILE = STATE_FOLDER / "scrub-since.json", STATE_FOLDER / "scrub-differing.json"
 # The causes of a scrub.
 UNCLEAN_STOP, ROUTINE, FIRST, RETRY = "unclean stop", "routine", "first", "retry"
-# Files changed this long before an unclean stop may be torn. The kernel writes everything within 35 s.
+# Files that changed within this time before an unclean stop may be only partly on the disk. This is a wide margin,
+# because the kernel writes everything within 35 s.
 TORN_WITHIN_S = 600.0
 FULL_SCRUB_INTERVAL_S, RETRY_S = 7 * 24 * 3600, 3600
 MAX_LOGGED_PATHS = 20
@@ -250,7 +251,7 @@ def _mount_local_brick() -> AbstractContextManager[Path]:
 @contextmanager
 def _mount(*command: str) -> Iterator[Path]:
     """Run a mount command with a new mount point as its last argument. The mount follows no links."""
-    # Never a TemporaryDirectory: if it were still mounted, its removal would delete the uploads.
+    # Do not use TemporaryDirectory here. If the unmount failed, its cleanup would delete the uploads.
     mount_point = Path(tempfile.mkdtemp())
     with ExitStack() as stack:
         stack.callback(mount_point.rmdir)
@@ -261,6 +262,6 @@ def _mount(*command: str) -> Iterator[Path]:
 
 
 def _run(*argv: str | Path) -> None:
-    # No pipes: a client that goes to the background would keep them open.
+    # The output is not captured, because a client that goes into the background would keep the pipes open.
     if not (result := commands.run(argv, COMMAND_TIMEOUT_S, stdout=None, stderr=None)).ok:
         raise HostError(f"cannot scrub the bricks: {result.failure}")

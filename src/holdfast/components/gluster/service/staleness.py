@@ -47,8 +47,8 @@ def choose_sources(
         peer.brick in local_entry.marks and peer.requester_brick not in incomplete_bricks for peer in newer_peers
     ):
         raise HostError(f"it would overwrite a newer version of the entry with the gfid {local_entry.gfid}")
-    # A brick that is in service has the same version as the local one. So only the third brick differs, and the scrub
-    # repairs that.
+    # If a brick that is in service has the same version as the local one, then only the third brick differs. The
+    # scrub repairs that.
     if any(peer.is_serving and not any(changes[peer]) for peer in complete_peers):
         return {}
     is_outvoted = _is_outvoted(local_entry, {peer: peer_entries[peer] for peer in complete_peers})
@@ -63,7 +63,8 @@ def _is_outvoted(local_entry: Entry, peer_entries: Mapping[WitnessReply, Entry])
     first_entry, *other_entries = peer_entries.values()
     if any(any(find_unmarked_changes(first_entry, entry, "")) for entry in other_entries):
         return False
-    # Empty files never outvote contents: two disks that lose their caches in one power cut agree on an empty file.
+    # Empty files never outvote a file with contents, because two disks that lose their caches in the same power cut
+    # can both be left with an empty file.
     if local_entry.size_bytes and not first_entry.size_bytes:
         return False
     # Peers with an older version win only if they are in service. If they are starting too, their own comparison

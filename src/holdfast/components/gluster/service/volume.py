@@ -21,7 +21,7 @@ BRICK_LINE = re.compile(r"^Brick\d+: ([^:]+):", re.MULTILINE)
 CONNECTED_LINE = re.compile(r"^connected = 1$", re.MULTILINE)
 # How long a client may take to reach the servers, and the total time until the volume must be mounted.
 CLIENT_TIMEOUT_S, MOUNT_TIMEOUT_S = 15.0, 150.0
-# This is longer than the time for which a dead server blocks access to the folder.
+# The timeout of `is_mounted`. It is longer than the time for which a dead server blocks access to the folder.
 MOUNTPOINT_TIMEOUT_S = 10.0
 # How long to wait for all servers to finish adding a brick, and for one server to answer a query.
 SETTLE_TIMEOUT_S, INFO_TIMEOUT_S = 30.0, 5.0

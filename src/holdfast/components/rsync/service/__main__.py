@@ -23,11 +23,12 @@ from holdfast.model.site_state import Report, SiteView, Term
 from .copying import GROUP, TICK_S, MirrorSettings, PassHistory, SuspectSourceError, mirror_folders
 from .steps import FolderState, Step, latest_generation, next_step, origin_of
 
-# At the top of the shared folder, where only root writes.
+# These files lie at the top of the shared folder, where only root can write.
 STATE, LOCK = Path(".mirror.json"), Path(".mirror.lock")
 # The modes of the shared folder's top directory.
 OPEN, CLOSED = 0o755, 0o750
-# Other hosts cache modes and small files for a second, and writes in progress need time to finish.
+# The wait after closing the folder or taking the lock. Other hosts cache modes and small files for a second, and
+# writes that are in progress need time to finish.
 SETTLE_S = 3.0
 # The pause between two passes of rsync.
 PAUSE_S = 5.0

@@ -19,7 +19,8 @@ from holdfast.model.stored_keys import stored_keys
 
 from .changes import OUT_FORMAT, Changes, file_list, include_rules, parse_changes
 
-# The group nogroup, as which rsync writes. This group may enter a closed folder, and no application belongs to it.
+# rsync writes files as a member of the group nogroup. This group may enter a closed folder, and no application
+# belongs to it.
 GROUP = 65534
 # Files that the mirror deletes or overwrites are kept in this folder for `RETENTION_S`, in a subfolder for each hour.
 REPLACED_FOLDER, RETENTION_S = Path(".replaced"), 7 * 86400
@@ -166,8 +167,8 @@ def mirror_folders(
     for name, owner in settings.owner_uids.items():
         command = (
             *("rsync", "--links", "--perms", "--times", "--fsync", "--timeout=60"),
-            # A larger file is sparse, and its holes would travel as zeros. (--sparse spares only the disk, and
-            # writes every file by the kilobyte: too slow for a shared folder.)
+            # Skip files that are larger than the disk. They are sparse, and their holes would be sent as zeros.
+            # (--sparse would save only disk space, and writes each file in pieces too small for a shared folder.)
             f"--max-size={shutil.disk_usage('.').total}",
             # rsync starts as root to read the TLS key. It writes as the owner, because the application can create
             # symlinks.
@@ -203,7 +204,8 @@ def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory 
     if history and history.allows_quick_pass() and (changes := _find_changes(transfer)):
         # A list of files can fail where a full pass does not, such as for a name with a backslash and a wildcard.
         with suppress(RsyncError):
-            # Recopy the last pass's updates: the comparison misses a change within two seconds of another.
+            # Copy the files of the last pass again, because the comparison of the local copies misses a change that
+            # came within two seconds of the previous one.
             copied_changes = _copy_only(transfer, replace(changes, updated=changes.updated | history.updated_paths))
             return replace(history, updated_paths=copied_changes.updated) if copied_changes else None
     started_s = time.monotonic()
@@ -273,7 +275,7 @@ def _run(
 ) -> RsyncResult:
     """Run rsync. Raises RsyncError unless the exit code is 0, `VANISHED` or in ``tolerated``.
 
-    `VANISHED` takes precedence over `DELETIONS_SKIPPED`, and so hides it.
+    If files vanished and deletions were skipped in the same run, rsync reports only `VANISHED`.
     """
     # No timeout: the first copy of a large folder is slow, and rsync's own --timeout ends a stalled one.
     with (
@@ -286,7 +288,7 @@ def _run(
                 with suppress(TimeoutExpired):
                     _, stderr = process.communicate(timeout=TICK_S)
         except BaseException:
-            # Not SIGKILL: rsync removes its temporary files first.
+            # Send SIGTERM rather than SIGKILL, so that rsync can remove its temporary files.
             os.killpg(process.pid, signal.SIGTERM)
             process.communicate()
             raise
@@ -310,7 +312,7 @@ def _prune_replaced(on_tick: Callable[[], object]) -> None:
     for folder in REPLACED_FOLDER.glob("[0-9]*"):
         if folder.name < _format_hour(time.time() - RETENTION_S):
             shutil.rmtree(folder)
-    # Only once an hour, because trimming examines every file there.
+    # Trim only once an hour, because trimming examines every file there.
     if not (REPLACED_FOLDER / _format_hour(time.time())).exists():
         _trim_replaced(on_tick)
     for folder in (*REPLACED_FOLDER.glob(f"{LOST_PREFIX}*/*/*"), *REPLACED_FOLDER.glob(f"{LOST_PREFIX}*/*")):
