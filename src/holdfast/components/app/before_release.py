@@ -1,4 +1,4 @@
-"""The command that runs once before each release goes live. The application's data record where it has run."""
+"""The command that runs once before each release goes live. Each run is recorded with the application's data."""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -19,14 +19,14 @@ from holdfast.model.terms import LocalSqlTerms
 
 
 def before_release_package_parts(context: Context, runner: str) -> Iterator[Part]:
-    """Yield the parts that run the ``before_release_parts`` command of an application that is a Debian package.
+    """Yield the parts that run the ``before_release`` command of an application that is a Debian package.
 
     A design does not know the package's version, so the command runs again only if it or the package's name changes.
     """
     layer, options = context.layer, AppOptions.of(context.layer)
     if options.package and options.before_release:
         digest = sha256(f"{options.package}\n{options.before_release}".encode()).hexdigest()
-        # For the state file, in case the database does not record releases.
+        # This folder holds the record of releases if the database does not keep one.
         yield Directory(install_dir(layer))
         yield from before_release_parts(context, digest, app_data_dir(layer), runner)
 

@@ -77,7 +77,7 @@ BUILDER = UntrustedUser(User("nobody"))
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Declare that the application offers HTTP to the edge, and needs local routes to its database and caches."""
     options = AppOptions.of(layer)
-    # The application connects through the local router. From the servers themselves it needs only the login.
+    # The application connects through the local router. From the database's own members it needs only a login.
     database_needs = (
         Need("local-sql", options.database, scope="here", optional=True),
         Need("sql", options.database, optional=True, connects=False, account=database_account(layer)),
@@ -148,7 +148,7 @@ def build(context: Context) -> tuple[Part, ...]:
     )
     return (
         *(Package(name, app_unit(layer), masked=True) for name in _packages(options)),
-        # For `holdfast app import`.
+        # `holdfast app import` copies files with rsync.
         *((Package("rsync"),) if options.files else ()),
         *(_generated_secret(layer, name) for name in options.secrets),
         *(operator_secret(layer.name, name) for name in operator_variable_names(context)),
@@ -162,7 +162,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(
             Directory(folder, owner=app_name(layer), group=app_name(layer), mode=0o750)
             for folder in (*local_data_folders(context.spec, layer), *scratch_folders(layer))
-            # The unit creates the state folder and chowns its contents. For a container it creates all folders.
+            # The unit itself creates the state folder. For a container, the unit creates all the other folders too.
             if folder != app_data_dir(layer) and not options.image
         ),
         File(

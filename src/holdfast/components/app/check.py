@@ -85,8 +85,9 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionError]:
         if folder not in options.files:
             yield "local", f"{folder} is not among the folders under files", "add it to files"
     for outer, inner in permutations(options.files, 2):
-        # A PHP site could replace the inner folder with a symlink. systemd would then mount the link's target,
-        # also for the unit's commands that run as root. (Other applications have no mounts below a writable folder.)
+        # A PHP site could replace the inner folder with a symlink. systemd would then mount the link's target, even
+        # for the unit's commands that run as root. Other applications are safe, because nothing is mounted below
+        # their writable folders.
         if inner.startswith(f"{outer}/") and options.php:
             hint = f"name only {outer}, or only folders inside it"
             yield "files", f"{inner} is inside {outer}: the folders of a PHP site cannot be nested", hint

@@ -79,7 +79,7 @@ def _fetch_command(layer: Layer) -> str:
         return f"podman pull --quiet {image} && podman tag {image} {_IMAGE_TAG}"
     if options.image.endswith(ARCHIVE_SUFFIXES):
         return f'podman tag "$(podman load --quiet --input={image} | {_LOADED_NAME_FILTER} | head -n 1)" {_IMAGE_TAG}'
-    # RUN lines use the user IDs of the application's containers: the firewall would let root connect to anything.
+    # RUN lines use the user IDs of the application's containers. As root, the firewall would not restrict them.
     users = " ".join(f"--userns-{kind}-map=0:{container_id_range(layer)[0]}:{IDS_PER_APP}" for kind in ("uid", "gid"))
     # If the registry is unreachable, the cached base image is good enough.
     return f"{_NO_IDMAP} podman build --network=host {users} --pull=newer --tag={_IMAGE_TAG} --file={image} ."
@@ -140,7 +140,7 @@ def container_options(context: Context) -> Iterator[str]:
     # Enough for images that start as root, prepare their files and then switch to another user.
     yield from ("--cap-drop=all", f"--cap-add={','.join(CAPABILITIES)}", "--security-opt=no-new-privileges")
     yield from (f"--volume={state_dir}:{state_dir}", f"--volume={CA_FILE}:{CA_FILE}:ro")
-    # The same folder again, only so that podman chowns it to the image's user.
+    # The state folder is mounted a second time, only so that podman makes the image's user its owner.
     yield f"--volume={nosymfollow_mount(context.layer)}:/run/holdfast-owned:U"
     yield from (f"--env={name}" for name in environment_variables(context))
     yield from (

@@ -1,6 +1,6 @@
 """A PHP site: Apache in front of PHP-FPM, with sessions shared between hosts.
 
-Apache, because such sites come with `.htaccess` files, and no other web server reads them.
+Apache is used because such sites come with `.htaccess` files, and no other web server reads them.
 """
 
 import posixpath
@@ -33,7 +33,7 @@ from holdfast.model.templates import program_source, render
 EXTENSIONS = tuple(
     f"php-{name}" for name in ("bcmath", "curl", "gd", "intl", "mbstring", "mysql", "pgsql", "sqlite3", "xml", "zip")
 )
-# Only Apache's binaries: its main package would bring its own service and configuration.
+# Only Apache's binaries are installed, because its main package would bring its own service and configuration.
 PACKAGES = ("apache2-bin", "media-types", "php-cli", "php-fpm", *EXTENSIONS)
 # The sockets of the web server and of PHP. Each site sees a private folder at this path.
 SOCKET_DIR = "/run/holdfast-php"
@@ -93,8 +93,8 @@ def php_parts(context: Context) -> Iterator[Part]:
         **template_vars,
     )
     yield _config_file(layer, "apache.conf", apache_conf)
-    # The number of PHP processes for health checks. By default one is enough, for the probe of the first page (which
-    # may run a migration). A custom health path needs more, because it is requested four times a second.
+    # The number of PHP processes for health checks. With the default health path only the probe of the first page
+    # runs PHP code, so one process is enough. A custom health path is requested four times a second, and needs more.
     checks = 1 if options.health == DEFAULT_HEALTH_PATH else 4
     yield _config_file(layer, "php-fpm.conf", render(__package__, "php-fpm.conf.j2", checks=checks, **template_vars))
     yield from _ini_parts(context)

@@ -38,7 +38,7 @@ def recipe(layer: Layer, read_file: FileReader) -> Recipe | None:
         return None
     return Recipe(
         home=install_dir(layer),
-        # Composer refuses dependencies that need an extension that the servers lack.
+        # The build gets the servers' PHP extensions, because Composer refuses dependencies that need a missing one.
         packages=tuple(
             sorted({*options.packages, *options.build_packages, *tools, *(EXTENSIONS if options.php else ())})
         ),

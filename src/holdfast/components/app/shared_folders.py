@@ -13,8 +13,8 @@ from holdfast.model.templates import program_source, render
 # How long a start that copies a host's files into a shared folder may go without progress.
 MERGE_STALL_S = 3600
 # The merge leaves a report file for the operator, and a step prints and deletes it. A hostile application could
-# prevent the deletion, or freeze the printing program, and that must not make `apply` fail. So each attempt touches
-# a marker file that root owns ($0), and the step counts as done for one minute afterwards.
+# prevent the deletion, or freeze the program that prints it, and that must not make `apply` fail. So each attempt
+# touches a marker file that root owns ($0), and the step counts as done while that file is less than a minute old.
 _PRINT_REPORT = 'timeout -s KILL 20 "$@"; touch "$0"'
 _NO_REPORT_PENDING = (
     'for own; do [ ! -f "$own.untold" ] || find "$0" -mmin -1 2>/dev/null | grep -q . || exit 1; done'

@@ -20,7 +20,7 @@ from holdfast.model.tree import Tree
 _COPY = r"(?i)([^/]*|(?!wp-content/(plugins|themes)/|(.*/)?vendor/).*(backup|dump|export).*)\."
 _ARCHIVE = re.compile(_COPY + r"(7z|rar|tar|tgz|zip|tar\.\w+)")
 _DUMP = re.compile(_COPY + r"(dump|sql|wpress)(\.(bz2|gz|xz|zst))?")
-# Code that no visitor's request runs.
+# Matches folders whose code is never run by a visitor's request.
 _NOT_RUN = re.compile(r"(?i)(^|/)(docs?|examples?|samples?|stubs|tests?)/")
 # Paths at which hosting providers keep sites.
 _OLD_PATH = re.compile(

@@ -77,7 +77,7 @@ def render_app_unit(context: Context, name: str, command: str, **overrides: obje
         stop_s = float(str(overrides["stop_s"]))
         command = f"{GATE_PROGRAM} {stop_s + SWITCH_NOTICE_S if 'single' in overrides else 0:g} {stop_s:g} {command}"
     title = f"The application{'' if layer.name == 'app' else f' {layer.name}'} (by Holdfast)"
-    # The pause between restarts is short: a web server may exit while its database is down, and visitors wait.
+    # A web server may exit while its database is down. It is restarted after a short pause, because visitors wait.
     defaults = {"title": title, "stop_s": 10, "pause_max": "10s", "ended": exit_hook_path(layer)}
     return render(
         __package__,

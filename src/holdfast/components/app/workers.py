@@ -1,7 +1,8 @@
 """An application's background programs: workers on every host or on one at a time, and scheduled jobs.
 
-A *single* worker runs on one host at a time, as jobs do. Both belong to one systemd target. Each host runs a *guard*
-(`service/single.py`), and the guard that holds a lock in the dcs starts that target.
+A *single* worker (one with the option ``single: true``) runs on only one host at a time, and so do jobs. All of them
+belong to one systemd target. Each host runs a *guard* (`service/single.py`), and the guard that holds a lock in the
+dcs starts that target.
 """
 
 import json
@@ -33,7 +34,7 @@ def single_programs(layer: Layer) -> tuple[dict[str, Worker], dict[str, Job]]:
 
 
 def lock_needs(layer: Layer) -> tuple[Need, ...]:
-    """Return the need for the lock by which the guards elect one host, if the application requires it."""
+    """Return the `Need` for the lock by which the guards elect one host; nothing without single workers or jobs."""
     return (Need("lock"),) if AppOptions.of(layer).needs_dcs else ()
 
 
@@ -129,7 +130,8 @@ def guard_parts(context: Context) -> Iterator[Part]:
     yield Package("python3")
     yield guard_file
     yield Directory(folder, mode=0o700)
-    # A separate folder: the guard of a former version needs its certificates until it has released the lock.
+    # The certificates have their own subfolder. The guard of an earlier version keeps different ones in the parent
+    # folder, and needs them until it has released the lock.
     tls_dir = f"{folder}/tls"
     yield from _certificates(context.host.name, tls_dir)
     settings = {

@@ -1,4 +1,4 @@
-"""The console page, on every host that can hold the floating address. It runs only while it is in use."""
+"""The parts of the console page. Its server is started by a socket, and runs only while the page is in use."""
 
 import json
 from collections.abc import Iterable

@@ -40,7 +40,7 @@ SECRET = "edge/acme-dns"  # noqa: S105
 
 
 def place(_spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return every edge host if the cluster file has an ACME mail address: any of them may have to order."""
+    """Return every edge host if the option ``acme`` is set, because any of them may have to order a certificate."""
     return layer.hosts if EdgeOptions.of(layer).acme else ()
 
 

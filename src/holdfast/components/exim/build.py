@@ -31,7 +31,7 @@ SENDMAIL_PATHS = ("/usr/sbin/sendmail", "/usr/lib/sendmail")
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Return the hosts of applications whose mail is sent or caught, and those of staging copies."""
+    """Return the hosts of staging copies, and of applications whose mail is either delivered or kept for reading."""
     staging_hosts = {
         staging.host for name, staging in spec.stagings.items() if staging.host in spec.layers[name].hosts
     }

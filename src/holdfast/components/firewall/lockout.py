@@ -28,13 +28,13 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     public_addresses = [other.public for other in spec.hosts if spec.wireguard and other != host]
     networks = tuple(f"{address}/32" for address in (*public_addresses, *_notify_until(spec)))
     admissions = (Admission(PORT, networks, REASON),) if networks else ()
-    # Transient, so that diagnostics do not probe the port: each connection starts a process.
+    # The peer is transient so that diagnostics do not probe the port, because each connection starts a process.
     peers = () if spec.wireguard else (Peer(PORT, REASON, transient=True),)
     return Declaration(peers=peers, ports=(PORT,), admissions=admissions)
 
 
 def lockout_parts(context: Context) -> Iterator[Part]:
-    """Yield the program, its settings and its units. A cluster with two sites relies on its site terms instead."""
+    """Yield the program, its settings and its units. With two sites there is no lockout, and nothing is yielded."""
     spec, token = context.spec, f"{TOKEN_PREFIX}{context.host.name}"
     if spec.sites:
         return

@@ -14,7 +14,7 @@ def build(_context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     service = render(__package__, "service.j2", library=LIBRARY, name=NAME, report=REPORT)
     return (
-        # smartd is masked: on a host without disks that it supports, its unit would fail.
+        # smartd is masked, because its unit would fail on a host that has no disk which it supports.
         Package("smartmontools", masked=True, physical_only=True),
         *program_parts(__package__, "hardware"),
         File(f"/etc/systemd/system/{SERVICE}", service),

@@ -73,7 +73,7 @@ ALL_UPLOADS_BYTES, CONCURRENT_UPLOADS_MIN = 4 * 1024**3, 8
 # Bodies of up to this size fit into a tenth of the memory of a server with 2 GB.
 IN_MEMORY_BYTES = 128 * 1024**2
 SIZE_UNITS = {"k": 1024, "m": 1024**2, "g": 1024**3}
-# The workers of at most this many earlier reloads may still be finishing their requests.
+# After a reload, the old workers finish their requests. Only the workers of this many reloads are kept running.
 MAX_OLD_WORKER_SETS = 4
 
 # Renders a template with the values that are the same in every cluster.
@@ -97,7 +97,8 @@ _render = partial(
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Offer the public ports 443 and 80, and require the load balancers that pass requests to the applications."""
-    # These terms tell other components how to check the public port, and which unit to stop only after their own.
+    # These terms tell other components how to check the public port. They also name the unit, so that those
+    # components can stop before nginx does.
     terms = EdgeTerms(LOCAL_NAME, "/live", HTTP_PORT, unit=UNIT, certificate=CERTIFICATE, key=KEY)
     entries = (Offer(terms, HTTPS_PORT, public=True), Offer(terms, HTTP_PORT, public=True))
     # nginx also works without an application: it answers 502 until one is up.
@@ -124,9 +125,9 @@ def build(context: Context) -> tuple[Part, ...]:
     options = NginxOptions.of(context.layer)
     return (
         Package("nginx"),
-        # Limits the connections per client.
+        # nftables limits the connections per client.
         Package("nftables"),
-        # The reload script looks for old workers.
+        # The reload script uses ps to find old workers.
         Package("procps"),
         *_build_upload_limit(),
         *_build_log_rotation(),
@@ -153,7 +154,7 @@ def _build_ipv6_listeners(server: listeners.Listeners) -> File:
 
 
 def _build_staging_password(staging: Binding[StagingTerms]) -> File:
-    """Return the htpasswd file, which nginx reads per request. The password is random, so a hash adds nothing."""
+    """Return the htpasswd file, which nginx reads per request. A random password needs no hashing."""
     line = f"{VISITOR_USER}:{{PLAIN}}{value_mark(staging.offer.terms.secret)}\n"
     return File(f"{HTPASSWD_PREFIX}{staging.server.component}", line, group=USER, mode=0o640, sensitive=True)
 
@@ -255,7 +256,7 @@ def path_prefix_pattern(path: str) -> str:
 
 
 def max_concurrent_uploads(options: NginxOptions) -> int:
-    """Return the limit of concurrent large uploads, per client and on disk: as many as fit in 4 GB, at least 8."""
+    """Return how many large uploads may be in progress at once: as many as fit in 4 GB, but at least 8."""
     return max(
         CONCURRENT_UPLOADS_MIN, min(ALL_UPLOADS_BYTES // largest_body_bytes(options), options.connections_per_client)
     )

@@ -86,7 +86,7 @@ class NginxOptions(EdgeOptions):
 
     @property
     def http_proxies(self) -> tuple[str, ...]:
-        """The trusted proxies that terminate TLS and set headers. TCP proxies pass visitors' headers on unchanged."""
+        """The proxies whose headers are trusted. A TCP proxy is not one: it passes a visitor's own headers on."""
         return () if self.proxy_protocol else self.trusted_proxies
 
 

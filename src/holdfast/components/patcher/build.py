@@ -22,7 +22,8 @@ SERVICE, RELEASE_CHECK = "holdfast-patch.service", "holdfast-release-check.servi
 def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Declare the port for queries between hosts, and the need for a dcs if patching is scheduled.
 
-    No connection to the dcs is opened: only hosts that run it access it, on behalf of the others.
+    The firewall need not admit this host to the dcs. Only the hosts that run the dcs access it, on behalf of the
+    others.
     """
     needs = (Need("dcs", starts_first=False, connects=False),) if spec.patch_every else ()
     return Declaration(needs=needs, peers=(Peer(PORT, "whether a host may be patched"),), identities=(PURPOSE,))

@@ -27,9 +27,10 @@ def _label_template(metric: str, label: str, keys: tuple[str, ...] = ("host", "m
 
 _MEMBER_ON_HOST = "{{ $labels.member }} on {{ $labels.host }}"
 _DISK_REMEDY = "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
-# Fires for an hour after a host dies, and is sent to nobody: it inhibits the alerts that follow from that death.
+# This alert fires for an hour after a host dies. It is sent to nobody, and only inhibits the alerts that are
+# consequences of that host's failure.
 DIED_RECENTLY = "HostDiedLately"
-# A host may be down for the first ten minutes of being patched.
+# During the first ten minutes of its patching, a host may be down without raising an alert.
 _PATCH_FACT = 'holdfast_member_fact{fact="being patched"}'
 _BEING_PATCHED = f"(last_over_time({_PATCH_FACT}[10m]) == 1 and min_over_time({_PATCH_FACT}[10m]) == 0)"
 _PATCH_REMEDY = "holdfast host patch; holdfast status names the packages"

@@ -1,4 +1,4 @@
-"""Every host probes its own members and exports the result as metrics, so `status` has a history."""
+"""Every host probes its own members and exports the readings as metrics, which record their history."""
 
 from holdfast.components.prometheus.rules import DEFAULT_INTERVAL_S
 from holdfast.model.component import Context, Drain, Neighbour

@@ -76,9 +76,10 @@ def _has_repository(spec: Spec, layer: Layer, host: str) -> bool:
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
-    """Declare a member.
+    """Declare a member's offers, needs and ports.
 
-    It needs the terms of the local applications, but does not start after them: they wait for their restored files.
+    The member needs the terms of the local applications, but does not start after them. It is they that wait, until
+    their files are restored.
     """
     host_endpoints = endpoints(spec, layer, host.name)
     return Declaration(
@@ -251,7 +252,7 @@ def _server_parts(endpoint: Endpoint, address: str) -> Iterable[Part]:
     """Yield the parts of a socket-activated server that accepts backups from other hosts."""
     yield Directory(endpoint.folder, mode=0o700)
     server, socket = endpoint.unit(SERVER), endpoint.unit(SOCKET)
-    # The server does not exit while clients keep connecting, so a change must reload it.
+    # The server does not exit while clients keep connecting, so it must be reloaded when its unit changes.
     effects = {SERVER: (server, Effect.RELOAD), SOCKET: (socket, Effect.RESTART)}
     for suffix in (REPOSITORY, SERVER, TLS_PROXY, SOCKET):
         text = render(

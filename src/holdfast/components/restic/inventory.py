@@ -40,6 +40,7 @@ def read_inventory(output: Output) -> tuple[BackupListing, ...]:
 
 
 def _parse_repository_listing(listing: Mapping[str, Any]) -> tuple[BackupListing, ...]:
+    """Parse one repository. "place" is its name, and "proven" is the time of its last successful verification."""
     verified_at = from_unix_time(listing["proven"]) if listing["proven"] else None
     by_name: dict[str, list[Backup]] = {}
     faults = {}

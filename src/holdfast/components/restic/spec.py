@@ -48,7 +48,10 @@ def has_store_access(spec: Spec, layer: Layer, host: str) -> bool:
 
 
 def signed_layers(spec: Spec, layer: Layer, host: str) -> tuple[str, ...]:
-    """Return the layers whose signing key a host has: all if it stores a repository, otherwise those that it runs."""
+    """Return the layers whose signing key a host has.
+
+    A host that stores a repository has the keys of all layers. Any other host has those of the layers that it runs.
+    """
     keeps_repository = any(repository.host == host for repository in repositories(spec, layer))
     return layers_with_files(spec) if keeps_repository else layers_with_files(spec, host)
 

@@ -1,4 +1,4 @@
-"""Parts of a staging copy: an ordinary application whose only worker is a database server."""
+"""The parts of a staging copy. It is built as an ordinary application, with a database server as its only worker."""
 
 import json
 import posixpath
@@ -43,7 +43,7 @@ PHP_CHILDREN = 6
 
 
 def place(spec: Spec, production: Layer) -> tuple[str, ...]:
-    """Return the host of an application's copy, for as long as the application runs there."""
+    """Return the host of an application's staging copy; none if the application itself no longer runs there."""
     staging = spec.stagings.get(production.name)
     if staging and staging.host in production.hosts and not find_obstacle(spec, production):
         return (staging.host,)

@@ -33,7 +33,7 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     return (
-        # The package's own service would write all lines into files a second time.
+        # The package's own service is masked, because it would copy every line of the journal into files.
         Package("syslog-ng-core", masked=True),
         Package("syslog-ng-mod-http"),
         User(NAME, groups=("systemd-journal", "adm")),

@@ -71,7 +71,7 @@ def main(path: str, verb: str, *arguments: str) -> None:
             sys.exit(__doc__)
     except HostError as error:
         print(error, file=sys.stderr)
-        # A database that timed out must not be taken for "not done yet".
+        # A timeout of the database gets its own exit code, because exit code 1 would mean "not done yet".
         sys.exit(commands.TIMED_OUT if isinstance(error, TimedOutError) else 1)
 
 

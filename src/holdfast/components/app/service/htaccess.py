@@ -37,7 +37,7 @@ LIST_CHANGEABLE = 'foreach (ini_get_all() as $name => $info) if ($info["access"]
 
 
 def format_ini_settings(folder: Path, root: Path, text: str, changeable: Collection[str]) -> str:
-    """Return a file's PHP settings in ini syntax. Those of the document root get no section, so they go first."""
+    """Return a file's PHP settings in ini syntax. The document root's have no section, so they must come first."""
     applicable = (
         setting for setting in parse_php_settings(text) if setting.name in changeable and _should_apply(setting)
     )
@@ -46,7 +46,7 @@ def format_ini_settings(folder: Path, root: Path, text: str, changeable: Collect
 
 
 def _should_apply(setting: Setting) -> bool:
-    # A path of the old server would break every page.
+    # A setting that names a path which existed only on the old server would break every page.
     is_gone = setting.value.startswith("/") and not os.path.lexists(setting.value)
     return not (
         setting.is_conditional

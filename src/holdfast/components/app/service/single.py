@@ -2,8 +2,8 @@
 """app-single SETTINGS [began JOB | ended JOB | status]: the guard that runs single workers and jobs on one host.
 
 The guards of all hosts compete for one lock. The holder starts the target with all single workers and timers, and
-renews its lease. A guard that cannot renew the lease kills them long before it expires and another guard may start
-them, so they never run twice. The settings name the lock, the target and its units.
+renews its lease. If a guard cannot renew its lease, it kills these programs long before the lease expires. Only after
+the expiry can another guard start them, so they never run on two hosts at once.
 """
 
 import json

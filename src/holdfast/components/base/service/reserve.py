@@ -26,7 +26,7 @@ DATA_PREFIX = "/var/lib/"
 CONTAINERS_FOLDER = "/var/lib/containers"
 MIB = 2**20
 RESERVE_MAX_MIB = 1024
-# The reserve is 1/20 of its disk. The disk counts as full when its free space is below 1/4 of the reserve.
+# The reserve takes 1/20 of its disk. The disk counts as full when its free space is less than 1/4 of the reserve.
 DISK_DIVISOR, FULL_DIVISOR = 20, 4
 # A reserve is created only if this many times its size is free, so that it does not fill the disk itself.
 MIN_FREE_RESERVES = 3
@@ -90,7 +90,7 @@ def deleted_files(folder: Path, skipped_folders: Sequence[str], min_mib: int) ->
 
 
 def describe_usage(folder: Path, total_mib: int) -> str:
-    """Describe the paths that take at least a tenth of ``total_mib``. Return "" if du timed out without any."""
+    """Describe the paths that take at least a tenth of ``total_mib``. Return "" if du timed out and found none."""
     # `du -x` is not used: on an overlay file system, each file seems to be on a different device than its folder.
     skipped_folders, min_mib = (*PROGRAM_FOLDERS, *mounted_below(folder, MOUNTS.read_text())), max(total_mib // 10, 1)
     options = ("-am", f"--threshold={min_mib}M", *(f"--exclude={path}" for path in skipped_folders))

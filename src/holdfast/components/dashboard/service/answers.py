@@ -71,7 +71,7 @@ def acknowledge(sources: Sources, labels: Mapping[str, str], user: str) -> None:
 
 
 def backups(sources: Sources, _parameters: QueryParameters) -> list[Data]:
-    """Return when the newest backups were made, and when a restore test last proved one."""
+    """Return when the newest backups were made, and when a restore test last passed (the fact "proven")."""
     by_member: dict[tuple[str, str], Data] = {}
     for labels, timestamp in sources.samples('holdfast_member_fact{fact=~"newest_backup|proven"}'):
         by_member.setdefault((labels["member"], labels["host"]), {"proven": 0.0})[labels["fact"]] = timestamp

@@ -59,7 +59,7 @@ def _remove_damaged_files(settings: AcmeSettings) -> None:
 
 
 def _run_dehydrated(settings: AcmeSettings, timeout_s: float, *args: str) -> None:
-    # dehydrated's own lock would survive a power cut.
+    # dehydrated's own lock file is not used, because after a power cut it would remain and block every order.
     argv = ("dehydrated", "--config", str(settings.config_file), "--no-lock", *args)
     result = commands.run(argv, timeout_s, process_group=0)
     if not result.ok:

@@ -56,7 +56,7 @@ def parse_bundle(bundle: Bundle) -> IssuedCertificate | None:
 
 def _run_openssl(pem: str, *args: str) -> str:
     result = commands.run(("openssl", *args), TIMEOUT_S, stdin_data=pem)
-    # A timeout raises: it must not look like a missing certificate and cause an order.
+    # A timeout raises an error. If it looked like a damaged certificate, a new one would be ordered without need.
     return result.stdout_or_raise() if result.ok or result.timed_out else ""
 
 

@@ -74,7 +74,10 @@ def _resolve_cname(dns: DnsSettings, name: str) -> str:
 
 
 def format_nsupdate_input(server: str, action: Action, record: TxtRecord) -> str:
-    """Return the input for nsupdate. Other values are kept: a domain and its wildcard share one challenge name."""
+    """Return the input with which nsupdate adds or removes one record.
+
+    Other records of the same name are kept, because a domain and its wildcard have their challenges under one name.
+    """
     change = f"add {record.name}. {TTL_S}" if action == "add" else f"delete {record.name}."
     return f'server {server}\nupdate {change} TXT "{record.value}"\nsend\n'
 

@@ -34,7 +34,7 @@ class Turn(Enum):
 
 
 def decide_turn(host: str, peer_survey: Survey, waited_s: float) -> Turn:
-    """Return the host's next action. Of two hosts that see each other's flag, the first by name keeps its flag up."""
+    """Return the host's next action. If two hosts see each other's flag, the later one by name gives way."""
     if any(other < host for other in peer_survey.ordering_peers):
         return Turn.GIVE_WAY
     if peer_survey.ordering_peers or (peer_survey.unreachable_peers and waited_s < UNREACHABLE_WAIT_S):

@@ -135,7 +135,7 @@ def drop(entries: list[SpoolEntry]) -> None:
 
 
 def shorten_logs() -> None:
-    """Truncate each message's log to its tail. Every attempt adds a line per recipient, and no quota covers logs."""
+    """Keep only the end of each message's log. Logs have no quota, and grow with every delivery attempt."""
     for log in SPOOL.glob("*.*/msglog/*"):
         with suppress(OSError):
             if log.stat().st_size > LOG_MAX_BYTES:
@@ -152,7 +152,7 @@ def run_queues() -> None:
     messages = list_entries()
     for queue in sorted({entry.queue for entry in messages if entry.state is MailState.WAITING}):
         commands.run((EXIM, f"-qG{queue}"), RUN_TIMEOUT_S).stdout_or_raise()
-    # Delete last: after weeks without power, or a clock jump, all mail looks expired.
+    # Delete only after trying to deliver, because all mail looks expired after a clock jump or weeks without power.
     run_exim_on(
         ("-Mrm",), (entry for entry in messages if time.time() - entry.accepted_s > QUEUE_RETENTION_DAYS * 86400)
     )

@@ -1,9 +1,9 @@
 #!/usr/bin/python3 -Es
 """Take a host out of service after an operator has given it up: lockout check|answer|notify
 
-Two lost hosts that return form a quorum of their own, so no engine would stop them. Therefore every host has a secret
-token. When the operator gives a host up, its token is published to the remaining hosts. Hosts exchange the published
-tokens, and a host that receives its own token locks itself out.
+If two lost hosts return together, they form a quorum of their own, and no engine stops them. Therefore every host has
+a secret token. When the operator gives a host up, its token is published to the remaining hosts. Hosts exchange the
+published tokens, and a host that receives its own token locks itself out.
 
 A host whose disk dates from when it was the only server would also start by itself and take the floating address.
 It detects that the address is in use, and stays out of service.

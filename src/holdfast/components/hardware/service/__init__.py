@@ -1,1 +1,1 @@
-"""The program that examines a server's devices. It records; `readings.py` judges."""
+"""The program that examines a server's devices. It only records their values, which `readings.py` judges."""

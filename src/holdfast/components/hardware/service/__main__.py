@@ -19,7 +19,10 @@ QUERY_ERRORS = (OSError, ValueError, LookupError, HostError)
 
 
 def read_stdout(*argv: str) -> str:
-    """Return a command's stdout. Raises HostError only if it is empty: smartctl's exit code reflects disk health."""
+    """Return a command's stdout. Raises HostError if the command fails without any output.
+
+    The exit code alone is not an error, because smartctl uses it to report the health of the disk.
+    """
     result = commands.run(argv, TIMEOUT_S)
     return result.stdout or result.stdout_or_raise()
 

@@ -84,7 +84,8 @@ def follow(offset: int) -> None:
         if commands.systemctl("is-failed", UNIT).stdout.strip() == "failed":
             _print_json({"failure": "its patch program has crashed", "remedy": f"See journalctl -u {UNIT} there"})
             return
-        # A heartbeat: the write fails once the operator has disconnected.
+        # Print an empty message as a heartbeat. That fails, and ends this program, once the operator has
+        # disconnected.
         _print_json({})
 
 

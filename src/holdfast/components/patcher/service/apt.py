@@ -81,9 +81,10 @@ def fetch_lists() -> tuple[str, ...]:
 
 
 def failed_third_party_sources(stdout: str, debian_sources: Sequence[str]) -> tuple[str, ...]:
-    """Return the failed sources in the output of ``apt-get update``; none if any of them is, or may be, Debian's.
+    """Return the third-party sources that failed, according to the output of ``apt-get update``.
 
-    ``debian_sources``: the URIs from which Debian's lists were fetched before.
+    The result is empty if one of the failed sources is, or may be, Debian's own. ``debian_sources`` are the URIs from
+    which Debian's lists were fetched before.
     """
     failed_sources = _FAILED_SOURCE.findall(stdout)
     debian_uris = {uri.rstrip("/") for uri in debian_sources}

@@ -27,6 +27,7 @@ class MemberHealth:
     - ``application``: the application's name, if the member is one.
     - ``suspect_versions``: the package versions after whose installation that application became unhealthy.
     - ``minor_units``: the failed units, if these are its only problem and customers do not need them.
+    - ``progress``: how far the member has got while it recovers or catches up; see `Reading.gate_progress`.
     """
 
     component: str
@@ -61,11 +62,14 @@ class MemberHealth:
 
     @property
     def faults(self) -> list[str]:
-        """The names under which a turn excuses this member's problem: one for each minor unit, or else its own."""
+        """The names by which `Turn.ignored_members` lists this member's problems.
+
+        If only minor units have failed, there is one name for each of them. Otherwise it is the member's own name.
+        """
         return [f"{self.name} {unit}" for unit in self.minor_units] or [self.name]
 
     def is_excused(self, turn: Turn) -> bool:
-        """Return whether the member is no less healthy than ``turn`` allows."""
+        """Return whether ``turn`` accepts the member's problem, so that the problem does not stop the patching."""
         is_listed = self.name in turn.ignored_members or all(fault in turn.ignored_members for fault in self.faults)
         return is_listed or (self.is_serving and self.application in turn.unhealthy_applications)
 
@@ -231,7 +235,11 @@ def find_excused(
 
 
 def with_suspects(members: Sequence[MemberHealth], last_turn: Turn) -> list[MemberHealth]:
-    """Fill in the ``suspect_versions`` of a host's members: an update may do harm after its turn has ended."""
+    """Return a host's members with their ``suspect_versions`` filled in.
+
+    An update may do harm only after its turn has ended. So if an application has become unhealthy since the host's
+    last turn, the versions that this turn installed are suspect.
+    """
     versions = () if last_turn.is_rollback else tuple(update.apt_argument for update in last_turn.updates)
     newly_unhealthy = [
         member

@@ -45,7 +45,7 @@ RECOVERY_S = 20.0
 REPORT_INTERVAL_S = 30.0
 # A scheduled turn must begin within this time of its request. After that, the maintenance window is over.
 WINDOW_S = 4 * 3600.0
-# systemd enforces each service's own stop timeout, which for workers may be hours.
+# This limit is only a last resort. systemd enforces each service's own stop timeout, which for workers may be hours.
 STOP_TIMEOUT_S = 86400.0
 REMEDY_AFTER_CHANGES = (
     "holdfast host patch --rollback brings the former versions back; holdfast host patch tries again"
@@ -93,7 +93,8 @@ def _carry_out(settings: PatcherSettings, saved_request: SavedRequest) -> None:
             apt.install(turn.updates, turn.is_rollback, request.timeout_s)
         turn = _enter_phase(turn, Phase.RESTARTING)
     if turn.phase is Phase.RESTARTING:
-        # Installing takes minutes: another host may have died meanwhile, and its roles may have come here.
+        # Leave service again. Another host may have died during the installation, and this one may have taken its
+        # roles.
         _leave_service(settings, request, is_drained=has_left)
         turn = _restart(settings, turn)
     _return_to_service(settings, request, turn)
@@ -179,7 +180,7 @@ def merge_updates(earlier_updates: Iterable[Update], new_updates: Iterable[Updat
 def _acquire_lock(settings: PatcherSettings, requested_at: float) -> None:
     """Wait for the dcs lock. Raises HostError if the holder's turn has failed, or the maintenance window is over."""
     logged_reason = ""
-    # Wall-clock time, because the host may have been off since the request.
+    # The window is measured in wall-clock time, because the host may have been off since the request.
     for _ in polls(FOREVER, LOCK_PAUSE_S):
         if time.time() >= requested_at + WINDOW_S:
             break

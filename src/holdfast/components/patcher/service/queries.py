@@ -33,12 +33,12 @@ CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
 
 @stored_keys(is_patching="patching", has_failed="failed", is_locked="locked", rejected_versions="rejected")
 class PatchStatus(NamedTuple):
-    """A host's answer to the queries ``progress`` and ``query_health``.
+    """A host's answer to the queries ``progress`` and ``health``.
 
     - ``is_patching``, ``has_failed``: whether its turn at patching is in progress, or has failed.
     - ``is_locked``: whether an operator holds its lock.
     - ``rejected_versions``: the package versions that it has rolled back.
-    - ``members``: the health of its members; filled only for the query ``query_health``.
+    - ``members``: the health of its members; filled only for the query ``health``.
     """
 
     is_patching: bool

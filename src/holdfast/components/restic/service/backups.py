@@ -99,7 +99,7 @@ def back_up_one(
     tag_list = ",".join(tags)
     if application.shared_folders:
         tag_list += f",{INODES}={inode_fingerprint(application)}"
-    # The scan only serves a progress bar.
+    # restic's initial scan of the folders is skipped, because it only feeds a progress bar.
     options = ("--no-scan", f"--exclude-larger-than={largest_disk_bytes(folders)}", "--host", host, "--tag", tag_list)
     excludes = [f"--exclude={folder}/{name}" for folder in folders for name in STAGING]
     arguments = (lock_wait, "backup", "--json", "--quiet", *options, *excludes, *folders)
@@ -178,9 +178,9 @@ def add_receipt(repository: Repository, lock_wait: str, tags: Mapping[str, str])
 
 
 def largest_disk_bytes(folders: Sequence[str]) -> int:
-    """Return the size of the folders' largest disk. A file that is larger is sparse, and may take days to read.
+    """Return the size of the largest disk that holds one of the folders.
 
-    Raises HostError.
+    A file that is larger than its disk must be sparse, and may take days to read. Raises HostError.
     """
     try:
         return max(shutil.disk_usage(folder).total for folder in folders)
@@ -272,8 +272,8 @@ def verify_if_due() -> None:
     for repository in (*read_settings().file_repositories, *read_settings().database_repositories):
         previous = read_checks().get(repository.name, RestoreTest())
         period_s = DAY_S if previous.failure_reason else WEEK_S
-        # The week of the last success selects the sample of the data that is read. So a failed sample is repeated
-        # until it passes; another sample would hide the damage.
+        # The week of the last success selects which sample of the data is read. A sample that has failed is therefore
+        # read again until it passes. Moving on to another sample would hide the damage.
         check = partial(verify, repository, int(previous.last_passed_at // WEEK_S))
         if not repository.is_maintained_here or not is_due(time.time(), previous.started_at, period_s):
             continue
@@ -316,13 +316,13 @@ def select_file_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
 
 
 def list_backups(folder: str = "") -> list[dict[str, object]]:
-    """Return the backups of files in every repository."""
+    """Return the backups of files in every repository. `inventory.py` on the operator's side explains the keys."""
     checks = {} if folder else read_checks()
     repositories = repositories_in_folder(read_settings().file_repositories, folder)
     damage = {
-        store.label: checks[store.name].failure_reason
-        for store in read_settings().database_repositories
-        if store.name in checks
+        repository.label: checks[repository.name].failure_reason
+        for repository in read_settings().database_repositories
+        if repository.name in checks
     }
     checked_listings = (
         (listing, checks.get(listing.repository.label, RestoreTest())) for listing in list_repositories(repositories)

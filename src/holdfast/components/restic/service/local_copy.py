@@ -1,4 +1,4 @@
-"""Back up shared folders from the copy on this host's disk: through the mount, every file costs round trips."""
+"""Back up shared folders from their copy on this host's disk, to save the network round trips for each file."""
 
 import json
 import os
@@ -16,7 +16,7 @@ from .repository import check_result, run
 from .settings import LocalCopy, Repository
 
 CHECK_TIMEOUT_S = 60.0
-# The kernel dates files by a coarse clock.
+# The kernel takes file times from a coarse clock, so they can be slightly earlier than the real time.
 CLOCK_TOLERANCE_S = 1.0
 # Runs a command with the copy mounted over the shared folder. Arguments: COPY MOUNT_POINT COMMAND…
 BIND_MOUNT_SCRIPT = 'mount --bind -o ro "$1" "$2"; shift 2; exec "$@"'

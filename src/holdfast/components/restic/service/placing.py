@@ -59,7 +59,7 @@ def restore_via_staging(
     if bulk_load_command:
         # Remove the files that a killed restore may have left.
         run_as_owner(owner, folder, lambda: remove_path(Path(BULK_LOAD_FOLDER)))
-    # Only one restore runs at a time, so these were left by one that was killed.
+    # Only one restore runs at a time, so any existing staging folder was left by a restore that was killed.
     for leftover in ROOT.glob(f"{STAGING_PREFIX}*"):
         remove_path(leftover)
     # An empty folder gets the whole snapshot without a slow comparison. If the whole snapshot is too large for the
@@ -73,7 +73,7 @@ def restore_via_staging(
     if shortage := space_shortage(size_bytes, ROOT, folder):
         raise NoSpaceError(shortage)
     patterns = include_patterns(changes)
-    # Free the memory for restic.
+    # The list can be large, and restic needs the memory.
     del changes
     with TemporaryDirectory(dir=ROOT, prefix=STAGING_PREFIX) as temp_dir:
         (staging := Path(temp_dir, "files")).mkdir()
@@ -223,7 +223,7 @@ def move_into_folder(folder: Path, deleted_paths: list[str], only_missing: bool)
         for name in (*files, *links):
             target = folder / directory / name
             if not (only_missing and os.path.lexists(target)):
-                # This includes a symlink to a directory: shutil.move would move the file into it.
+                # Remove a symlink to a directory too, because shutil.move would move the file into that directory.
                 if target.is_dir():
                     remove_path(target)
                 shutil.move(Path(directory, name), target)

@@ -32,7 +32,7 @@ CONNECT_TIMEOUT_S, QUERY_TIMEOUT_S = 3, 15
 INIT_TIMEOUT_S = 60
 # restic's exit codes: there is no repository, it is locked, some files could not be read.
 NO_REPOSITORY, LOCKED, INCOMPLETE = 10, 11, 3
-# The tag of a backup of what a restore is about to replace.
+# The tag of a backup that saves the current files just before a restore replaces them.
 UNDO = "undo"
 # Appended to the name of a host that backs up shared folders on behalf of their usual host.
 STANDBY_SUFFIX = " (shared)"
@@ -49,7 +49,7 @@ STACK_FRAME = re.compile(r"^.+\n\t\S+:\d+$", re.MULTILINE)
 LONG_LOCK_WAIT, SHORT_LOCK_WAIT = "--retry-lock=15m", "--retry-lock=5s"
 # The wait of `forget` and `prune` is short, because it delays this host's backups. Their unit retries later.
 RETENTION_LOCK_WAIT = "--retry-lock=30s"
-# A check reads one of this many parts of an off-site repository.
+# An off-site repository is divided into this many samples, and each verification reads one of them.
 SAMPLES = 20
 
 
@@ -240,7 +240,7 @@ def check_data(repository: Repository, sample: int = 0) -> None:
     Of an off-site repository only the part numbered ``sample`` is read, because reading may cost money.
     """
     subset = f"--read-data-subset={sample % SAMPLES + 1}/{SAMPLES}"
-    # Without a lock, so that backups can continue.
+    # The repository is not locked, so that backups can continue.
     restic(repository, "check", "--no-lock", "--read-data" if repository.is_local else subset)
 
 
@@ -335,8 +335,8 @@ def with_tests(backup: Snapshot, tests: Sequence[Snapshot]) -> Snapshot:
 def fetch_snapshots_json(repository: Repository) -> str:
     """Return restic's JSON list of snapshots, retrying after a timeout while the cache grows. Raises HostError.
 
-    Every uncached snapshot takes several round trips, and a binlog adds two a minute. A longer timeout would let
-    one hung repository delay the archiving to all others.
+    Every uncached snapshot takes several round trips, and archiving a binlog adds two snapshots a minute. A longer
+    timeout would let one hung repository delay the archiving to all others.
     """
     while True:
         cached_before = cached_snapshots()

@@ -37,7 +37,7 @@ PROGRAM = "/usr/local/lib/holdfast/restic-files"
 UNREACHABLE_TIMEOUT_S = 20.0
 # A restore that is repeated within this time does not change the state that --undo returns to.
 REPEATED_WITHIN_S = DAY_S
-# A backup, and the folders that are restored from it.
+# A repository, a backup in it, and the application with only those folders that are restored from that backup.
 RestoreSource = tuple[Repository, Snapshot, Application]
 
 
@@ -72,7 +72,8 @@ def find_newest_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snaps
         errors = [listing.error for listing in repository_listings if listing.error]
         if not errors or may_be_empty:
             # Also consider backups that seem to lie in the future, because the clock of a new server may be behind.
-            # They win only if they are more trustworthy, so the rank is compared without its time.
+            # Such a backup is chosen only if it is more trustworthy, so the comparison leaves out the time in the
+            # rank.
             choices = filter(
                 None, (find_best_backup(name, repository_listings, before) for before in (time.time(), math.inf))
             )

@@ -57,15 +57,15 @@ def arrival_times(repository: Repository) -> dict[str, float]:
 def find_expired(
     all_snapshots: Sequence[Snapshot], arrived_at: Mapping[str, float], now: float, keep_s: float, *, is_store: bool
 ) -> list[str]:
-    """Return the ids of all snapshots that have expired. ``is_store``: the repository is that of databases."""
+    """Return the ids of all snapshots that have expired. ``arrived_at`` has the result of `arrival_times`."""
     cutoff = now - keep_s
     plausible_snapshots = [
         snapshot
         for snapshot in all_snapshots
         if has_plausible_times(snapshot, min(arrived_at.get(snapshot.id, snapshot.ended_at), now))
     ]
-    # A snapshot with implausible times expires only once a plausible one is newer than its arrival. That protects a
-    # repository that was copied to a new host, where all arrival times are wrong.
+    # A snapshot with implausible times expires only once a plausible snapshot was made after it arrived. That
+    # protects a repository that was copied to a new host, where all arrival times are wrong.
     if is_store:
         base_times = find_base_backup_times(plausible_snapshots, cutoff)
         implausible_streams = (stream for stream in all_snapshots if stream not in plausible_snapshots)

@@ -25,7 +25,7 @@ from .retention import expire
 from .room import refusal_reason
 from .settings import Repository, read_settings
 
-# After this long without a backup of a shared folder, the second host makes one.
+# If an application's first host makes no backup of a shared folder for this long, its second host makes one.
 OVERDUE_AFTER_S = 1.5 * HOUR_S
 # The length of a turn. It exceeds `LONG_LOCK_WAIT`, so that a backup reports a locked repository within its turn, and
 # the remaining applications can skip that repository.
@@ -169,12 +169,12 @@ def run_due_work(running_backups: dict[str, RunningBackup]) -> bool:
     if not running_backups:
         repair()
         remove_unused_caches()
-    for store in read_settings().database_repositories:
+    for repository in read_settings().database_repositories:
         # Initialise the repositories of databases first, because database backups wait for them. Errors are ignored
         # here: the database hosts report a repository that they cannot reach.
         with suppress(HostError):
-            if store.is_maintained_here:
-                prepare(store)
+            if repository.is_maintained_here:
+                prepare(repository)
     failures = run_round(running_backups, due_repositories())
     is_ok = not failures
     # Expire the backups of databases first, because a long backup on any host keeps a repository of files locked.

@@ -29,7 +29,7 @@ class Repository:
     - ``secrets``: maps environment variables to the files with their values.
     - ``state_location``: the location of the repository for the cluster's state in the same storage, or "".
     - ``is_sealed``: it holds the cluster's state, which is already encrypted, and so it has no password.
-    - ``is_store``: it holds the backups of databases instead of files, and has its own key.
+    - ``holds_databases``: it holds the backups of databases instead of files, and has its own key.
     """
 
     label: str

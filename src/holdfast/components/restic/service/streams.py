@@ -28,7 +28,7 @@ def upload(label: str, owner: str, kind: str, name: str, extra_tags: Iterable[st
     repository = find_store(label)
     tags = ",".join((f"of={owner}", f"what={kind}", *extra_tags))
     source = ("--stdin-filename", name, "--stdin-from-command", "--", *command)
-    # Binlog does not wait long for a locked repository, because the next run archives it anyway.
+    # An upload of binlog does not wait long for a locked repository, because the next run repeats it anyway.
     lock_wait = LONG_LOCK_WAIT if kind == FULL else SHORT_LOCK_WAIT
     backup_args = ("backup", "--quiet", "--host", read_settings().host, "--tag", tags, *source)
     try:
@@ -51,7 +51,7 @@ def list_streams(owner: str, folder: str = "") -> list[dict[str, object]]:
     listings = list[dict[str, object]]()
     for listing in list_repositories(repositories_in_folder(read_settings().database_repositories, folder)):
         streams = [snapshot for snapshot in listing.snapshots if snapshot.database == owner]
-        # A binlog that a repair has shortened counts as missing, and is archived again.
+        # A binlog file that lost data in a repair of the repository counts as missing, so it is archived again.
         streams = [stream for stream in streams if stream.kind == FULL or not stream.fault]
         listings.append({"place": listing.repository.label, "kept": streams, "error": listing.error})
     return listings

@@ -189,7 +189,10 @@ def is_listening(address: tuple[str, int]) -> bool:
 
 
 def hash_code_files(settings: StagingSettings) -> Iterator[tuple[str, tuple[str, int]]]:
-    """Yield each code file's name, digest and size. Links, special and oversized files get a marker as digest."""
+    """Yield each code file's name, digest and size.
+
+    Links, special files and oversized files are not hashed. They get a descriptive text in place of the digest.
+    """
     uploads = {settings.code_dir / entry for entry in settings.upload_folders if settings.uploads_in_code}
     for parent, folders, file_names in os.walk(settings.code_dir, onerror=reraise):
         folders[:] = [entry for entry in folders if Path(parent, entry) not in uploads]

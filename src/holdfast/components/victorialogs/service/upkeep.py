@@ -39,7 +39,7 @@ SETTLED_S = 15.0
 # If this server has no line at all from a source, it fetches only that source's lines that are older than this. Newer
 # ones may still be on their way.
 SILENT_S = 86400.0
-# A host retries a server every ten seconds, so after this long without new lines it has nothing more to send.
+# A host retries a server every ten seconds. So if no line has arrived for this long, the host has nothing to send.
 STALLED_S = 30.0
 DAY_S, HOUR_S, MINUTE_S = 86400, 3600, 60
 TIMEOUT_S = 120.0
@@ -145,7 +145,7 @@ def copy_missing_lines(local: LogServerClient, remote: LogServerClient, end_time
 
 
 def backfill(new_server: LogServerClient, old_server: LogServerClient) -> None:
-    """Copy an old server's lines to a new one, after the hosts have sent it the lines that they still have."""
+    """Copy an old server's lines to a new one. First wait until the hosts have sent the new one their journals."""
     end_times, last_progress, changed_s = old_server.fetch_newest_times(), dict[Source, float](), 0.0
     # The loop ends because the journals are finite.
     for elapsed_s in polls(FOREVER, SETTLED_S / 3):
