@@ -130,8 +130,6 @@ def guard_parts(context: Context) -> Iterator[Part]:
     yield Package("python3")
     yield guard_file
     yield Directory(folder, mode=0o700)
-    # The certificates have their own subfolder. The guard of an earlier version keeps different ones in the parent
-    # folder, and needs them until it has released the lock.
     tls_dir = f"{folder}/tls"
     yield from _certificates(context.host.name, tls_dir)
     settings = {
