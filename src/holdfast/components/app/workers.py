@@ -1,7 +1,8 @@
 """An application's background programs: workers on every host or on one at a time, and scheduled jobs.
 
-A *single* worker runs on one host at a time, as jobs do. Both belong to one systemd target. Each host runs a *guard*
-(`service/single.py`), and the guard that holds a lock in the dcs starts that target.
+A *single* worker (one with the option ``single: true``) runs on only one host at a time, and so do jobs. All of them
+belong to one systemd target. Each host runs a *guard* (`service/single.py`), and the guard that holds a lock in the
+dcs starts that target.
 """
 
 import json
@@ -33,7 +34,7 @@ def single_programs(layer: Layer) -> tuple[dict[str, Worker], dict[str, Job]]:
 
 
 def lock_needs(layer: Layer) -> tuple[Need, ...]:
-    """Return the need for the lock by which the guards elect one host, if the application requires it."""
+    """Return the `Need` for the lock by which the guards elect one host; nothing without single workers or jobs."""
     return (Need("lock"),) if AppOptions.of(layer).needs_dcs else ()
 
 
@@ -123,7 +124,6 @@ def guard_parts(context: Context) -> Iterator[Part]:
     yield launcher_file(guard_program(layer), "app single", unit=guard_unit)
     yield code_digest_file(guard_unit, "app single")
     yield Directory(folder, mode=0o700)
-    # A separate folder: the guard of a former version needs its certificates until it has released the lock.
     tls_dir = f"{folder}/tls"
     yield from _certificates(context.host.name, tls_dir)
     settings = {

@@ -22,11 +22,8 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 def source_hosts_of(spec: Spec) -> tuple[str, ...]:
     """Return the hosts with files to back up, or with a database that makes its own backups, sorted."""
-    return tuple(
-        sorted(
-            host.name for host in spec.hosts if layers_with_files(spec, host.name) or has_database(spec, host.name)
-        )
-    )
+    names = sorted(host.name for host in spec.hosts)
+    return tuple(name for name in names if layers_with_files(spec, name) or has_database(spec, name))
 
 
 def maintained_repositories(context: Context) -> tuple[Repository, ...]:
@@ -51,7 +48,10 @@ def has_store_access(spec: Spec, layer: Layer, host: str) -> bool:
 
 
 def signed_layers(spec: Spec, layer: Layer, host: str) -> tuple[str, ...]:
-    """Return the layers whose signing key a host has: all if it stores a repository, otherwise those that it runs."""
+    """Return the layers whose signing key a host has.
+
+    A host that stores a repository has the keys of all layers. Any other host has those of the layers that it runs.
+    """
     keeps_repository = any(repository.host == host for repository in repositories(spec, layer))
     return layers_with_files(spec) if keeps_repository else layers_with_files(spec, host)
 

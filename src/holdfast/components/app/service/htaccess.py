@@ -36,7 +36,7 @@ LIST_CHANGEABLE = 'foreach (ini_get_all() as $name => $info) if ($info["access"]
 
 
 def format_ini_settings(folder: Path, root: Path, text: str, changeable: Collection[str]) -> str:
-    """Return a file's PHP settings in ini syntax. Those of the document root get no section, so they go first."""
+    """Return a file's PHP settings in ini syntax. The document root's have no section, so they must come first."""
     applicable = (
         setting for setting in parse_php_settings(text) if setting.name in changeable and _should_apply(setting)
     )
@@ -45,7 +45,7 @@ def format_ini_settings(folder: Path, root: Path, text: str, changeable: Collect
 
 
 def _should_apply(setting: Setting) -> bool:
-    # A path of the old server would break every page.
+    # A setting that names a path which existed only on the old server would break every page.
     is_gone = setting.value.startswith("/") and not os.path.lexists(setting.value)
     return not (
         setting.is_conditional
@@ -112,10 +112,8 @@ def main(root: Path, conf: str, output: Path, writable_folders: Collection[str])
         )
     if matching_texts := {folder: text for folder, text in texts.items() if HTTPS.search(text)}:
         directive_list = commands.output((APACHE, "-e", "error", "-f", conf, "-L"), TIMEOUT_S)
-        known_directives, accepted_conf = (
-            set(re.findall(r"(?m)^[^\s>]+", directive_list.lower())),
-            VISITOR_HTTPS_RULES,
-        )
+        known_directives = set(re.findall(r"(?m)^[^\s>]+", directive_list.lower()))
+        accepted_conf = VISITOR_HTTPS_RULES
         for folder, text in matching_texts.items():
             candidate = accepted_conf + to_directory_section(folder, text, known_directives)
             _write(output / "htaccess.conf", candidate)

@@ -1,8 +1,8 @@
 """Take a host out of service after an operator has given it up: lockout check|answer|notify
 
-Two lost hosts that return form a quorum of their own, so no engine would stop them. Therefore every host has a secret
-token. When the operator gives a host up, its token is published to the remaining hosts. Hosts exchange the published
-tokens, and a host that receives its own token locks itself out.
+If two lost hosts return together, they form a quorum of their own, and no engine stops them. Therefore every host has
+a secret token. When the operator gives a host up, its token is published to the remaining hosts. Hosts exchange the
+published tokens, and a host that receives its own token locks itself out.
 
 A host whose disk dates from when it was the only server would also start by itself and take the floating address.
 It detects that the address is in use, and stays out of service.
@@ -59,10 +59,8 @@ class LockoutSettings:
 
 def exchange_tokens(settings: LockoutSettings, connection: socket.socket) -> list[str]:
     """Send the published tokens to a peer, and return those that it sends. Raises one of `peers.PEER_ERRORS`."""
-    peers.send(
-        connection,
-        [*settings.revoked_tokens, settings.multi_host_token] if settings.peers else settings.revoked_tokens,
-    )
+    proof_of_growth = [settings.multi_host_token] if settings.peers else []
+    peers.send(connection, [*settings.revoked_tokens, *proof_of_growth])
     return next(peers.receive(list[str], connection, ANSWER_TIMEOUT_S))
 
 
@@ -88,10 +86,8 @@ def has_successor(settings: LockoutSettings) -> bool:
         with socket.create_connection((address, settings.port), CONNECT_TIMEOUT_S) as connection:
             is_other_host = connection.getsockname()[0] != address
             # A lost host lacks some of the tokens, so it is not a successor. It locks itself out on receiving them.
-            return is_other_host and set(exchange_tokens(settings, connection)) >= {
-                settings.multi_host_token,
-                *settings.revoked_tokens,
-            }
+            expected_tokens = {settings.multi_host_token, *settings.revoked_tokens}
+            return is_other_host and set(exchange_tokens(settings, connection)) >= expected_tokens
     except peers.PEER_ERRORS:
         return False
 

@@ -6,7 +6,7 @@ run           back up into every repository now
 list [--try]  print the contents of the repositories as JSON; --try archives new binlog first
 list --from FOLDER   the same for another site's folder in the storages
 
-One member, the archivist, does this for the whole cluster (`roles.choose_archivist`). While the archivist is joining
+One member, the archiver, does this for the whole cluster (`roles.choose_archiver`). While the archiver is joining
 the cluster, another member archives the binlog in its place.
 """
 
@@ -14,25 +14,24 @@ import sys
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from holdfast.host import commands, locks, records
 from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import RestoreTest, repository_fault
 from holdfast.host.waiting import holds_within
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, SKEW_S, is_backup_due, retry_at
-from holdfast.model.stored_keys import stored_keys
 
 from .archive_progress import FOLDER, ArchiveProgress, BackupRun, RepositoryState, read_progress, update_progress
-from .catalog import CatalogEntry, find_archive_position, find_gaps, has_gap_after, restorable_until
+from .catalog import CatalogEntry, LocalBinlog, find_archive_position, find_gaps, has_gap_after, restorable_until
 from .facts import DATA, HINTS, SOCKET, USER, GaleraFacts, read_facts_as_root
 from .peers import fetch_state, fetch_states
-from .roles import WRITER, choose_archivist, has_current_binlog
+from .roles import WRITER, choose_archiver, has_current_binlog
 from .state import MemberState
 from .store import query_tool, read_catalog, upload
 
 BACKUP_UNIT = "galera-backup.service"
-# A repository's recorded state is trusted for this long. Later, another member may have archived binlog there too.
+# A repository's recorded state is trusted for this long. After that, another member may have uploaded binlog to it.
 STALE_AFTER_S = 600.0
 # Repositories are also listed regularly. If a repository's host is replaced while the database has no writes, its
 # backups are gone, but no upload fails to reveal that.
@@ -55,18 +54,6 @@ exit 1
 """
 
 
-@stored_keys(after_number="after", last_number="upto", created_at="made")
-@dataclass(frozen=True, slots=True)
-class LocalBinlog:
-    """A binlog file on this host. `catalog.CatalogEntry` explains the fields of the same names."""
-
-    path: str
-    name: str
-    after_number: int
-    last_number: int
-    created_at: int
-
-
 def local_binlogs() -> list[LocalBinlog]:
     """Return this host's binlog files, oldest first. Raises HostError."""
     return records.load(list[LocalBinlog], query_tool("binlog_files", "files"))
@@ -82,41 +69,40 @@ def read_last_transaction() -> int:
 # Binlog
 
 
-def is_archivist(facts: GaleraFacts, state: MemberState) -> bool:
+def is_archiver(facts: GaleraFacts, state: MemberState) -> bool:
     """Return whether this member archives the binlog. At a standby site no member does."""
     if not has_current_binlog(state) or state.read_only:
         return False
-    if choose_archivist(state.members, state.writer) == facts.host and not state.damage:
+    if choose_archiver(state.members, state.writer) == facts.host and not state.damage:
         return True
     members = fetch_states(facts, facts.other_members) | {facts.host: state}
     candidates = [name for name in state.members if name in members and has_current_binlog(members[name])]
     corrupt = [name for name in candidates if members[name].damage]
-    return choose_archivist(candidates, state.writer, corrupt) == facts.host
+    return choose_archiver(candidates, state.writer, corrupt) == facts.host
 
 
 def is_backup_source(facts: GaleraFacts, state: MemberState) -> bool:
     """Return whether full backups are this member's duty, given that it archives the binlog."""
-    if choose_archivist(state.members, state.writer) == facts.host:
+    if choose_archiver(state.members, state.writer) == facts.host:
         return True
     corrupt = [name for name, other in fetch_states(facts, facts.other_members).items() if other.damage]
-    return choose_archivist(state.members, state.writer, corrupt) == facts.host
+    return choose_archiver(state.members, state.writer, corrupt) == facts.host
 
 
 def archive_and_start_due_backup(facts: GaleraFacts) -> None:
     """Archive new binlog and start a backup that is due, if these are this member's duties."""
     state = fetch_state(facts, facts.host)
-    # The list of repositories is empty while an apply removes the backups: it changes the facts before this timer.
-    repositories = archive_binlogs(facts, state.cluster) if facts.repositories and is_archivist(facts, state) else {}
+    # An apply that removes the backups empties the list of repositories first, and removes this timer only later.
+    repositories = archive_binlogs(facts, state.cluster) if facts.repositories and is_archiver(facts, state) else {}
     update_progress(timer_ran_at=time.time(), repositories=repositories)
-    # While the usual archivist is joining, the member that archives in its place may be the writer or the donor. A
-    # full backup would slow those down, so it waits for the usual archivist, even if it becomes overdue.
+    # While the usual archiver is joining, the member that archives in its place may be the writer or the donor. A
+    # full backup would slow those down, so it waits for the usual archiver, even if it becomes overdue.
     is_source = bool(repositories) and is_backup_source(facts, state)
     # A corrupt member keeps reporting its failed backup until it is rebuilt.
     is_other_responsible = has_current_binlog(state) and not is_source and not state.damage
     last_run = read_progress().last_run
-    if (
-        failures := unresolved_failures(last_run, repositories, is_other_responsible=is_other_responsible)
-    ) != last_run.errors:
+    failures = unresolved_failures(last_run, repositories, is_other_responsible=is_other_responsible)
+    if failures != last_run.errors:
         update_progress(last_run=replace(last_run, errors=failures))
     if is_source and due_repositories(time.time(), facts.schedule, read_progress()):
         commands.systemctl("start", "--no-block", BACKUP_UNIT).stdout_or_raise()
@@ -144,13 +130,13 @@ def archive_binlogs(facts: GaleraFacts, history: str, *, relist: bool = False) -
 
 
 def is_stale(recorded_state: RepositoryState | None, history: str, newest_number: int) -> bool:
-    """Return whether a repository must be listed again before an upload. ``newest_number`` ends the local binlog."""
-    if (
-        not recorded_state
-        or recorded_state.history != history
-        or recorded_state.error
-        or time.time() - recorded_state.listed_at > RELIST_EVERY_S
-    ):
+    """Return whether a repository must be listed again before an upload.
+
+    ``newest_number`` is the last transaction in this host's binlog.
+    """
+    if not recorded_state or recorded_state.history != history or recorded_state.error:
+        return True
+    if time.time() - recorded_state.listed_at > RELIST_EVERY_S:
         return True
     return newest_number != recorded_state.last_archived and time.time() - recorded_state.updated_at > STALE_AFTER_S
 
@@ -210,18 +196,13 @@ def unresolved_failures(
     ``is_other_responsible`` means that another member or site now makes the backups. This member will never retry
     then, so all its failures count as resolved.
     """
-    superseded = {
-        name
-        for name, state in repositories.items()
-        if state.last_backup_at > last_run.started_at + last_run.duration_s
-    }
+    if is_other_responsible:
+        return {}
+    ended_at = last_run.started_at + last_run.duration_s
+    superseded = {name for name, state in repositories.items() if state.last_backup_at > ended_at}
     # A repository that has left the cluster file is never retried.
     resolved = superseded | {name for name in last_run.errors if repositories and name not in repositories}
-    return (
-        {}
-        if is_other_responsible
-        else {name: reason for name, reason in last_run.errors.items() if name not in resolved}
-    )
+    return {name: reason for name, reason in last_run.errors.items() if name not in resolved}
 
 
 def due_repositories(now: float, schedule: str, progress: ArchiveProgress) -> list[str]:
@@ -242,7 +223,7 @@ def back_up(facts: GaleraFacts, *, only_due: bool = False) -> dict[str, str]:
     """
     with locks.hold_lock(FOLDER / "backup.lock", DATA_TIMEOUT_S):
         started_at, failures = time.time(), dict[str, str]()
-        # Decided under the lock: a backup that has just ended may have been the one that was due.
+        # Choose the repositories under the lock, because a backup that has just ended may be the one that was due.
         repositories = (
             due_repositories(started_at, facts.schedule, read_progress()) if only_due else facts.repositories
         )
@@ -289,12 +270,10 @@ def back_up_now(facts: GaleraFacts) -> None:
 def list_repositories(facts: GaleraFacts, *, thorough: bool) -> list[dict[str, object]]:
     """Describe every repository. If ``thorough``, archive new binlog first and report its failures."""
     state, problems = fetch_state(facts, facts.host), {}
-    # The writer uploads its binlog as well: if the archivist has just had an SST, it lacks the binlog from before.
-    if thorough and (state.role == WRITER or is_archivist(facts, state)):
-        problems = {
-            name: repository_state.error
-            for name, repository_state in archive_binlogs(facts, state.cluster, relist=True).items()
-        }
+    # The writer uploads its binlog as well, because after a state transfer the archiver lacks all earlier binlog.
+    if thorough and (state.role == WRITER or is_archiver(facts, state)):
+        new_states = archive_binlogs(facts, state.cluster, relist=True)
+        problems = {name: new_state.error for name, new_state in new_states.items()}
     catalog, errors = read_catalog(facts)
     if state.damage or any("corrupt" in reason for reason in read_progress().last_run.errors.values()):
         problems |= list_damaged_attempts(facts.host, read_progress().last_run, catalog)
@@ -315,7 +294,7 @@ def list_damaged_attempts(host: str, last_run: BackupRun, catalog: Sequence[Cata
 
 
 def list_folder(facts: GaleraFacts, folder: str) -> list[dict[str, object]]:
-    """Describe another site's folder in every off-site storage. Such a repository has a colon in its name."""
+    """Describe another site's folder in every off-site storage. Only those have a colon in their name."""
     catalog, errors = read_catalog(facts, folder)
     return [
         describe_repository(name, catalog, errors.get(name, "")) | {"proven": 0}
@@ -325,7 +304,11 @@ def list_folder(facts: GaleraFacts, folder: str) -> list[dict[str, object]]:
 
 
 def describe_repository(repository: str, catalog: Sequence[CatalogEntry], problem: str) -> dict[str, object]:
-    """Describe a repository: its backups, the latest time that it can restore, and the gaps before that."""
+    """Describe a repository: its backups, the latest time that it can restore, and the gaps before that time.
+
+    The operator's side reads these keys. "place" is the repository, "is_cut" means that the binlog after the newest
+    backup has a gap, and "proven" is the time of the last restore test that passed.
+    """
     entries = [entry for entry in catalog if entry.repository == repository]
     full_backups = sorted((entry for entry in entries if entry.is_full), key=lambda entry: entry.ended_at)
     test_results = [

@@ -1,11 +1,13 @@
 """Make tables safe for Galera: galera-tool convert FACTS [--drop-old [--force]], on the writer.
 
-Each table that is not InnoDB, or has no primary key, is copied into a new one. ALTER TABLE alone would not do: each
-member converts the rows that it has, and numbers them in its own order, so they would diverge permanently.
+Each table that is not InnoDB, or has no primary key, is copied into a new one. ALTER TABLE alone would not be
+enough. Each member would convert its own rows and number them in its own order, so the members would diverge.
 
-All writes wait while a table is altered, and it is missing while it is copied. The old one stays as
-`holdfast_old_NAME`, with the rows of each member, until --drop-old; never change its rows. If this is interrupted,
-the same command resumes. An old table that was not InnoDB may have other rows on each member: only --force drops it.
+All writes wait while a table is altered, and the table is missing while its rows are copied. If the conversion is
+interrupted, the same command resumes it.
+
+The old table stays as `holdfast_old_NAME` until --drop-old removes it; never change its rows. An old table that was
+not InnoDB may have different rows on each member, so it is dropped only with --force.
 """
 
 import sys
@@ -33,7 +35,8 @@ MAX_NAME_LENGTH = 64
 # binlog.
 NEEDED_COPIES = 3
 ROW_ID_DEFINITION = "`holdfast_row` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY"
-# Streaming replication lets a table be larger than a write-set. The sql_mode preserves an id of 0.
+# With streaming replication, a table can be copied even if it exceeds the size limit of a write-set. The sql_mode
+# keeps an AUTO_INCREMENT value of 0 from being replaced with a new number.
 SESSION_SETTINGS = (
     "SET wsrep_trx_fragment_size = 16777216, wsrep_trx_fragment_unit = bytes, sql_mode = NO_AUTO_VALUE_ON_ZERO"
 )
@@ -81,11 +84,9 @@ def primary_key_clause(session: Session, database: str, table: str) -> str:
     auto_increment_columns = query_schema(
         session, "COLUMN_NAME", "COLUMNS", database, table, "AND EXTRA LIKE '%auto_increment%'"
     )
-    return (
-        f"ADD PRIMARY KEY ({identifier(auto_increment_columns[0])}),"
-        if auto_increment_columns
-        else f"ADD {ROW_ID_DEFINITION},"
-    )
+    if auto_increment_columns:
+        return f"ADD PRIMARY KEY ({identifier(auto_increment_columns[0])}),"
+    return f"ADD {ROW_ID_DEFINITION},"
 
 
 def safe_form_clauses(session: Session, database: str, table: str) -> str:
@@ -110,13 +111,8 @@ def begin_conversion(session: Session, database: str, table: str) -> None:
         raise HostError(refusal)
     if table_exists(session, database, prefixed_name(OLD_PREFIX, table)):
         raise HostError(f"{prefixed_name(OLD_PREFIX, table)} is left from an earlier conversion: see --drop-old")
-    record_old_table(
-        session,
-        database,
-        table,
-        replicated=query_schema(session, "ENGINE", "TABLES", database, table) == ["InnoDB"],
-        copied=False,
-    )
+    is_replicated = query_schema(session, "ENGINE", "TABLES", database, table) == ["InnoDB"]
+    record_old_table(session, database, table, replicated=is_replicated, copied=False)
     row = f"{quoted(database)}, {quoted(table)}, @@wsrep_node_name"
     session.query(f"REPLACE INTO holdfast.converting VALUES ({row})", DATA_TIMEOUT_S)  # noqa: S608
     # Alter and rename in one statement. Members refuse to rename a table that is not InnoDB, and the application must
@@ -192,17 +188,13 @@ def find_unfinished(session: Session) -> dict[tuple[str, str], str]:
     session.query(CREATE_OLD_TABLES, DATA_TIMEOUT_S)
     copied_tables = session.rows("SELECT db, name FROM holdfast.old_tables WHERE copied")
     journal = session.rows("SELECT db, name, member FROM holdfast.converting")
-    return {
-        (database, name): member
-        for database, name, member in journal
-        if is_unfinished(
-            *(
-                table_exists(session, database, prefixed_name(prefix, name))
-                for prefix in ("", OLD_PREFIX, NEW_PREFIX)
-            ),
-            copied=(database, prefixed_name(OLD_PREFIX, name)) in copied_tables,
-        )
-    }
+    unfinished = {}
+    for database, name, member in journal:
+        live_name, old_name, new_name = (prefixed_name(prefix, name) for prefix in ("", OLD_PREFIX, NEW_PREFIX))
+        versions_exist = (table_exists(session, database, version) for version in (live_name, old_name, new_name))
+        if is_unfinished(*versions_exist, copied=(database, old_name) in copied_tables):
+            unfinished[database, name] = member
+    return unfinished
 
 
 def convert(facts: GaleraFacts, session: Session) -> bool:
@@ -236,10 +228,8 @@ def drop_old(session: Session, *, force: bool) -> bool:
     kept_count = 0
     for table in (row for row in tables if row[1].startswith(OLD_PREFIX)):
         if table in needed_tables or not (force or table in replicated_tables):
-            print(
-                f"{'.'.join(table)}: kept: {UNFINISHED_REASON if table in needed_tables else UNREPLICATED_REASON}",
-                flush=True,
-            )
+            reason = UNFINISHED_REASON if table in needed_tables else UNREPLICATED_REASON
+            print(f"{'.'.join(table)}: kept: {reason}", flush=True)
             kept_count += 1
         else:
             session.query(f"DROP TABLE IF EXISTS {identifier(*table)}", DATA_TIMEOUT_S)

@@ -43,13 +43,10 @@ STOP_TIMEOUT_S, START_TIMEOUT_S = 600.0, 180.0
 
 
 def record_phase(job: Restore, phase: str) -> None:
-    """Record a phase in the journal, which also keeps the last finished restore for a rollback to reinstate."""
+    """Record a phase in the journal, which also keeps the last finished restore in case of a rollback."""
     journal = read_last_restore()
-    previous = (
-        replace(journal, previous=None)
-        if journal.phase == DONE and journal.planned_at != job.planned_at
-        else journal.previous
-    )
+    is_earlier_restore = journal.phase == DONE and journal.planned_at != job.planned_at
+    previous = replace(journal, previous=None) if is_earlier_restore else journal.previous
     finished_at = str(time.time()) if phase == DONE else job.finished_at
     # The journal must not reach the disk before the data that it describes.
     files.flush(DATA)
@@ -81,8 +78,8 @@ def prepare(facts: GaleraFacts, job: Restore) -> None:
         archive_binlogs(facts, job.old_history, relist=True)
     catalog, errors = read_catalog(facts, job.target.folder)
     last_number = recover_beside_database(facts, job.target, catalog, check_sites=bool(facts.site_report_file))
-    # --undo must be able to return to the current data. If the copy has just replayed the whole binlog, the existing
-    # backups are proven to lead there. Otherwise make a new backup.
+    # --undo must be able to return to the current data. If the copy has just replayed the whole binlog, that shows
+    # that the existing backups lead to the current data. Otherwise a new backup is needed.
     if role and job.target != RecoveryTarget(job.old_history):
         back_up_current_data(
             facts, job, [repository for repository in facts.repositories if repository not in errors]
@@ -95,7 +92,10 @@ def prepare(facts: GaleraFacts, job: Restore) -> None:
 
 
 def back_up_current_data(facts: GaleraFacts, job: Restore, repositories: Iterable[str]) -> None:
-    """Back up the data for --undo in the first repository that accepts it. If none does, `finish` keeps the data."""
+    """Back up the current data for --undo, in the first repository that accepts it.
+
+    If no repository does, `finish` keeps the replaced data on this host's disk instead.
+    """
     for repository in repositories:
         try:
             upload_backup(facts, repository, job.old_history)
@@ -145,21 +145,11 @@ def hold(facts: GaleraFacts, job: Restore) -> None:
     run_as_server_user("rm", "-f", str(LAST_VIEW))
     if job.last_host == facts.host:
         repositories = archive_binlogs(facts, job.old_history, relist=True)
-        incomplete_repositories = [
-            f"{repository} ({reason})"
-            for repository, state in repositories.items()
-            if (reason := state.incomplete_reason)
+        failures = [
+            f"{name} ({state.incomplete_reason})" for name, state in repositories.items() if state.incomplete_reason
         ]
-        print(
-            f"the binlog is archived, except to {' and '.join(incomplete_repositories)}"
-            if incomplete_repositories
-            else "the binlog is archived"
-        )
-        failure_marker = (
-            {"what": "incomplete"}
-            if incomplete_repositories and len(incomplete_repositories) == len(repositories)
-            else {}
-        )
+        print("the binlog is archived" + (f", except to {' and '.join(failures)}" if failures else ""))
+        failure_marker = {"what": "incomplete"} if failures and len(failures) == len(repositories) else {}
         records.write(ARCHIVED_BINLOG_FILE, {"since": job.planned_at, **failure_marker})
     start_server()
 

@@ -81,9 +81,10 @@ def fetch_lists() -> tuple[str, ...]:
 
 
 def failed_third_party_sources(stdout: str, debian_sources: Sequence[str]) -> tuple[str, ...]:
-    """Return the failed sources in the output of ``apt-get update``; none if any of them is, or may be, Debian's.
+    """Return the third-party sources that failed, according to the output of ``apt-get update``.
 
-    ``debian_sources``: the URIs from which Debian's lists were fetched before.
+    The result is empty if one of the failed sources is, or may be, Debian's own. ``debian_sources`` are the URIs from
+    which Debian's lists were fetched before.
     """
     failed_sources = _FAILED_SOURCE.findall(stdout)
     debian_uris = {uri.rstrip("/") for uri in debian_sources}
@@ -156,20 +157,11 @@ def free_space_for_kernel() -> None:
     names = [package.name for package in list_installed()]
     if removable_kernels := [name for name in old_kernels(names, os.uname().release) if name in automatic_names]:
         log_progress(f"removing old kernels: {', '.join(removable_kernels)}")
-        purge_argv = (
-            "apt-get",
-            "purge",
-            "--quiet",
-            "--yes",
-            "-o",
-            f"DPkg::Lock::Timeout={LOCK_TIMEOUT_S:.0f}",
-            "--",
-            *removable_kernels,
-        )
+        arguments = ("--quiet", "--yes", "-o", f"DPkg::Lock::Timeout={LOCK_TIMEOUT_S:.0f}", "--", *removable_kernels)
         # Purge only if no dependent package, such as the kernel metapackage, would be removed too.
-        simulation = commands.output((*purge_argv[:2], "--simulate", *purge_argv[2:]), COMMAND_TIMEOUT_S)
+        simulation = commands.output(("apt-get", "purge", "--simulate", *arguments), COMMAND_TIMEOUT_S)
         if simulation.count("\nPurg ") == len(removable_kernels):
-            commands.output(purge_argv, DOWNLOAD_TIMEOUT_S)
+            commands.output(("apt-get", "purge", *arguments), DOWNLOAD_TIMEOUT_S)
     # Allow twice the size of the running kernel's files, because the new initrd briefly exists twice.
     needed_bytes = 2 * sum(path.stat().st_size for path in BOOT.glob(f"*-{os.uname().release}"))
     if (free_bytes := shutil.disk_usage(BOOT).free) < needed_bytes:

@@ -33,12 +33,12 @@ CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
 
 @stored_keys(is_patching="patching", has_failed="failed", is_locked="locked", rejected_versions="rejected")
 class PatchStatus(NamedTuple):
-    """A host's answer to the queries ``progress`` and ``query_health``.
+    """A host's answer to the queries ``progress`` and ``health``.
 
     - ``is_patching``, ``has_failed``: whether its turn at patching is in progress, or has failed.
     - ``is_locked``: whether an operator holds its lock.
     - ``rejected_versions``: the package versions that it has rolled back.
-    - ``members``: the health of its members; filled only for the query ``query_health``.
+    - ``members``: the health of its members; filled only for the query ``health``.
     """
 
     is_patching: bool
@@ -79,11 +79,10 @@ def query_dcs(settings: PatcherSettings, question: str) -> dict[str, str]:
 def query_host(record_type: type[T], settings: PatcherSettings, host: str, question: str) -> T:
     """Query a host, and return its answer as ``record_type``. Raises HostError."""
     try:
-        response = (
-            records.dump(_compute_answer(settings, host, question))
-            if host == settings.host
-            else _ask_remote(settings, host, question)
-        )
+        if host == settings.host:
+            response = records.dump(_compute_answer(settings, host, question))
+        else:
+            response = _ask_remote(settings, host, question)
     except peers.PEER_ERRORS as error:
         raise HostError(f"{host} does not answer: {error}") from error
     if isinstance(response.get("error"), str):

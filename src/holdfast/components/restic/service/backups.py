@@ -56,9 +56,8 @@ def back_up(name: str, repositories: Sequence[Repository], *tags: str, lock_wait
     """
     failures = prepare_all(repositories)
     ready_repositories = [repository for repository in repositories if repository.label not in failures]
-    return failures | {
-        label: str(error) for label, error in back_up_to(name, ready_repositories, *tags, lock_wait=lock_wait).items()
-    }
+    errors = back_up_to(name, ready_repositories, *tags, lock_wait=lock_wait)
+    return failures | {label: str(error) for label, error in errors.items()}
 
 
 def prepare_all(repositories: Sequence[Repository]) -> dict[str, str]:
@@ -100,18 +99,15 @@ def back_up_one(
     tag_list = ",".join(tags)
     if application.shared_folders:
         tag_list += f",{INODES}={inode_fingerprint(application)}"
-    # The scan only serves a progress bar.
+    # restic's initial scan of the folders is skipped, because it only feeds a progress bar.
     options = ("--no-scan", f"--exclude-larger-than={largest_disk_bytes(folders)}", "--host", host, "--tag", tag_list)
     excludes = [f"--exclude={folder}/{name}" for folder in folders for name in STAGING]
     arguments = (lock_wait, "backup", "--json", "--quiet", *options, *excludes, *folders)
     parent_id_file = parent_file(repository, tags[0], host)
     # Shared folders are read from their copy on the local disk, which is faster. One backup a day reads through the
     # mount instead, so that backups do not depend on a single disk.
-    if (
-        application.shared_folders
-        and not local_copy.is_mount_due(parent_id_file)
-        and (copy := current_copy(application))
-    ):
+    may_read_copy = application.shared_folders and not local_copy.is_mount_due(parent_id_file)
+    if may_read_copy and (copy := current_copy(application)):
         # The local copy has other inodes and times than the mount, so its snapshots need their own parent snapshot.
         started_at, local_parent_id_file = time.time(), parent_file(repository, tags[0], f"{host} local")
         wrapper = local_copy.bind_mount_wrapper(copy, no_symlinks_wrapper(application))
@@ -182,9 +178,9 @@ def add_receipt(repository: Repository, lock_wait: str, tags: Mapping[str, str])
 
 
 def largest_disk_bytes(folders: Sequence[str]) -> int:
-    """Return the size of the folders' largest disk. A file that is larger is sparse, and may take days to read.
+    """Return the size of the largest disk that holds one of the folders.
 
-    Raises HostError.
+    A file that is larger than its disk must be sparse, and may take days to read. Raises HostError.
     """
     try:
         return max(shutil.disk_usage(folder).total for folder in folders)
@@ -224,14 +220,11 @@ def back_up_as_standby(name: str, repository: Repository, lock_wait: str, overdu
     """
     application = read_settings().applications[name]
     shared_part = Application(application.standby_folders, application.user, application.standby_folders)
-    all_snapshots = select_file_backups(list_snapshots(repository))
-    regular_backups = [
-        backup
-        for backup in all_snapshots
-        if backup.application == name and not backup.is_undo and not backup.is_standby_backup
-    ]
     end_times = [
-        backup.ended_at for backup in regular_backups if backup.tags.get(INODES) == inode_fingerprint(shared_part)
+        backup.ended_at
+        for backup in select_file_backups(list_snapshots(repository))
+        if backup.application == name and not backup.is_undo and not backup.is_standby_backup
+        if backup.tags.get(INODES) == inode_fingerprint(shared_part)
     ]
     if not end_times and not overdue_after_s:
         raise HostError(
@@ -251,14 +244,12 @@ def inode_fingerprint(application: Application) -> str:
 
 def count_backed_up_files(all_snapshots: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[int, int]]:
     """Return, by application, the file count of a host's newest backup and the highest count within a week."""
-    host_backups = [
-        backup for backup in select_file_backups(all_snapshots) if backup.host == host and not backup.is_undo
-    ]
-    recent_backups = [backup for backup in host_backups if now - backup.ended_at < WEEK_S]
-    return {
-        name: (file_count, max(backup.file_count for backup in recent_backups if backup.application == name))
-        for name, file_count in {backup.application: backup.file_count for backup in recent_backups}.items()
-    }
+    file_counts: dict[str, tuple[int, int]] = {}
+    for backup in select_file_backups(all_snapshots):
+        if backup.host == host and not backup.is_undo and now - backup.ended_at < WEEK_S:
+            _, peak_count = file_counts.get(backup.application, (0, 0))
+            file_counts[backup.application] = backup.file_count, max(peak_count, backup.file_count)
+    return file_counts
 
 
 def stop_upkeep() -> None:
@@ -281,15 +272,13 @@ def verify_if_due() -> None:
     for repository in (*read_settings().file_repositories, *read_settings().database_repositories):
         previous = read_checks().get(repository.name, RestoreTest())
         period_s = DAY_S if previous.failure_reason else WEEK_S
-        # The week of the last success selects the sample of the data that is read. So a failed sample is repeated
-        # until it passes; another sample would hide the damage.
+        # The week of the last success selects which sample of the data is read. A sample that has failed is therefore
+        # read again until it passes. Moving on to another sample would hide the damage.
         check = partial(verify, repository, int(previous.last_passed_at // WEEK_S))
+        if not repository.is_maintained_here or not is_due(time.time(), previous.started_at, period_s):
+            continue
         try:
-            if (
-                repository.is_maintained_here
-                and is_due(time.time(), previous.started_at, period_s)
-                and exists(repository)
-            ):
+            if exists(repository):
                 result = record_attempt(check, previous)
                 # Check twice: restic reports a lost connection or a concurrent prune as damage.
                 if result.failure_reason and not previous.failure_reason and exists(repository):
@@ -327,13 +316,13 @@ def select_file_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
 
 
 def list_backups(folder: str = "") -> list[dict[str, object]]:
-    """Return the backups of files in every repository."""
+    """Return the backups of files in every repository. `inventory.py` on the operator's side explains the keys."""
     checks = {} if folder else read_checks()
     repositories = repositories_in_folder(read_settings().file_repositories, folder)
     damage = {
-        store.label: checks[store.name].failure_reason
-        for store in read_settings().database_repositories
-        if store.name in checks
+        repository.label: checks[repository.name].failure_reason
+        for repository in read_settings().database_repositories
+        if repository.name in checks
     }
     checked_listings = (
         (listing, checks.get(listing.repository.label, RestoreTest())) for listing in list_repositories(repositories)

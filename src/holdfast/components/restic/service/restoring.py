@@ -37,7 +37,7 @@ PROGRAM = "/usr/local/lib/holdfast/restic-files"
 UNREACHABLE_TIMEOUT_S = 20.0
 # A restore that is repeated within this time does not change the state that --undo returns to.
 REPEATED_WITHIN_S = DAY_S
-# A backup, and the folders that are restored from it.
+# A repository, a backup in it, and the application with only those folders that are restored from that backup.
 RestoreSource = tuple[Repository, Snapshot, Application]
 
 
@@ -56,11 +56,8 @@ def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
         set_restore_status(name, *empty_folders)
         notes = [note for source in sources for note in restore_folders(*source, only_missing=False, was_empty=True)]
         notes += add_newer_files(name, sources, math.inf, only_missing=False)
-        print(
-            f"the files of {name} are those of {format_utc_second(choice[1].started_at)}, from {choice[0].label}",
-            *notes,
-            sep="; ",
-        )
+        backup_time = format_utc_second(choice[1].started_at)
+        print(f"the files of {name} are those of {backup_time}, from {choice[0].label}", *notes, sep="; ")
     set_restore_status(name)
     start_upkeep()
 
@@ -75,7 +72,8 @@ def find_newest_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snaps
         errors = [listing.error for listing in repository_listings if listing.error]
         if not errors or may_be_empty:
             # Also consider backups that seem to lie in the future, because the clock of a new server may be behind.
-            # They win only if they are more trustworthy, so the rank is compared without its time.
+            # Such a backup is chosen only if it is more trustworthy, so the comparison leaves out the time in the
+            # rank.
             choices = filter(
                 None, (find_best_backup(name, repository_listings, before) for before in (time.time(), math.inf))
             )
@@ -121,16 +119,12 @@ def add_newer_files(
     Yields notes for the operator. Raises HostError.
     """
     for repository, restored_backup, application in sources:
-        later_backups = (
+        incomplete = [
             backup
             for backup in list_snapshots(repository)
             if restored_backup.started_at < backup.started_at <= latest_time
-        )
-        expected_key = (name, restored_backup.host, False, INCOMPLETE)
-        incomplete = [
-            backup
-            for backup in later_backups
-            if (backup.application, backup.host, backup.is_undo, backup.fault) == expected_key
+            if backup.application == name and backup.host == restored_backup.host
+            if backup.fault == INCOMPLETE and not backup.is_undo
         ]
         if incomplete:
             restore_folders(repository, incomplete[-1], application, only_missing, delete=False)
@@ -197,15 +191,12 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     refuse_unverified(sources)
     # Save the current files even when resuming a restore, because the application may have received uploads since.
     undo_backup = save_undo_backup(name, repository, only_missing)
-    saved_at = time.time()
+    saved_at, backup_time = time.time(), format_utc_second(backup.started_at)
     is_recent = saved_at - undo_times.get(name, 0) < REPEATED_WITHIN_S
     is_resumed = read_progress().interrupted_restore == name
     if undo_backup and not folder and not is_resumed and not snapshots_differ(repository, undo_backup, backup):
         update_progress(undo_saved_at=undo_times if is_recent else undo_times | {name: saved_at})
-        finish_restore(
-            name,
-            f"nothing was restored: the files of {name} are those of {format_utc_second(backup.started_at)} already",
-        )
+        finish_restore(name, f"nothing was restored: the files of {name} are those of {backup_time} already")
         return
     # For another site's backup, a dry run shows whether the files are in place: `restic diff` cannot compare
     # snapshots of different repositories.
@@ -225,8 +216,8 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     if target == UNDO:
         update_progress(undo_saved_at=undo_times | {name: saved_at})
     relation = "were compared with" if only_missing else "are"
-    message = f"the files of {name} {relation} those of {format_utc_second(backup.started_at)}"
-    finish_restore(name, "; ".join((f"{message}, from {repository.label}", *notes)))
+    message = f"the files of {name} {relation} those of {backup_time}, from {repository.label}"
+    finish_restore(name, "; ".join((message, *notes)))
 
 
 def resolve_target(name: str, target: str, latest_time: float, folder: str) -> tuple[Repository, Snapshot]:
@@ -334,15 +325,8 @@ def restore_folders(
                 continue
         # Restore in place: a new server may lack the space for a staged copy of the whole folder.
         Path(folder).mkdir(parents=True, exist_ok=True)
-        restic(
-            repository,
-            *restore_args,
-            "--quiet",
-            "--target",
-            folder,
-            *options,
-            wrapper=no_symlinks_wrapper(application),
-        )
+        wrapper = no_symlinks_wrapper(application)
+        restic(repository, *restore_args, "--quiet", "--target", folder, *options, wrapper=wrapper)
         # The user may have another UID on a new server. Before the application's first start the user does not
         # exist, and systemd changes the folder's owner at that start.
         chown = ("chown", "-hR", f"{application.user}:{application.user}", "--", folder)

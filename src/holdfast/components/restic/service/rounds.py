@@ -25,7 +25,7 @@ from .retention import expire
 from .room import refusal_reason
 from .settings import Repository, read_settings
 
-# After this long without a backup of a shared folder, the second host makes one.
+# If an application's first host makes no backup of a shared folder for this long, its second host makes one.
 OVERDUE_AFTER_S = 1.5 * HOUR_S
 # The length of a turn. It exceeds `LONG_LOCK_WAIT`, so that a backup reports a locked repository within its turn, and
 # the remaining applications can skip that repository.
@@ -86,16 +86,10 @@ def run_round(
             running_backups[name] = backup = start_backup(name, ready_repositories, overdue_after_s)
             if wait([backup.outcome], TURN_S).done:
                 errors = backup.outcome.result().failures
-                ready_repositories = [
-                    repository
-                    for repository in ready_repositories
-                    if not isinstance(errors.get(repository.label), LockedError)
-                ]
-    outcomes = {
-        name: running_backups.pop(name).outcome.result()
-        for name in list(running_backups)
-        if running_backups[name].outcome.done()
-    }
+                locked_labels = {label for label, error in errors.items() if isinstance(error, LockedError)}
+                ready_repositories = [ready for ready in ready_repositories if ready.label not in locked_labels]
+    finished_names = [name for name, backup in running_backups.items() if backup.outcome.done()]
+    outcomes = {name: running_backups.pop(name).outcome.result() for name in finished_names}
     for outcome in outcomes.values():
         failures = {label: str(error) for label, error in outcome.failures.items()} | failures
     succeeded = {repository.label: started_at for repository in repositories if repository.label not in failures}
@@ -158,14 +152,12 @@ def due_repositories() -> list[Repository]:
     state, repositories = read_progress(), read_settings().file_repositories
     if folders_to_back_up() - state.folders:
         return list(repositories)
-    # A repository whose last backup failed is due at once; otherwise that failure would be forgotten.
-    backup_times = {
-        label: begun_at for label, begun_at in state.newest_backup_at.items() if label not in state.errors
-    }
     return [
         repository
         for repository in repositories
-        if is_due(time.time(), backup_times.get(repository.label, 0), HOUR_S)
+        # A repository whose last backup failed is due at once; otherwise that failure would be forgotten.
+        if repository.label in state.errors
+        or is_due(time.time(), state.newest_backup_at.get(repository.label, 0), HOUR_S)
     ]
 
 
@@ -177,12 +169,12 @@ def run_due_work(running_backups: dict[str, RunningBackup]) -> bool:
     if not running_backups:
         repair()
         remove_unused_caches()
-    for store in read_settings().database_repositories:
+    for repository in read_settings().database_repositories:
         # Initialise the repositories of databases first, because database backups wait for them. Errors are ignored
         # here: the database hosts report a repository that they cannot reach.
         with suppress(HostError):
-            if store.is_maintained_here:
-                prepare(store)
+            if repository.is_maintained_here:
+                prepare(repository)
     failures = run_round(running_backups, due_repositories())
     is_ok = not failures
     # Expire the backups of databases first, because a long backup on any host keeps a repository of files locked.

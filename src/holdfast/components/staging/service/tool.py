@@ -82,15 +82,8 @@ class StagingSettings:
 
 def as_user(user: str, *argv: str | Path) -> str:
     """Return a shell command that runs ``argv`` as ``user``."""
-    setpriv_argv = (
-        "setpriv",
-        f"--reuid={user}",
-        f"--regid={user}",
-        "--clear-groups",
-        "--no-new-privs",
-        "--reset-env",
-    )
-    return shlex.join((*setpriv_argv, "--", *map(str, argv)))
+    options = (f"--reuid={user}", f"--regid={user}", "--clear-groups", "--no-new-privs", "--reset-env")
+    return shlex.join(("setpriv", *options, "--", *map(str, argv)))
 
 
 def run_shell(settings: StagingSettings, script: str) -> str:
@@ -196,7 +189,10 @@ def is_listening(address: tuple[str, int]) -> bool:
 
 
 def hash_code_files(settings: StagingSettings) -> Iterator[tuple[str, tuple[str, int]]]:
-    """Yield each code file's name, digest and size. Links, special and oversized files get a marker as digest."""
+    """Yield each code file's name, digest and size.
+
+    Links, special files and oversized files are not hashed. They get a descriptive text in place of the digest.
+    """
     uploads = {settings.code_dir / entry for entry in settings.upload_folders if settings.uploads_in_code}
     for parent, folders, file_names in os.walk(settings.code_dir, onerror=reraise):
         folders[:] = [entry for entry in folders if Path(parent, entry) not in uploads]
@@ -232,26 +228,15 @@ def main(settings_path: str, verb: str, *dump: str) -> None:
     if verb == "fill":
         fill(settings, settings_path, dump)
     elif verb == "note":
-        new_baseline = baseline | json.load(sys.stdin)
-        files.replace(
-            settings.baseline_file,
-            json.dumps({name: digest for name, digest in new_baseline.items() if digest}),
-            0o600,
-        )
+        new_baseline = {name: digest for name, digest in (baseline | json.load(sys.stdin)).items() if digest}
+        records.write(settings.baseline_file, new_baseline, 0o600)
     else:
         commands.become_user(settings.user)
         if verb == "send":
             send(settings, json.load(sys.stdin))
         else:
-            print(
-                json.dumps(
-                    {
-                        "before": baseline,
-                        "now": dict(hash_code_files(settings)),
-                        "why": disks.find_copy_obstacle(settings.folder),
-                    }
-                )
-            )
+            digests, obstacle = dict(hash_code_files(settings)), disks.find_copy_obstacle(settings.folder)
+            print(json.dumps({"before": baseline, "now": digests, "why": obstacle}))
 
 
 if __name__ == "__main__":

@@ -38,7 +38,7 @@ SETTLED_S = 15.0
 # If this server has no line at all from a source, it fetches only that source's lines that are older than this. Newer
 # ones may still be on their way.
 SILENT_S = 86400.0
-# A host retries a server every ten seconds, so after this long without new lines it has nothing more to send.
+# A host retries a server every ten seconds. So if no line has arrived for this long, the host has nothing to send.
 STALLED_S = 30.0
 DAY_S, HOUR_S, MINUTE_S = 86400, 3600, 60
 TIMEOUT_S = 120.0
@@ -128,10 +128,8 @@ def copy_missing_lines(local: LogServerClient, remote: LogServerClient, end_time
         if local_hours.get((source, begin_s), 0) >= count or end_s <= begin_s:
             continue
         hour_condition = span_condition(source, begin_s, end_s)
-        local_minutes, remote_minutes = (
-            local.count_lines(hour_condition, MINUTE_S),
-            remote.count_lines(hour_condition, MINUTE_S),
-        )
+        local_minutes = local.count_lines(hour_condition, MINUTE_S)
+        remote_minutes = remote.count_lines(hour_condition, MINUTE_S)
         if not local_minutes and remote_minutes:
             local.insert(remote.query_lines(hour_condition))
             copied_count += sum(remote_minutes.values())
@@ -146,14 +144,13 @@ def copy_missing_lines(local: LogServerClient, remote: LogServerClient, end_time
 
 
 def backfill(new_server: LogServerClient, old_server: LogServerClient) -> None:
-    """Copy an old server's lines to a new one, after the hosts have sent it the lines that they still have."""
+    """Copy an old server's lines to a new one. First wait until the hosts have sent the new one their journals."""
     end_times, last_progress, changed_s = old_server.fetch_newest_times(), dict[Source, float](), 0.0
     # The loop ends because the journals are finite.
     for elapsed_s in polls(FOREVER, SETTLED_S / 3):
         newest_times = new_server.fetch_newest_times()
-        if (
-            progress := {source: min(end_s, newest_times.get(source, 0)) for source, end_s in end_times.items()}
-        ) != last_progress:
+        progress = {source: min(end_s, newest_times.get(source, 0)) for source, end_s in end_times.items()}
+        if progress != last_progress:
             last_progress, changed_s = progress, elapsed_s
         if elapsed_s - changed_s >= (SETTLED_S if last_progress == end_times else STALLED_S):
             break
