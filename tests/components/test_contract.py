@@ -1,5 +1,6 @@
 """What every component has agreed to: probes that read real answers, and golden files."""
 
+import inspect
 import json
 import os
 import re
@@ -11,9 +12,10 @@ import pytest
 
 from holdfast.components import registry
 from holdfast.design.render import describe_part
+from holdfast.host.probe_runner import load_function
 from holdfast.model.member import Member
 from holdfast.model.parts import File
-from holdfast.model.probes import Output, State, reading_of
+from holdfast.model.probes import Answer, State, reading_of
 from holdfast.model.templates import program_source
 from tests.support import project
 from tests.support.layouts import (
@@ -45,7 +47,7 @@ PROBES = [pytest.param(name, probe, id=f"{name}/{probe}") for name in registry()
 def test_a_captured_answer_reads_as_expected(component: str, sample: Path) -> None:
     data = json.loads(sample.read_text())
     expected = data.pop("expect")
-    reading = reading_of(probes(component)[probe_of(sample)], Output(**data))
+    reading = reading_of(probes(component)[probe_of(sample)], data)
     got = {"state": reading.state.value, "role": reading.role, "reason": reading.reason, "facts": dict(reading.facts)}
     assert {key: got[key] for key in expected} == expected
     assert reading.state.value == "ok" or reading.reason, "a member that is not well says why"
@@ -61,20 +63,20 @@ def test_a_probe_has_a_healthy_and_a_sick_sample(component: str, probe: str) -> 
 
 @pytest.mark.parametrize(("component", "probe"), PROBES)
 @pytest.mark.parametrize(
-    "output",
+    "answer",
     [
-        Output(1, stderr="No such file or directory"),
-        Output(0, "\0\ufffd]{"),
-        Output(0, "[1, 2]\n{}\n"),
+        {"exit_code": 1, "stderr": "No such file or directory"},
+        {"error": "No such file or directory"},
+        {"exception": "KeyError: 'x'"},
+        {"exit_code": 0, "stdout": "\0\ufffd]{"},
+        {"exit_code": 0, "stdout": "[1, 2]\n{}\n"},
+        {},
     ],
-    ids=["failed", "garbage", "strange"],
+    ids=["failed", "error", "exception", "garbage", "strange", "empty"],
 )
-def test_a_reader_survives_nonsense_and_never_takes_it_for_health(component: str, probe: str, output: Output) -> None:
-    try:
-        reading = probes(component)[probe].read(output)
-    except (ValueError, KeyError, IndexError, TypeError, AttributeError):
-        return  # the runner reads this as unknown
-    assert output.exit_code == 0 or reading.state.value != "ok"
+def test_a_reader_survives_nonsense_and_never_takes_it_for_health(component: str, probe: str, answer: Answer) -> None:
+    reading = reading_of(probes(component)[probe], answer)
+    assert answer.get("exit_code") == 0 or reading.state is not State.OK
 
 
 @pytest.mark.parametrize(("component", "name"), PROBES)
@@ -82,8 +84,8 @@ def test_a_reader_survives_nonsense_and_never_takes_it_for_health(component: str
 def test_a_probe_that_timed_out_is_unknown_whatever_it_had_said(component: str, name: str, exit_code: int) -> None:
     probe = probes(component)[name]
     said = [json.loads(path.read_text()).get("stdout", "") for path in samples(component) if probe_of(path) == name]
-    (reading,) = {repr(reading_of(probe, Output(exit_code, stdout))) for stdout in ("", *said)}
-    bare = reading_of(replace(probe, read=lambda _: pytest.fail("it reached the reader")), Output(exit_code))
+    (reading,) = {repr(reading_of(probe, {"exit_code": exit_code, "stdout": stdout})) for stdout in ("", *said)}
+    bare = reading_of(replace(probe, read=lambda _: pytest.fail("it reached the reader")), {"exit_code": exit_code})
     assert reading == repr(bare)
     assert (bare.state, bare.timed_out, bare.role, bare.facts) == (State.UNKNOWN, True, "", {})
     assert "timed out" in bare.reason
@@ -92,10 +94,14 @@ def test_a_probe_that_timed_out_is_unknown_whatever_it_had_said(component: str, 
 @pytest.mark.parametrize(("component", "name"), PROBES)
 def test_a_probe_has_no_time_limit_of_its_own(component: str, name: str) -> None:
     """A slow host could not stretch it, and a script would go on with half an answer."""
-    argv = probes(component)[name].argv
-    parts = home(component).parts[Member(component, "a")]
-    scripts = [part.content for part in parts if isinstance(part, File) and part.path == argv[0]]
-    assert not re.findall(r"--max-time|--connect-timeout|\btimeout [-$\"0-9]", "\n".join([" ".join(argv), *scripts]))
+    options = json.dumps(probes(component)[name].collect.options)
+    assert not re.findall(r"--max-time|--connect-timeout|\btimeout [-$\\0-9]", options)
+
+
+@pytest.mark.parametrize(("component", "name"), PROBES)
+def test_a_collector_accepts_the_options_of_its_probe(component: str, name: str) -> None:
+    call = probes(component)[name].collect
+    inspect.signature(load_function({"function": call.function, "options": {}})).bind(**call.options)
 
 
 # Golden files
@@ -125,6 +131,8 @@ def programs(component: str) -> dict[str, str]:
     own = (path for kind in kinds for path in sorted(folder.glob(kind)))
     package = f"holdfast.components.{component}"
     shipped = {path: program_source(package, path.stem) if path.suffix == ".py" else path.read_text() for path in own}
+    for path in project.COMPONENTS.glob("*/service/probe.py"):
+        readers[path.read_text()] = f"service/probe.py of {path.parents[1].name}"
     return {text: path.relative_to(folder).as_posix() for path, text in shipped.items()} | readers | shared
 
 

@@ -10,7 +10,7 @@ from holdfast.design.errors import SpecError
 from holdfast.design.failures import Failure, cost_of
 from holdfast.model.guarantees import Feature
 from holdfast.model.outage import UNTIL_REPAIRED, Outage
-from holdfast.model.probes import Output, Reading, State, reading_of
+from holdfast.model.probes import Reading, State, reading_of
 from holdfast.model.spec import Durability, Spec
 from holdfast.model.sql import SqlTerms
 from tests.support.databases import ENGINES, apart, guarantees_of, parsed, placed, refused, spec, weaknesses_of
@@ -102,6 +102,7 @@ def test_a_member_is_not_replaced_while_it_may_have_the_newest_data(engine: str)
 def test_nonsense_is_never_taken_for_health(engine: str, stdout: str) -> None:
     design = make_design(parsed(engine, layers=BACKUP))
     for probe in registry()[engine].probes(design.contexts[design.members_of(engine)[0]]):
-        reading = reading_of(probe, Output(7, stdout, "curl: (7) no"))
-        assert reading.state is not State.OK
-        assert reading.reason
+        for answer in ({"exit_code": 7, "stdout": stdout}, {"status": 200, "body": stdout}, {"error": "no"}):
+            reading = reading_of(probe, answer)
+            assert reading.state is not State.OK
+            assert reading.reason

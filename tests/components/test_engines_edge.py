@@ -323,8 +323,8 @@ def test_an_application_is_asked_under_the_name_that_visitors_use(options: str, 
     asked = file(made, "haproxy@b", "/etc/haproxy/haproxy.cfg")
     assert f' hdr Host "{name}" hdr X-Forwarded-Proto https ' in asked
     (probe,) = made.components["app"].probes(made.contexts[Member("app", "b")])
-    assert f"Host: {name}" in probe.argv
-    assert "X-Forwarded-Proto: https" in probe.argv
+    assert f"Host: {name}" in probe.collect.options["argv"]
+    assert "X-Forwarded-Proto: https" in probe.collect.options["argv"]
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import pytest
 
 from holdfast.components.etcd.readings import read_etcd
 from holdfast.components.postgres.readings import read_postgres
-from holdfast.model.probes import Output, Probe, Reading, State, reading_of
+from holdfast.model.probes import Output, Probe, Reading, State, command, reading_of
 from tests.support.project import COMPONENTS
 
 
@@ -38,7 +38,7 @@ def test_a_full_store_of_the_dcs_is_not_mended_by_an_apply() -> None:
 
 def test_who_does_not_know_the_cause_points_to_the_plan_and_to_the_journal() -> None:
     def remedy(reading: Reading) -> str:
-        return reading_of(Probe("x", ("true",), lambda _: reading, units=("x.service",)), Output(0)).remedy
+        return reading_of(Probe("x", command("true"), lambda _: reading, units=("x.service",)), {}).remedy
 
     assert "holdfast plan" in remedy(Reading(State.DOWN))
     assert "journalctl -u x.service" in remedy(Reading(State.DOWN))

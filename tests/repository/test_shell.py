@@ -68,7 +68,8 @@ def commands() -> Scripts:
     """Yield what probes give to ``sh -c``."""
     for component in registry():
         for name, probe in probes(component).items():
-            for shell, option, script in zip(probe.argv, probe.argv[1:], probe.argv[2:], strict=False):
+            argv = probe.collect.options.get("argv", ())
+            for shell, option, script in zip(argv, argv[1:], argv[2:], strict=False):
                 if shell in ("sh", "bash") and option == "-c":
                     yield f"{component}/{name}", f"#!/bin/{shell}\n{script}"
 

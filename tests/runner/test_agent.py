@@ -14,9 +14,12 @@ import pytest
 from holdfast.runner import agent
 from holdfast.wire import ssh
 from holdfast.wire.base import Address, Wire, WireError
+from tests.support.probing import shell_entry
 
 # A probe's parent is the child that answers, and its parent is the helper.
-HELPER = "ps -o ppid= -p $PPID"
+# The helper forks for the request, and that process forks for the probe.
+REQUEST = "ps -o ppid= -p $PPID"
+HELPER = f"ps -o ppid= -p $({REQUEST})"
 
 
 async def feed(session: asyncssh.SSHServerProcess[bytes], child: Process) -> None:
@@ -58,7 +61,7 @@ async def here(folder: Path) -> AsyncIterator[Wire]:
 
 
 async def says(wire: Wire, script: str) -> str:
-    probe = {"key": "k", "argv": ["sh", "-c", script], "timeout_s": 30}
+    probe = shell_entry(script)
     return str((await agent.ask(wire, "observe", {"probes": [probe]}))["k"]["stdout"])
 
 
@@ -91,7 +94,7 @@ def test_a_helper_that_was_killed_is_replaced(tmp_path: Path) -> None:
     async def story() -> None:
         async with here(tmp_path) as wire:
             with pytest.raises(WireError, match="remote helper exited"):
-                await says(wire, "kill -KILL $PPID")
+                await says(wire, f"kill -KILL $({REQUEST})")
             os.kill(int(await says(wire, HELPER)), signal.SIGKILL)
             await asyncio.sleep(0.5)
             assert await says(wire, "printf again") == "again"

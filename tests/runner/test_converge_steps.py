@@ -5,7 +5,7 @@ from pathlib import Path
 
 from holdfast.model.component import Context
 from holdfast.model.parts import Effect, Part, Step
-from holdfast.model.probes import APPLY_REMEDY, Output, Probe, Reading, State
+from holdfast.model.probes import APPLY_REMEDY, Output, Probe, Reading, State, command
 from tests.support.fake_cluster import Lab
 from tests.support.toy_engines import TOYS, spec
 
@@ -20,7 +20,7 @@ def read(output: Output) -> Reading:
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    return (Probe("role", ("role",), read),)
+    return (Probe("role", command("role"), read),)
 
 
 def test_a_member_that_waits_for_a_restart_after_its_restart_gets_it_in_the_same_turn(tmp_path: Path) -> None:

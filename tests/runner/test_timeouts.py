@@ -15,13 +15,23 @@ from typing import Any
 import pytest
 
 from holdfast.components.patcher.service.gate import ClusterHealth, MemberHealth, find_excused, objections_to_leave
-from holdfast.host import commands, probing
+from holdfast.host import commands, health, probe_runner
 from holdfast.host.commands import Result
 from holdfast.host.errors import HostError
 from holdfast.model.member import Member
-from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, Output, Probe, Reading, State, merge_readings, reading_of
+from holdfast.model.probes import (
+    RETRY_TIMEOUT_FACTOR,
+    Output,
+    Probe,
+    Reading,
+    State,
+    command,
+    merge_readings,
+    reading_of,
+)
 from holdfast.model.task import until_role_left
 from holdfast.model.updates import Turn
+from holdfast.model.warnings import Code
 from holdfast.runner import agent
 from holdfast.runner.errors import UnreachableError
 from holdfast.runner.onhost import act, connect, look, processes, survey
@@ -30,6 +40,7 @@ from holdfast.runner.onhost.protocol import Data
 from tests.support.fake_cluster import Lab
 from tests.support.fake_machine import Machine
 from tests.support.layouts import probes as probes_of_component
+from tests.support.probing import collect, probe_entry, shell_entry
 from tests.support.toy_engines import spec
 
 LATE = {"exit_code": 124, "stdout": "", "stderr": "timed out after 3 s"}
@@ -66,17 +77,15 @@ def test_a_slow_server_stretches_a_limit(monkeypatch: pytest.MonkeyPatch) -> Non
 
 def test_a_program_that_can_wait_stretches_the_limits_of_its_probes(monkeypatch: pytest.MonkeyPatch) -> None:
     slowed(monkeypatch, 20)
-    slow = [Probe("p", ("sleep", "0.7"), lambda _: SILENT, timeout_s=0.1)]
-    assert (probing.execute_probes(slow), probing.execute_probes(slow, scale_timeout=True)) == (
-        [Output(124)],
-        [Output(0)],
-    )
+    slow = [shell_entry("sleep 0.7", 0.1)]
+    assert probe_runner.run_probes(slow, scale_timeout=False)["k"]["exit_code"] == 124
+    assert probe_runner.run_probes(slow, scale_timeout=True)["k"]["exit_code"] == 0
 
 
-@pytest.mark.parametrize(("times", "aside", "limit_s"), [(1, False, 0.2), (3, False, 0.6), (20, True, 0.2)])
-def test_a_hang_ends_at_its_limit(monkeypatch: pytest.MonkeyPatch, times: int, aside: bool, limit_s: float) -> None:
+@pytest.mark.parametrize(("times", "limit_s"), [(1, 0.2), (3, 0.6)])
+def test_a_hang_ends_at_its_limit(monkeypatch: pytest.MonkeyPatch, times: int, limit_s: float) -> None:
     slowed(monkeypatch, times)
-    assert processes.run(["sleep", "60"], 0.2, aside) == Result("sleep 60", 124, "", f"timed out after {limit_s} s")
+    assert processes.run(["sleep", "60"], 0.2) == Result("sleep 60", 124, "", f"timed out after {limit_s} s")
 
 
 @pytest.mark.parametrize(("start_s", "least", "most"), [(0.25, 5, 20), (60, 20, 20)])
@@ -101,17 +110,13 @@ def test_what_a_probe_has_started_ends_with_it(monkeypatch: pytest.MonkeyPatch, 
     argv = ("sh", "-c", 'sleep 60 & echo $! > "$0"; wait', str(child))
     assert processes.run(list(argv), 1.0).exit_code == 124
     assert ends(child.read_text().strip())
-    assert probing.execute_probe(Probe("p", argv, lambda _: SILENT, timeout_s=1.0)).timed_out
+    assert collect(command(*argv), 1.0) == probe_runner.TIMED_OUT
     assert ends(child.read_text().strip())
 
 
 def test_a_reader_gets_lines_that_end_as_on_unix() -> None:
     argv = ("printf", r"role:master\r\n")
-    assert (
-        processes.run_checked(argv)
-        == probing.execute_probe(Probe("p", argv, lambda _: SILENT)).stdout
-        == "role:master\n"
-    )
+    assert processes.run_checked(argv) == collect(command(*argv))["stdout"] == "role:master\n"
 
 
 def test_a_question_that_timed_out_is_asked_again(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -119,10 +124,22 @@ def test_a_question_that_timed_out_is_asked_again(monkeypatch: pytest.MonkeyPatc
     assert processes.ask(late_once(tmp_path / "asked", "exit 1"), 1.0).exit_code == 1
 
 
-def test_metrics_and_the_patcher_ask_again_too(tmp_path: Path) -> None:
-    argvs = (late_once(tmp_path / "asked", "echo here"), ["sleep", "60"], ["false"])
-    probes = [Probe("p", tuple(argv), lambda _: SILENT, timeout_s=0.5) for argv in argvs]
-    assert probing.execute_probes(probes) == [Output(0, "here\n"), Output(124), Output(1)]
+def read_exit_code(output: Output) -> Reading:
+    return Reading(State.DOWN if output.exit_code else State.OK, warnings={Code.DATA_CORRUPT: output.stdout})
+
+
+def test_metrics_and_the_patcher_ask_again_too(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    slowed(monkeypatch, 1)
+    argvs = {"late": late_once(tmp_path / "asked", "echo here"), "hung": ["sleep", "60"], "failed": ["false"]}
+    common = {"probe": "p", "units": [], "read": {"function": f"{__name__}:read_exit_code", "options": {}}}
+    entries = [probe_entry(command(*argv), 0.5, name) | common | {"member": name} for name, argv in argvs.items()]
+    (tmp_path / "probes").write_text(json.dumps(entries))
+    health.main(str(tmp_path / "probes"))
+    readings = json.loads(capsys.readouterr().out)
+    assert [reading["state"] for reading in readings.values()] == ["ok", "unknown", "down"]
+    assert readings["late"]["warnings"] == {"DATA_CORRUPT": "here\n"}
 
 
 @pytest.mark.parametrize("exit_code", processes.TIMED_OUT)
@@ -166,7 +183,7 @@ def test_the_operator_hears_in_words_that_a_question_got_no_answer() -> None:
 
 
 def test_a_timeout_is_remembered_beside_a_worse_reading() -> None:
-    late = reading_of(Probe("p", (), lambda _: Reading(State.OK)), Output(124))
+    late = reading_of(Probe("p", command(), lambda _: Reading(State.OK)), LATE)
     assert merge_readings((Reading(State.DOWN), late)).timed_out
 
 
@@ -244,7 +261,7 @@ def test_the_probe_of_postgres_does_not_wait_for_a_dcs_that_is_lost(tmp_path: Pa
     (tmp_path / "cluster").write_text('{"members": []}')
     probe = probes_of_component("postgres")["postgres"]
     # Files stand for the two pages, and need no certificates.
-    script = re.sub(r" --(cacert|cert|key) \S+", "", probe.argv[2])
+    script = re.sub(r" --(cacert|cert|key) \S+", "", probe.collect.options["argv"][2])
     argv = ["sh", "-c", script, "probe", tmp_path.as_uri(), str(tmp_path)]
     said = subprocess.run(argv, capture_output=True, text=True, timeout=30).stdout
     assert said.splitlines()[1] == ("{}" if lost else '{"members": []}')

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from holdfast.design.design import Design, make_design
 from holdfast.model.contract import Drills
-from holdfast.model.probes import Output, Probe, Watch, WatchSample
+from holdfast.model.probes import Output, Probe, Watch, WatchSample, command
 from holdfast.wire.base import Wire, WireError
 from holdfast.wire.local import LocalWire
 from tests.support.toy_engines import STORE, TOYS, read_store, spec
@@ -43,7 +43,7 @@ class Machines:
             STORE,
             drills=Drills(watches=lambda context: self.component(context.host.name)),
             probes=lambda context: (
-                Probe("role", ("cat", str(self.folder / f"{context.host.name}.probe")), read_store),
+                Probe("role", command("cat", str(self.folder / f"{context.host.name}.probe")), read_store),
             ),
         )
         return make_design(spec(), TOYS | {"store": store})

@@ -11,7 +11,7 @@ from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.contract import Component, Drills, Leading
 from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, User, value_mark
-from holdfast.model.probes import Output, Probe, Reading, State
+from holdfast.model.probes import Output, Probe, Reading, State, command
 from holdfast.model.spec import Host, Layer, Options, Spec
 from holdfast.model.sql import HttpCheck, SqlDialect, SqlLogin, SqlTerms
 from holdfast.model.terms import KeptFilesTerms
@@ -115,7 +115,7 @@ component = Component(
     options=QuillOptions,
     declare=declare,
     build=build,
-    probes=lambda _context: (Probe("role", ("quill", "role"), read_role, units=(UNIT,)),),
+    probes=lambda _context: (Probe("role", command("quill", "role"), read_role, units=(UNIT,)),),
     leading=Leading(roles=("primary",), standby_roles=("secondary",)),
     drills=Drills(faults=faults),
 )

@@ -7,7 +7,7 @@ from holdfast.model.component import Context, Declaration, Drain, Need, Offer, P
 from holdfast.model.contract import Component, Leading
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, Effect, File, Package, Part, Secret, Step, Unit, value_mark
-from holdfast.model.probes import Output, Probe, Reading, State
+from holdfast.model.probes import Output, Probe, Reading, State, command
 from holdfast.model.spec import Durability, Host, Layer, Options, Promises, Spec
 from holdfast.model.sql import HttpCheck, SqlDialect, SqlTerms
 from holdfast.model.ssh import Ssh
@@ -77,7 +77,7 @@ STORE = Component(
     options=StoreOptions,
     declare=lambda _spec, _layer, _host: Declaration(offers=(Offer(SQL, 5432),), peers=(Peer(5432, "replication"),)),
     build=_store_parts,
-    probes=lambda _context: (Probe("role", ("role",), read_store, units=("store.service",)),),
+    probes=lambda _context: (Probe("role", command("role"), read_store, units=("store.service",)),),
     leading=Leading(
         roles=("leader",),
         standby_roles=("standby",),

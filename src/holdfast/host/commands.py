@@ -30,6 +30,8 @@ USUAL_START_S = 0.05
 MAX_SLOWNESS = 20.0
 # A process that hangs on a dead disk or mount survives even SIGKILL.
 REAP_TIMEOUT_S = 2.0
+# By default systemctl gives up after 25 s, however slow the server is, and exits as if the answer were negative.
+NO_BUS_TIMEOUT = {"SYSTEMD_BUS_TIMEOUT": "1d"}
 
 Argv = Sequence[str | Path]
 # A command's time limit: either its total run time in seconds, or the time that it may spend without progress.
@@ -274,10 +276,14 @@ def _reap_on_exit(process: "subprocess.Popen[bytes]") -> Iterator[None]:
 
 
 def _kill(process: "subprocess.Popen[bytes]") -> None:
-    """Kill a command, its descendants, and its process group if it leads one.
+    kill_tree(process.pid)
+
+
+def kill_tree(pid: int) -> None:
+    """Kill a process, its descendants, and its process group if it leads one.
 
     By default a command stays in the caller's process group, so that killing that group kills the command too.
     """
-    for pid in (*process_tree(process.pid), -process.pid):
+    for target in (*process_tree(pid), -pid):
         with suppress(ProcessLookupError, PermissionError):
-            os.kill(pid, signal.SIGKILL)
+            os.kill(target, signal.SIGKILL)

@@ -210,7 +210,7 @@ class Diagnostics:
 
     - ``symptoms``: the meaning of the engine's journal lines.
     - ``activity(context, seconds)``: the probe that samples what the engine's sessions are doing.
-    - ``migration_stall(database)``: for an engine in which a schema change stops all writes, a probe whose reading
+    - ``migration_stall(database)``: for an engine in which a schema change stops all writes, a `command` probe that
       says how long the writes would stop.
     """
 

@@ -1,4 +1,4 @@
-"""Probes and watches: each is a command and a pure function that parses its output."""
+"""Probes and watches: each collects data on a server, and has a pure function that interprets the data."""
 
 import json
 from collections.abc import Callable, Mapping
@@ -12,6 +12,13 @@ from holdfast.model.warnings import Code, Warnings, by_code
 # The remedy for a member that only a step of its design can repair. An apply then runs that step, instead of first
 # waiting for the member to become healthy.
 APPLY_REMEDY = "holdfast apply"
+# The probes of a host's members, for `host/health.py`. The name differs from version 1.0's probes.json, because the
+# programs of that version go on reading their own format until an apply has replaced them.
+PROBES_FILE = "/etc/holdfast/health.json"
+
+# The JSON data that a probe's collector returns. If the service or a file that it needs is unavailable, the only key
+# is "error", which gives UNKNOWN unless the reader handles it. `host/probe_runner.py` has the details.
+Answer = Mapping[str, Any]
 
 
 class State(StrEnum):
@@ -99,16 +106,46 @@ class Reading:
 
 
 @dataclass(frozen=True, slots=True)
-class Probe:
-    """A command that runs as root on the member's host, and the parser of its output (``read``).
+class Call:
+    """A function on a server, named ``MODULE:FUNCTION``, and its keyword arguments as JSON data."""
 
-    ``units`` are the systemd units whose journal explains a bad reading. The command must have no timeout of its own,
-    because only ``timeout_s`` is extended on a slow host. ``read`` is not called after a timeout.
+    function: str
+    options: Mapping[str, Any]
+
+
+def command(*argv: str) -> Call:
+    """Return the collector that runs a command. The probe's reader gets an `Output` instead of an `Answer`."""
+    return Call("holdfast.host.collectors:run_command", {"argv": argv})
+
+
+def http_request(url: str, **options: object) -> Call:
+    """Return the collector that sends one request; see `request_http` in `host/collectors.py`."""
+    return Call("holdfast.host.collectors:request_http", {"url": url, **options})
+
+
+def host_state(**options: object) -> Call:
+    """Return the collector of files, unit states and the clock; see `read_host_state` in `host/collectors.py`."""
+    return Call("holdfast.host.collectors:read_host_state", options)
+
+
+def own_collector(package: str, **options: object) -> Call:
+    """Return the function ``collect`` in ``service/probe.py`` of a component's package."""
+    return Call(f"{package}.service.probe:collect", options)
+
+
+@dataclass(frozen=True, slots=True)
+class Probe:
+    """A health check of a member.
+
+    - ``collect``: the function that gathers the data. It runs as root on the member's host, and must have no timeout
+      of its own, because only ``timeout_s`` is extended on a slow host.
+    - ``read``: the pure function that interprets the data. It is not called after a timeout or an exception.
+    - ``units``: the systemd units whose journal explains a bad reading.
     """
 
     name: str
-    argv: tuple[str, ...]
-    read: Callable[[Output], Reading]
+    collect: Call
+    read: Callable[[Any], Reading]
     units: tuple[str, ...] = ()
     timeout_s: float = 3.0
 
@@ -145,13 +182,18 @@ class Watch:
 _OUTDATED_PROBE_REMEDY = "after an update of Holdfast, holdfast apply brings the servers up to date"
 
 
-def reading_of(probe: Probe, output: Output) -> Reading:
-    """Parse a probe's output into a reading with a remedy. A timeout or unparsable output gives UNKNOWN."""
-    if output.timed_out:
+def reading_of(probe: Probe, answer: Answer) -> Reading:
+    """Interpret a probe's answer, and add a remedy. A timeout, an exception or an unreadable answer gives UNKNOWN."""
+    output = Output(**answer) if "exit_code" in answer else None
+    if output and output.timed_out:
         return _timeout_reading(probe)
+    if "exception" in answer:
+        return Reading(State.UNKNOWN, reason=f"the probe '{probe.name}' failed: {answer['exception']}")
     try:
-        reading = probe.read(output)
+        reading = probe.read(output or answer)
     except (ValueError, KeyError, IndexError, TypeError, AttributeError) as error:
+        if "error" in answer:
+            return Reading(State.UNKNOWN, reason=f"{probe.name}: {answer['error']}")
         reason = f"{probe.name}: unreadable answer ({type(error).__name__}: {error})"
         return Reading(State.UNKNOWN, reason=reason, remedy=_OUTDATED_PROBE_REMEDY)
     return _with_default_remedy(reading, probe.units)

@@ -6,18 +6,17 @@ Several members of a host may include the same package; it is installed once.
 import json
 import re
 from collections.abc import Iterable
-from dataclasses import replace
+from dataclasses import asdict, replace
 from functools import cache, partial
 from hashlib import sha256
 from typing import Any
 
 from holdfast.model.component import Neighbour
 from holdfast.model.parts import Directory, Effect, File, Part, escape_marks
-from holdfast.model.probes import Probe
+from holdfast.model.probes import PROBES_FILE, Call, Probe
 from holdfast.model.templates import module_source, program_source, submodules
 
 LIBRARY = "/usr/local/lib/holdfast"
-PROBES_FILE = "/etc/holdfast/probes.json"
 _IMPORT = re.compile(r"^from (holdfast[\w.]*) import (\([^)]*\)|.*)", re.MULTILINE)
 # Python is configured by options instead of environment variables. An engine that the program starts would inherit
 # PYTHONSAFEPATH, which would break the engine's own Python scripts.
@@ -98,26 +97,26 @@ def _in_dependency_order(names: Iterable[str]) -> tuple[str, ...]:
 
 
 def probing_parts(neighbours: Iterable[Neighbour]) -> tuple[Part, ...]:
-    """Return the file `PROBES_FILE` for `host/probing.py`, and the modules that parse the probes' output."""
+    """Return the file `PROBES_FILE` for `host/health.py`, and the modules of the probes' collectors and readers."""
     probes = [_serialize_probe(neighbour, probe) for neighbour in neighbours for probe in neighbour.probes]
-    readers = shared_modules(*(probe["module"] for probe in probes))
+    functions = (probe[step]["function"] for probe in probes for step in ("collect", "read"))
+    modules = shared_modules(*(function.partition(":")[0] for function in functions))
     lines = ",\n".join(json.dumps(probe, ensure_ascii=False) for probe in probes)
-    return (*readers, File(PROBES_FILE, escape_marks(f"[\n{lines}\n]\n"), mode=0o600))
+    return (*modules, File(PROBES_FILE, escape_marks(f"[\n{lines}\n]\n"), mode=0o600))
 
 
 def _serialize_probe(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
-    """Return a probe as JSON data. Its parser is stored as a module name, a function name and keyword options."""
+    """Return a probe as JSON data. Its reader is stored as a `Call`, like its collector."""
     read, options = (probe.read.func, probe.read.keywords) if isinstance(probe.read, partial) else (probe.read, {})
     return {
+        "key": f"{neighbour.member.component}/{probe.name}",
         "member": neighbour.member.component,
         "vital": neighbour.vital,
         "probe": probe.name,
-        "argv": probe.argv,
+        "collect": asdict(probe.collect),
         "timeout_s": probe.timeout_s,
         "units": probe.units,
-        "module": read.__module__,
-        "read": read.__name__,
-        "options": options,
+        "read": asdict(Call(f"{read.__module__}:{read.__name__}", options)),
     }
 
 

@@ -38,14 +38,15 @@ class HelperError(KnownError):
 
 
 @cache
-def _required_modules(helper: str) -> list[tuple[str, str]]:
-    """Return the name and source of each module that a helper needs.
+def _required_modules(helper: str, collectors: tuple[str, ...] = ()) -> list[tuple[str, str]]:
+    """Return the name and source of each module that a helper and the modules in ``collectors`` need.
 
-    No other modules are sent, because requests are frequent and must be cheap.
+    No other modules are sent, because requests are frequent and must be cheap. Packages are sent empty.
     """
-    parents = [(name, "") for name in ("holdfast", "holdfast.host", "holdfast.model", "holdfast.runner", _PACKAGE)]
-    needed = dict.fromkeys((*with_imports(f"{_PACKAGE}.{helper}"), *with_imports(f"{_PACKAGE}.entry")))
-    return parents + [(name, module_source(name)) for name in needed]
+    roots = (*collectors, f"{_PACKAGE}.{helper}", f"{_PACKAGE}.entry")
+    needed = dict.fromkeys(name for root in roots for name in with_imports(root))
+    packages = {name.rsplit(".", depth)[0] for name in needed for depth in range(1, name.count(".") + 1)}
+    return [(name, "") for name in sorted(packages)] + [(name, module_source(name)) for name in needed]
 
 
 def read_helper_source(name: str) -> str:
@@ -58,9 +59,9 @@ def encode_request(helper: str, request: Data, keep_running: bool = False) -> by
 
     With ``keep_running``, the helper then waits for another one.
     """
-    data = json.dumps(
-        {"modules": _required_modules(helper), "request": {"ask": helper} | request, "keep_running": keep_running}
-    )
+    collectors = {probe["collect"]["function"].partition(":")[0] for probe in request.get("probes", ())}
+    modules = _required_modules(helper, tuple(sorted(collectors)))
+    data = json.dumps({"modules": modules, "request": {"ask": helper} | request, "keep_running": keep_running})
     return base64.b64encode(zlib.compress(data.encode(), 1)) + b"\n"
 
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from typing import TypeVar
 
 from holdfast.design.cluster_status import unreachable_readings, with_warning
@@ -14,7 +14,6 @@ from holdfast.model.parts import Archive, Package, Part, Unit
 from holdfast.model.probes import (
     RETRY_TIMEOUT_FACTOR,
     SEVERITY,
-    Output,
     Probe,
     Reading,
     State,
@@ -318,15 +317,15 @@ def _probes_of_all(design: Design, members: Iterable[Member]) -> dict[str, tuple
 def probes_to_run(design: Design, members: Iterable[Member], timeout_factor: int = 1) -> list[Data]:
     """Return the probes of a host's members as request data, with their timeouts multiplied by ``timeout_factor``."""
     return [
-        {"key": key, "argv": list(probe.argv), "timeout_s": probe.timeout_s * timeout_factor}
+        {"key": key, "collect": asdict(probe.collect), "timeout_s": probe.timeout_s * timeout_factor}
         for key, (_, probe) in _probes_of_all(design, members).items()
     ]
 
 
-def readings_of(design: Design, members: tuple[Member, ...], outputs: Mapping[str, Data]) -> dict[Member, Reading]:
-    """Return the readings of a host's members, given the outputs of their `probes_to_run`."""
+def readings_of(design: Design, members: tuple[Member, ...], answers: Mapping[str, Data]) -> dict[Member, Reading]:
+    """Return the readings of a host's members, given the answers to their `probes_to_run`."""
     by_member: dict[Member, list[Reading]] = {}
     for key, (member, probe) in _probes_of_all(design, members).items():
-        by_member.setdefault(member, []).append(reading_of(probe, Output(**outputs[key])))
+        by_member.setdefault(member, []).append(reading_of(probe, answers[key]))
     unprobed = {member: Reading(State.OK) for member in members if member not in by_member}
     return unprobed | {member: merge_readings(tuple(readings)) for member, readings in by_member.items()}

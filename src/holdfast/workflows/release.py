@@ -155,9 +155,8 @@ async def _describe_migration_stall(cluster: Cluster, layer: str) -> str:
         if make_probe := design.components[binding.server.component].diagnostics.migration_stall:
             probe = make_probe(binding.need.account)
             async with cluster.connected() as fleet:
-                return probe.read(
-                    await fleet.wires[binding.host.name].run(probe.argv, timeout_s=probe.timeout_s)
-                ).reason
+                argv = probe.collect.options["argv"]
+                return probe.read(await fleet.wires[binding.host.name].run(argv, timeout_s=probe.timeout_s)).reason
     return ""
 
 

@@ -126,7 +126,8 @@ def test_another_host_gets_the_same_answers(host: Host, tmp_path: Path, monkeypa
         for thread in threads:
             thread.start()
         other = replace(host.facts, host="b", port=listener.getsockname()[1])
-        assert queries.query_health(other).members == queries.query_health(host.facts).members != []
+        remote_members = [member for member in queries.query_health(other).members if member.host == "a"]
+        assert remote_members == queries.query_health(host.facts).members != []
         with pytest.raises(HostError, match="a: unknown query"):
             queries.query_host(queries.PatchStatus, other, "a", "lock")
         for thread in threads:

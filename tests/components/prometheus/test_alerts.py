@@ -2,6 +2,7 @@
 
 import json
 import sys
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -9,10 +10,10 @@ from ruamel.yaml import YAML
 
 from holdfast.components.prometheus.service.members import format_metrics
 from holdfast.design.errors import SpecError
-from holdfast.host.probing import probe_from_settings
+from holdfast.host.probe_runner import load_function
 from holdfast.model.component import Neighbour
 from holdfast.model.member import Member
-from holdfast.model.probes import Output, Reading, State, reading_of
+from holdfast.model.probes import Reading, State, reading_of
 from holdfast.model.programs import _serialize_probe, with_imports
 from holdfast.model.warnings import Code
 from tests.support import project
@@ -58,12 +59,11 @@ def test_somebody_is_told_in_one_way() -> None:
 def test_a_server_understands_an_answer_as_the_operator_does(component: str, sample: Any) -> None:
     probe = probes(component)[probe_of_sample(sample)]
     member = Member(component, "a")
-    travelled = probe_from_settings(
-        json.loads(json.dumps(_serialize_probe(Neighbour(member, True, (probe,), (), (), (), None, None), probe)))
-    )
+    neighbour = Neighbour(member, True, (probe,), (), (), (), None, None)
+    travelled = replace(probe, read=load_function(json.loads(json.dumps(_serialize_probe(neighbour, probe)))["read"]))
     data = json.loads(sample.read_text())
     data.pop("expect")
-    assert reading_of(travelled, Output(**data)) == reading_of(probe, Output(**data))
+    assert reading_of(travelled, data) == reading_of(probe, data)
 
 
 def test_readers_need_nothing_that_is_not_on_a_server() -> None:

@@ -20,6 +20,7 @@ from holdfast.host.ledger import read_ledger, write_ledger
 from holdfast.runner import agent
 from holdfast.runner.onhost import act, look, processes, unpack
 from holdfast.runner.onhost.pieces import PIECES
+from tests.support.probing import shell_entry
 
 Data = dict[str, Any]
 NO_UNIT = {"unit": "", "effect": "none"}
@@ -271,14 +272,14 @@ def test_a_step_that_comes_too_early_is_due_again_and_those_after_it_wait(
 
 
 def test_the_modules_run_by_themselves_on_a_bare_python() -> None:
-    request = {"probes": [{"key": "k", "argv": ["sh", "-c", "echo out; echo err >&2; exit 3"], "timeout_s": 5}]}
+    request = {"probes": [shell_entry("echo out; echo err >&2; exit 3")]}
     done = subprocess.run(agent.ARGV, input=agent.encode_request("observe", request), capture_output=True, timeout=30)
     (event,) = [json.loads(line) for line in done.stdout.splitlines()]
     assert event["answer"] == {"k": {"exit_code": 3, "stdout": "out\n", "stderr": "err\n"}}
 
 
 def test_a_probe_that_hangs_is_ended() -> None:
-    request = {"probes": [{"key": "k", "argv": ["sleep", "60"], "timeout_s": 0.2}]}
+    request = {"probes": [shell_entry("sleep 60", 0.2)]}
     done = subprocess.run(agent.ARGV, input=agent.encode_request("observe", request), capture_output=True, timeout=30)
     assert json.loads(done.stdout)["answer"]["k"]["exit_code"] == 124
 
@@ -286,7 +287,7 @@ def test_a_probe_that_hangs_is_ended() -> None:
 @pytest.mark.parametrize("leads", [True, False])
 @pytest.mark.skipif(os.geteuid() != 0, reason="the kernel limits how often others may renice a session")
 def test_looking_comes_after_what_the_server_is_there_for(leads: bool) -> None:
-    probe = {"key": "k", "argv": ["sh", "-c", "ps -o ni= -p $$; cat /proc/self/autogroup"], "timeout_s": 5}
+    probe = shell_entry("ps -o ni= -p $$; cat /proc/self/autogroup")
     done = subprocess.run(
         agent.ARGV,
         input=agent.encode_request("observe", {"probes": [probe]}),

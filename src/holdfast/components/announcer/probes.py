@@ -3,7 +3,7 @@
 from holdfast.components.announcer.build import ANNOUNCE_UNIT, DRY_RUN_UNIT, STATE_DIR
 from holdfast.components.announcer.readings import read_announcer_status
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe
+from holdfast.model.probes import Probe, command
 
 _STATUS_SCRIPT = (
     f'echo "triggers=$(systemctl is-active {ANNOUNCE_UNIT}.path {ANNOUNCE_UNIT}.timer '
@@ -18,7 +18,7 @@ def probes(_context: Context) -> tuple[Probe, ...]:
     return (
         Probe(
             "hook",
-            ("sh", "-c", _STATUS_SCRIPT),
+            command("sh", "-c", _STATUS_SCRIPT),
             read_announcer_status,
             units=(f"{ANNOUNCE_UNIT}.service", f"{DRY_RUN_UNIT}.service"),
         ),

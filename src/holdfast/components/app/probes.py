@@ -13,7 +13,7 @@ from holdfast.components.app.workers import (
     single_programs,
 )
 from holdfast.model.component import Context
-from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, command
 from holdfast.model.spec import Layer
 
 
@@ -41,7 +41,7 @@ def _http_probe(context: Context, probe_name: str, path: str, reader: Callable[.
     read = partial(reader, host_header=host_header, path=path)
     return Probe(
         probe_name,
-        ("curl", *output_options, *headers, "--globoff", url),
+        command("curl", *output_options, *headers, "--globoff", url),
         read,
         (app_unit(context.layer),),
         LOCAL_REQUEST_TIMEOUT_S,
@@ -52,7 +52,7 @@ def _worker_probes(layer: Layer) -> Iterator[Probe]:
     """Yield the probes of workers and jobs, if there are any."""
     if units := tuple(per_host_workers(layer)):
         argv = ("systemctl", "show", "--property=Id,ActiveState,SubState,NRestarts,ExecMainStatus", *units)
-        yield Probe("workers", argv, read_worker_states, units=units)
+        yield Probe("workers", command(*argv), read_worker_states, units=units)
     if any(single_programs(layer)):
         argv = (guard_program(layer), guard_settings_path(layer), "status")
-        yield Probe("single", argv, read_single_workers, units=(guard_unit_name(layer),))
+        yield Probe("single", command(*argv), read_single_workers, units=(guard_unit_name(layer),))

@@ -7,7 +7,7 @@ from holdfast.components.etcd.build import CLIENT_PORT, TLS, UNIT
 from holdfast.components.etcd.readings import read_broker, read_etcd
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import Probe, Reading, State
+from holdfast.model.probes import Probe, Reading, State, command
 
 # etcdctl and curl use the same names for these options.
 TLS_OPTIONS = ("--cacert", f"{TLS}/ca.crt", "--cert", f"{TLS}/host.crt", "--key", f"{TLS}/host.key")
@@ -29,8 +29,8 @@ def probes(context: Context) -> tuple[Probe, ...]:
         "{}",
         f"{url}/v3/maintenance/status",
     )
-    member_probe = Probe("etcd", argv, read_etcd, units=(UNIT,))
-    broker_probe = Probe("locks", ("systemctl", "is-active", broker.UNIT), read_broker, units=(broker.UNIT,))
+    member_probe = Probe("etcd", command(*argv), read_etcd, units=(UNIT,))
+    broker_probe = Probe("locks", command("systemctl", "is-active", broker.UNIT), read_broker, units=(broker.UNIT,))
     return (member_probe, broker_probe) if broker.client_layers(context.spec) else (member_probe,)
 
 

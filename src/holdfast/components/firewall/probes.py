@@ -9,7 +9,7 @@ from holdfast.components.firewall.readings import (
     read_table,
 )
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe
+from holdfast.model.probes import Probe, command
 
 # Prints the time at which the host reloaded a flushed firewall, if that was within the last day. Then it runs the
 # command in its arguments.
@@ -22,7 +22,10 @@ def probes(context: Context) -> tuple[Probe, ...]:
     list_chain = (NFT, "list", "chain", "inet")
     script = _UNLESS_LOCKED_OUT + _WITH_RELOAD
     table_probe = Probe(
-        "table", ("sh", "-c", script, RELOADED_MARKER, *list_chain, "holdfast", "input"), read_table, units=(UNIT,)
+        "table",
+        command("sh", "-c", script, RELOADED_MARKER, *list_chain, "holdfast", "input"),
+        read_table,
+        units=(UNIT,),
     )
-    outgoing_probe = Probe("outgoing", (*list_chain, OUTGOING_TABLE, "output"), read_outgoing, units=(UNIT,))
+    outgoing_probe = Probe("outgoing", command(*list_chain, OUTGOING_TABLE, "output"), read_outgoing, units=(UNIT,))
     return (table_probe, outgoing_probe) if context.egress.allowed else (table_probe,)

@@ -1,6 +1,6 @@
 """Estimate how long a migration blocks writes. Galera changes a schema on all members at once, while writes wait."""
 
-from holdfast.model.probes import Output, Probe, Reading, State
+from holdfast.model.probes import Output, Probe, Reading, State, command
 
 # The rate at which ALTER TABLE … MODIFY copies a table's file on a small server with two processors.
 COPIED_BYTES_PER_S = 10 * 2**20
@@ -15,7 +15,9 @@ def migration_stall(database: str) -> Probe:
     query = f"""SELECT SUBSTRING_INDEX(NAME, '/', -1), FILE_SIZE FROM information_schema.INNODB_SYS_TABLESPACES
         WHERE SUBSTRING_INDEX(NAME, '/', 1) = '{database}' ORDER BY FILE_SIZE DESC LIMIT {MAX_LISTED_TABLES}"""  # noqa: S608
     return Probe(
-        "largest tables", ("mariadb", "--batch", "--skip-column-names", "--execute", query), read_stall_estimate
+        "largest tables",
+        command("mariadb", "--batch", "--skip-column-names", "--execute", query),
+        read_stall_estimate,
     )
 
 

@@ -22,7 +22,7 @@ from holdfast.components.galera.readings import read_archive, read_member, read_
 from holdfast.components.galera.spec import is_arbitrator
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, Watch, WatchSample
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, Watch, WatchSample, command
 
 SERVING_ROLES = ("writer", "replica")
 READ_ARCHIVE_PROGRESS = (
@@ -38,7 +38,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
         return (
             Probe(
                 "vote",
-                ("dd", f"if={VOTE_FILE}", "iflag=nofollow", "status=none"),
+                command("dd", f"if={VOTE_FILE}", "iflag=nofollow", "status=none"),
                 read_vote,
                 units=(ARBITRATOR_UNIT,),
             ),
@@ -54,13 +54,16 @@ def probes(context: Context) -> tuple[Probe, ...]:
         convert_command=" ".join(tool_argv("convert")),
     )
     units = (UNIT, STATUS_UNIT, *((SITE_UNIT,) if context.spec.sites else ()))
-    member_probe = Probe("member", argv, parser, units, LOCAL_REQUEST_TIMEOUT_S)
+    member_probe = Probe("member", command(*argv), parser, units, LOCAL_REQUEST_TIMEOUT_S)
     if not find_store_terms(context):
         return (member_probe,)
     return (
         member_probe,
         Probe(
-            "archive", ("sh", "-c", READ_ARCHIVE_PROGRESS), read_archive, units=(ARCHIVE_UNIT, BACKUP_UNIT, SEED_UNIT)
+            "archive",
+            command("sh", "-c", READ_ARCHIVE_PROGRESS),
+            read_archive,
+            units=(ARCHIVE_UNIT, BACKUP_UNIT, SEED_UNIT),
         ),
     )
 

@@ -7,17 +7,16 @@ from holdfast.components.gluster.build import MOUNT_UNIT, PROGRAM, SERVER_UNIT
 from holdfast.components.gluster.readings import read_folder
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import Probe, Reading, State
+from holdfast.model.probes import Probe, Reading, State, command
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that reports the reachable bricks and the pending heals."""
     brick_host = context.host.name if context.host.name in context.layer.hosts else ""
     units = (SERVER_UNIT, MOUNT_UNIT) if brick_host else (MOUNT_UNIT,)
+    reader = partial(read_folder, brick_host=brick_host)
     # The timeout allows for the 3 s during which all access to the folder blocks after a server dies.
-    return (
-        Probe("folder", (PROGRAM, "status"), partial(read_folder, brick_host=brick_host), units=units, timeout_s=6.0),
-    )
+    return (Probe("folder", command(PROGRAM, "status"), reader, units, timeout_s=6.0),)
 
 
 def irreplaceable(other_readings: Mapping[Member, Reading]) -> str:

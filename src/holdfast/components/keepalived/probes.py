@@ -6,12 +6,12 @@ from holdfast.components.keepalived.build import PROBE_SCRIPT, UNIT, WATCH_UNIT
 from holdfast.components.keepalived.readings import HOLDER, read_vrrp
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import Probe, Reading
+from holdfast.model.probes import Probe, Reading, command
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
     """Return the probe that checks whether keepalived runs and whether this host has the address."""
-    return (Probe("vrrp", (PROBE_SCRIPT,), read_vrrp, units=(UNIT, WATCH_UNIT)),)
+    return (Probe("vrrp", command(PROBE_SCRIPT), read_vrrp, units=(UNIT, WATCH_UNIT)),)
 
 
 def find_violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:

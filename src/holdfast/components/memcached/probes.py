@@ -3,7 +3,7 @@
 from holdfast.components.memcached.build import PORT, UNIT
 from holdfast.components.memcached.readings import read_stats
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe
+from holdfast.model.probes import Probe, command
 
 # Ignores SIGPIPE, to read the error message of a server that rejects the connection. Arguments: address, port.
 STATS_SCRIPT = r"""
@@ -16,8 +16,5 @@ cat <&3
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that requests the server's counters, as a client would."""
-    return (
-        Probe(
-            "stats", ("bash", "-c", STATS_SCRIPT, "stats", context.host.address, str(PORT)), read_stats, units=(UNIT,)
-        ),
-    )
+    collector = command("bash", "-c", STATS_SCRIPT, "stats", context.host.address, str(PORT))
+    return (Probe("stats", collector, read_stats, units=(UNIT,)),)

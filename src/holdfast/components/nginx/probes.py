@@ -6,7 +6,7 @@ from holdfast.components.nginx.build import LOCAL_NAME, UNIT, served_certificate
 from holdfast.components.nginx.readings import read_status_page
 from holdfast.components.nginx.spec import NginxOptions
 from holdfast.model.component import Context
-from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, command
 
 # curl prints the served certificate: starting openssl would take as long as the whole probe.
 _WRITE_OUT = "Uploads:%header{x-uploads}\nDate:%header{date}\n%{certs}"
@@ -20,4 +20,4 @@ def probes(context: Context) -> tuple[Probe, ...]:
     argv = ("curl", "--silent", "--show-error", "--fail", "--write-out", _WRITE_OUT, *connect_options, url)
     is_user_supplied = isinstance(context.options, NginxOptions) and bool(context.options.certificate)
     read = partial(read_status_page, certificate=served_certificate_path(context), is_user_supplied=is_user_supplied)
-    return (Probe("front", argv, read, (UNIT,), LOCAL_REQUEST_TIMEOUT_S),)
+    return (Probe("front", command(*argv), read, (UNIT,), LOCAL_REQUEST_TIMEOUT_S),)

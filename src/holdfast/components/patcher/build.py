@@ -6,7 +6,8 @@ from typing import Any
 
 from holdfast.model.component import Context, Declaration, Need, Neighbour, Peer
 from holdfast.model.parts import Directory, File, Link, Package, Part, User, escape_marks, running_unit, value_mark
-from holdfast.model.programs import PROBES_FILE, launcher_file, probing_parts, program_parts, shared_modules
+from holdfast.model.probes import PROBES_FILE
+from holdfast.model.programs import launcher_file, probing_parts, program_parts, shared_modules
 from holdfast.model.spec import Host, Layer, Problem, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import DcsTerms

@@ -15,7 +15,7 @@ from holdfast.components.pgbackrest.build import (
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.spec import repositories_served
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe
+from holdfast.model.probes import Probe, command
 from holdfast.model.site_state import STANDBY, TERM_FILE
 from holdfast.model.sql import WalTerms
 from holdfast.model.storage import repositories
@@ -49,7 +49,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     return (
         Probe(
             "backup",
-            ("sh", "-c", script),
+            command("sh", "-c", script),
             reader,
             units=(SERVER_UNIT, UPKEEP_UNIT) if served_repositories else (SERVER_UNIT,),
         ),

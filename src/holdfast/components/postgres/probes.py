@@ -8,7 +8,7 @@ from holdfast.components.postgres.names import AS_POSTGRES, api_url, own_names
 from holdfast.components.postgres.readings import read_postgres
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import Probe, Reading, Watch, WatchSample
+from holdfast.model.probes import Probe, Reading, Watch, WatchSample, command
 from holdfast.model.templates import render
 
 # The watch keeps one session open over the local socket. The session ends when its server stops or, because of
@@ -34,7 +34,14 @@ def probes(context: Context) -> tuple[Probe, ...]:
         rebuild_command=rebuild_command,
         is_only_member=len(context.peers) == 1,
     )
-    return (Probe("postgres", argv, reader, units=(names.unit, *((names.guard_unit,) if context.peers[1:] else ()))),)
+    return (
+        Probe(
+            "postgres",
+            command(*argv),
+            reader,
+            units=(names.unit, *((names.guard_unit,) if context.peers[1:] else ())),
+        ),
+    )
 
 
 def watches(context: Context) -> tuple[Watch, ...]:

@@ -3,7 +3,7 @@
 from holdfast.components.prometheus.rules import DEFAULT_INTERVAL_S
 from holdfast.model.component import Context, Drain, Neighbour
 from holdfast.model.parts import Directory, File, Package, Part, running_unit
-from holdfast.model.programs import LIBRARY, PROBES_FILE, probing_parts
+from holdfast.model.programs import LIBRARY, probing_parts
 from holdfast.model.templates import program_source, render
 
 PROGRAM = f"{LIBRARY}/prometheus-members"
@@ -12,7 +12,7 @@ SERVICE, TIMER = "prometheus-members.service", "prometheus-members.timer"
 
 
 def build_probing_parts(_context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
-    """Return the parts that probe all members of a host: the probes, their reader modules, and a timer."""
+    """Return the parts that probe all members of a host: the probes, their modules, and a timer."""
     return (
         Package("python3"),
         Directory(LIBRARY),
@@ -33,4 +33,4 @@ def drain_host(_context: Context) -> Drain:
 
 
 def _render_unit(name: str) -> str:
-    return render(__package__, f"{name}.j2", program=PROGRAM, probes=PROBES_FILE, textfile=TEXTFILE)
+    return render(__package__, f"{name}.j2", program=PROGRAM, textfile=TEXTFILE)

@@ -14,7 +14,7 @@ from holdfast.components.prometheus.readings import read_http_status, read_refus
 from holdfast.components.prometheus.spec import server_hosts
 from holdfast.model.component import Context
 from holdfast.model.damaged_data import quarantine_probe
-from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, command
 
 CURL = ("curl", "--silent", "--show-error")
 CURL_WITH_CERTIFICATE = (
@@ -34,26 +34,26 @@ def probes(context: Context) -> tuple[Probe, ...]:
     if context.host.name not in server_hosts(context.spec, context.layer):
         # This host has no client certificate for metrics, so the exporter is expected to refuse it.
         argv = (*CURL, "--cacert", "/etc/holdfast/ca.crt", f"{base_url}:{EXPORTER_PORT}/")
-        return (Probe("refusal", argv, read_refusal, (EXPORTER_UNIT,), LOCAL_REQUEST_TIMEOUT_S),)
+        return (Probe("refusal", command(*argv), read_refusal, (EXPORTER_UNIT,), LOCAL_REQUEST_TIMEOUT_S),)
     status_only = ("--output", "/dev/null", "--write-out", "%{http_code}")
     return (
         Probe(
             "exporter",
-            (*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{EXPORTER_PORT}/"),
+            command(*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{EXPORTER_PORT}/"),
             read_http_status,
             (EXPORTER_UNIT,),
             LOCAL_REQUEST_TIMEOUT_S,
         ),
         Probe(
             "server",
-            (*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{SERVER_PORT}/-/ready"),
+            command(*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{SERVER_PORT}/-/ready"),
             read_http_status,
             (SERVER_UNIT,),
             LOCAL_REQUEST_TIMEOUT_S,
         ),
         Probe(
             "alerts",
-            (*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{ALERTMANAGER_PORT}/-/ready"),
+            command(*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{ALERTMANAGER_PORT}/-/ready"),
             read_http_status,
             (ALERTMANAGER_UNIT,),
             LOCAL_REQUEST_TIMEOUT_S,

@@ -7,7 +7,7 @@ from holdfast.components.restic.readings import read_files
 from holdfast.components.restic.spec import layers_with_files, state_storages
 from holdfast.model.backup import STATE_FOLDER
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe
+from holdfast.model.probes import Probe, command
 
 # Prints the state files as one JSON object. $0 is the folder of the cluster's state.
 SCRIPT = """cd /var/lib/restic || exit 1
@@ -28,7 +28,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     return (
         Probe(
             "files",
-            ("sh", "-c", SCRIPT, STATE_FOLDER),
+            command("sh", "-c", SCRIPT, STATE_FOLDER),
             parser,
             units=(MAINTENANCE_UNIT, *((STATE_UNIT,) if storages else ())),
         ),

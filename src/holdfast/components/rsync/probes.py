@@ -4,7 +4,7 @@ from holdfast.components.rsync.build import MIRROR, SERVER
 from holdfast.components.rsync.readings import LOST_FILES_PREFIX, read_mirror
 from holdfast.model.component import Context
 from holdfast.model.folders import mount_point
-from holdfast.model.probes import Probe
+from holdfast.model.probes import Probe, command
 from holdfast.model.site_state import REPORTS_FOLDER
 
 
@@ -16,4 +16,4 @@ def probes(context: Context) -> tuple[Probe, ...]:
         f"find {mount_point(layer)}/.replaced/lost-* -type f "
         f"-printf '{LOST_FILES_PREFIX}%H\\n' -quit 2>/dev/null; true"
     )
-    return (Probe("mirror", ("sh", "-c", script), read_mirror, units=(SERVER, MIRROR)),)
+    return (Probe("mirror", command("sh", "-c", script), read_mirror, units=(SERVER, MIRROR)),)

@@ -5,7 +5,7 @@ from functools import partial
 from holdfast.components.sitekeeper.build import UNIT, replicated_layers
 from holdfast.components.sitekeeper.readings import read_site
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe
+from holdfast.model.probes import Probe, command
 from holdfast.model.site_state import VIEW_FILE
 
 
@@ -23,4 +23,4 @@ def probes(context: Context) -> tuple[Probe, ...]:
     )
     # The service owns the folder, so root must not follow symlinks there.
     script = f"date +%s.%N && dd if={VIEW_FILE} iflag=nofollow status=none"
-    return (Probe("site", ("sh", "-c", script), reader, units=(UNIT,)),)
+    return (Probe("site", command("sh", "-c", script), reader, units=(UNIT,)),)

@@ -3,7 +3,7 @@
 from holdfast.components.staging.names import StagingNames
 from holdfast.components.staging.readings import read_creation_time
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe
+from holdfast.model.probes import Probe, command
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -11,7 +11,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     return (
         Probe(
             "made",
-            ("sh", "-c", '[ ! -e "$0" ] || cat "$0"', StagingNames(context.layer).created_file),
+            command("sh", "-c", '[ ! -e "$0" ] || cat "$0"', StagingNames(context.layer).created_file),
             read_creation_time,
         ),
     )

@@ -3,7 +3,7 @@
 from holdfast.components.syslogng.build import NAME, sender_unit
 from holdfast.components.syslogng.readings import read_statistics
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe
+from holdfast.model.probes import Probe, command
 from holdfast.model.quoting import shell_argv
 from holdfast.model.terms import LogStoreTerms
 
@@ -19,4 +19,8 @@ done
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that reads the statistics of every sender."""
     servers = [binding.host.name for binding in context.bindings_of(LogStoreTerms)]
-    return (Probe("senders", shell_argv(STATISTICS, *servers), read_statistics, tuple(map(sender_unit, servers))),)
+    return (
+        Probe(
+            "senders", command(*shell_argv(STATISTICS, *servers)), read_statistics, tuple(map(sender_unit, servers))
+        ),
+    )

@@ -7,18 +7,18 @@ from holdfast.components.valkey.readings import PRIMARY, read_sentinel, read_sen
 from holdfast.components.valkey.spec import sentinel_hosts
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, State, Watch, WatchSample
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, State, Watch, WatchSample, command
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probes for this host's server and sentinel, if it runs them."""
     host_name, names = context.host.name, names_of(context.layer)
     script = names.script("probe")
-    server = Probe("server", (script, "server"), read_server, (names.server,), LOCAL_REQUEST_TIMEOUT_S)
+    server = Probe("server", command(script, "server"), read_server, (names.server,), LOCAL_REQUEST_TIMEOUT_S)
     keeps_data = host_name in context.layer.hosts
     # The member takes its role from the server, or from the sentinel on a host without data.
     reader = read_sentinel if keeps_data else read_sentinel_only
-    sentinel = Probe("sentinel", (script, "sentinel"), reader, (names.sentinel,), LOCAL_REQUEST_TIMEOUT_S)
+    sentinel = Probe("sentinel", command(script, "sentinel"), reader, (names.sentinel,), LOCAL_REQUEST_TIMEOUT_S)
     return (
         *((server,) if keeps_data else ()),
         *((sentinel,) if host_name in sentinel_hosts(context.spec, context.layer) else ()),

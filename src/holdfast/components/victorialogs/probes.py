@@ -4,7 +4,7 @@ from holdfast.components.victorialogs.build import FOLDER, PARTITIONS, PORT, UNI
 from holdfast.components.victorialogs.readings import read_metrics
 from holdfast.model.component import Context
 from holdfast.model.damaged_data import quarantine_probe
-from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, command
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -12,6 +12,6 @@ def probes(context: Context) -> tuple[Probe, ...]:
     url = f"https://{context.host.name}:{PORT}/metrics"
     argv = ("curl", "--config", f"{FOLDER}/curl", url)
     return (
-        Probe("metrics", argv, read_metrics, (UNIT,), LOCAL_REQUEST_TIMEOUT_S),
+        Probe("metrics", command(*argv), read_metrics, (UNIT,), LOCAL_REQUEST_TIMEOUT_S),
         quarantine_probe(PARTITIONS, UNIT),
     )

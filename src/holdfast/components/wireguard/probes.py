@@ -5,9 +5,9 @@ from functools import partial
 from holdfast.components.wireguard.build import PORT, PROGRAM, UNIT
 from holdfast.components.wireguard.readings import read_tunnel
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe
+from holdfast.model.probes import Probe, command
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
     """Return the probe that inspects the interface itself, not just the unit's state."""
-    return (Probe("tunnel", (PROGRAM, "status"), partial(read_tunnel, port=PORT), units=(UNIT,)),)
+    return (Probe("tunnel", command(PROGRAM, "status"), partial(read_tunnel, port=PORT), units=(UNIT,)),)

@@ -13,8 +13,6 @@ READ_ONLY_NICE = 5
 RETRY_FACTOR = 3
 # Our own exit code for a timeout, and curl's.
 TIMED_OUT = (commands.TIMED_OUT, 28)
-# By default systemctl gives up after 25 s, however slow the server is, and exits as if the answer were negative.
-NO_BUS_TIMEOUT = {"SYSTEMD_BUS_TIMEOUT": "1d"}
 
 
 class NoAnswerError(Exception):
@@ -22,36 +20,23 @@ class NoAnswerError(Exception):
 
 
 def lower_own_priority() -> None:
-    """Lower the priority of this process and of its future children."""
-    with suppress(OSError):
-        # Fails if this process already leads its own session, as it does under SSH.
-        os.setsid()
-    lower_priority(os.getpid())
-
-
-def lower_priority(pid: int) -> None:
-    """Lower the priority of a process and its future children below that of the server's real workload.
+    """Lower the priority of this process and its future children below that of the server's real workload.
 
     Where the kernel uses autogroups (sched(7)), it divides CPU time between sessions before it considers niceness.
     """
-    # A short command may have ended already.
     with suppress(OSError):
-        os.setpriority(os.PRIO_PROCESS, pid, max(READ_ONLY_NICE, os.getpriority(os.PRIO_PROCESS, pid)))
-        if os.getsid(pid) == pid:
-            Path(f"/proc/{pid}/autogroup").write_text(str(READ_ONLY_NICE))
+        # Fails if this process already leads its own session, as it does under SSH.
+        os.setsid()
+    with suppress(OSError):
+        os.setpriority(os.PRIO_PROCESS, 0, max(READ_ONLY_NICE, os.getpriority(os.PRIO_PROCESS, 0)))
+        if os.getsid(0) == os.getpid():
+            Path("/proc/self/autogroup").write_text(str(READ_ONLY_NICE))
 
 
-def run(argv: Argv, timeout_s: commands.Limit = 60.0, low_priority: bool = False) -> Result:
-    """Run a command; see `commands.run`. Output has Unix line endings, and failures quote the start of ``argv``.
-
-    With ``low_priority`` the command runs at low priority, and its timeout is not extended on a slow server, because
-    a drill polls at fixed intervals.
-    """
-    env = os.environ | NO_BUS_TIMEOUT
-    if low_priority:
-        result = commands.run(argv, timeout_s, on_start=lower_priority, env=env, start_new_session=True)
-    else:
-        result = commands.run(argv, timeout_s, scale_timeout=True, env=env, process_group=0)
+def run(argv: Argv, timeout_s: commands.Limit = 60.0) -> Result:
+    """Run a command; see `commands.run`. Output has Unix line endings, and failures quote the start of ``argv``."""
+    env = os.environ | commands.NO_BUS_TIMEOUT
+    result = commands.run(argv, timeout_s, scale_timeout=True, env=env, process_group=0)
     return result.as_text()._replace(program=" ".join(map(str, argv[:4])))
 
 

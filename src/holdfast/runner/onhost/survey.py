@@ -5,20 +5,23 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host.files import UnsafePathError
+from holdfast.host.probe_runner import ForkedCall
 from holdfast.runner.onhost import manifests, observe, units
 from holdfast.runner.onhost.processes import NoAnswerError
 from holdfast.runner.onhost.protocol import Data
 
 
 def answer(request: Data) -> Data:
-    """Return probe outputs by key, the units that are outdated or unexpectedly stopped, and the archives' states.
+    """Return probe answers by key, the units that are outdated or unexpectedly stopped, and the archives' states.
 
-    If systemd does not answer, ``units_error`` gives the reason. The probe outputs are still valid then.
+    If systemd does not answer, ``units_error`` gives the reason. The probe answers are still valid then.
     """
+    # Fork before any thread exists.
+    probing = ForkedCall(lambda: observe.answer(request))
     with ThreadPoolExecutor(max_workers=2) as pool:
         unit_states = pool.submit(units.check_units, request["packages"])
         archives = pool.submit(read_archive_states, request["archives"])
-        result = {"probes": observe.answer(request), "archives": archives.result()}
+        result = {"probes": probing.wait_for_result(), "archives": archives.result()}
     try:
         return result | unit_states.result()
     except NoAnswerError as error:

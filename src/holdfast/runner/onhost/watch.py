@@ -8,16 +8,17 @@ import os
 import select
 import subprocess
 import sys
-import threading
 import time
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
 from holdfast.host.commands import DEVNULL, PIPE, spawn
+from holdfast.host.errors import HostError
+from holdfast.host.probe_runner import ForkedCall, run_probes
 from holdfast.host.waiting import FOREVER
-from holdfast.runner.onhost import observe
 from holdfast.runner.onhost.neighbours import ArpProber, is_local_address
+from holdfast.runner.onhost.processes import lower_own_priority
 from holdfast.runner.onhost.protocol import Data, emit_event
 
 # The delay before a command that exited is restarted. Polling a server that is down must be cheap, especially while
@@ -26,7 +27,6 @@ RETRY_S = 0.5
 # Watching ends after this long without input. The operator's side asks for the time far more often.
 IDLE_TIMEOUT_S = 30.0
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-_OUTPUT_LOCK = threading.Lock()
 
 
 class CommandPoller:
@@ -94,7 +94,7 @@ class WatchSession:
 
     def __init__(self, request: Data) -> None:
         self._request = request
-        self._probe_thread: threading.Thread | None = None
+        self._probing: ForkedCall | None = None
         self._period_s = float(request["period_s"])
         self._pollers = [
             CommandPoller(watch["key"], watch["argv"], watch["question"]) for watch in request["watches"]
@@ -108,7 +108,7 @@ class WatchSession:
     def run(self) -> None:
         """Watch until standard input is closed or has been idle for `IDLE_TIMEOUT_S`."""
         mac = self._arp_prober.mac if self._arp_prober else ""
-        emit_locked(event="hello", boot=BOOT_ID.read_text().strip(), mac=mac, **self._clock())
+        emit_event(event="hello", boot=BOOT_ID.read_text().strip(), mac=mac, **self._clock())
         # Count rounds, not seconds: time during which the machine was frozen is not idle time.
         while self._silent_rounds * self._period_s < IDLE_TIMEOUT_S:
             self._silent_rounds += 1
@@ -134,6 +134,8 @@ class WatchSession:
             fds = [poller.fd for poller in self._pollers if poller.fd is not None]
             if self._arp_prober and self._arp_prober.fd is not None:
                 fds.append(self._arp_prober.fd)
+            if probing := self._probing:
+                fds.append(probing.fileno())
             ready = select.select([sys.stdin.fileno(), *fds], [], [], remaining_s)[0]
             now_s = time.monotonic()
             if sys.stdin.fileno() in ready and not self._read_operator_input():
@@ -143,6 +145,10 @@ class WatchSession:
                     self._answers.append(reply)
             if self._arp_prober and self._arp_prober.fd in ready:
                 self._arp_prober.read_reply(now_s)
+            if probing and probing.fileno() in ready and probing.receive():
+                self._probing = None
+                with suppress(HostError):
+                    emit_event(**probing.wait_for_result())
         return True
 
     def _read_operator_input(self) -> bool:
@@ -154,15 +160,15 @@ class WatchSession:
             if verb == "probe":
                 self._probe(number)
             else:
-                emit_locked(event="clock", n=number, **self._clock())
+                emit_event(event="clock", n=number, **self._clock())
         self._silent_rounds = 0
         return bool(data)
 
     def _probe(self, number: str) -> None:
-        """Run the probes in a background thread, unless the previous run is still in progress."""
-        if self._probe_thread is None or not self._probe_thread.is_alive():
-            self._probe_thread = threading.Thread(target=_run_probes, args=(self._request, number), daemon=True)
-            self._probe_thread.start()
+        """Run the probes in a child process, unless the previous run is still in progress."""
+        # A fault may have exhausted the machine's memory or processes. That round then has no answer.
+        with suppress(OSError):
+            self._probing = self._probing or ForkedCall(lambda: _run_probes(self._request, number))
 
     def _clock(self) -> Data:
         return {"mono_s": time.monotonic(), "wall_s": time.time()}
@@ -171,7 +177,7 @@ class WatchSession:
         answers, self._answers = self._answers, []
         arp = self._arp_prober.result(time.monotonic()) if self._arp_prober else None
         address_check = self._check_floating_address() if self._address and not arp else None
-        emit_locked(event="seen", mono_s=time.monotonic(), answers=answers, arp=arp, holds=address_check)
+        emit_event(event="seen", mono_s=time.monotonic(), answers=answers, arp=arp, holds=address_check)
 
     def _check_floating_address(self) -> list[Any]:
         """Return the start and end time of the check, and whether this machine had the floating address."""
@@ -189,12 +195,7 @@ def answer(request: Data) -> Data:
     return {}
 
 
-def _run_probes(request: Data, number: str) -> None:
-    with suppress(BrokenPipeError):
-        emit_locked(event="probed", n=number, outputs=observe.answer(request, low_priority=True))
-
-
-def emit_locked(**event: Any) -> None:
-    """Send one event under a lock, because the probes run in a separate thread."""
-    with _OUTPUT_LOCK:
-        emit_event(**event)
+def _run_probes(request: Data, number: str) -> Data:
+    """Return the event with the probes' answers. No timeout is extended, because a drill polls at fixed intervals."""
+    lower_own_priority()
+    return {"event": "probed", "n": number, "outputs": run_probes(request["probes"], scale_timeout=False)}

@@ -13,7 +13,7 @@ from holdfast.host import peers, records
 from holdfast.host.activity import measure_disk_bytes
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import HostError
-from holdfast.host.probing import collect_readings
+from holdfast.host.health import collect_readings
 from holdfast.model.probes import Reading, State
 from holdfast.model.progress import Progress as DataProgress
 from holdfast.model.stored_keys import stored_keys
@@ -50,10 +50,14 @@ class PatchStatus(NamedTuple):
 
 def query_health(settings: PatcherSettings) -> ClusterHealth:
     """Query the health of all hosts."""
-    answers, errors = peers.query_peers(
-        settings.addresses, lambda host: query_host(PatchStatus, settings, host, "health")
-    )
-    other_statuses = {host: answer for host, answer in answers.items() if host != settings.host}
+    ask = partial(query_host, PatchStatus, settings, question="health")
+    other_statuses, errors = peers.query_peers((host for host in settings.addresses if host != settings.host), ask)
+    answers = dict(other_statuses)
+    # Probes fork, so this host is examined after the threads of the other queries have ended.
+    try:
+        answers[settings.host] = ask(settings.host)
+    except HostError as error:
+        errors[settings.host] = str(error)
     return ClusterHealth(
         host=settings.host,
         members=[replace(member, host=host) for host, answer in answers.items() for member in answer.members],

@@ -1,7 +1,7 @@
 #!/usr/bin/python3 -Es
-"""prometheus-members PROBES TEXTFILE: probe all members of this host, as `holdfast status` does.
+"""prometheus-members TEXTFILE: probe all members of this host, as `holdfast status` does.
 
-PROBES lists the probes and their readers. TEXTFILE receives the metrics for the node exporter.
+TEXTFILE receives the metrics for the node exporter.
 """
 
 import json
@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.host.probing import collect_readings
-from holdfast.model.probes import SEVERITY, Reading, State
+from holdfast.host.health import collect_readings
+from holdfast.model.probes import PROBES_FILE, SEVERITY, Reading, State
 
 # The value of the state metric for a member whose reading is not available.
 UNAVAILABLE = -1
@@ -75,4 +75,5 @@ def main(probes_path: str, textfile_path: str) -> None:
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    # Until systemd has reloaded it, the unit of version 1.0 passes another argument first.
+    main(PROBES_FILE, sys.argv[-1])

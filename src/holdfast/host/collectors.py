@@ -1,0 +1,169 @@
+"""The collectors that most probes use, and the helpers of the others.
+
+Nothing here has a timeout, because `host/probe_runner.py` limits the probe as a whole.
+"""
+
+import glob
+import http.client
+import json
+import os
+import re
+import socket
+import ssl
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from string import punctuation
+from types import MappingProxyType
+from typing import Any, Unpack
+from urllib.parse import quote, urlsplit
+
+from holdfast.host import commands, files
+from holdfast.host.errors import HostError
+from holdfast.host.waiting import FOREVER
+
+Data = dict[str, Any]
+_EMPTY: Mapping[str, Any] = MappingProxyType({})
+# A time in DER, as UTCTime or as GeneralizedTime. The first two in a certificate are its period of validity.
+_DER_TIME = re.compile(rb"(?:\x17\x0d|\x18\x0f(\d\d))(\d{6})(\d{6})Z")
+
+
+def run_command(argv: Sequence[str], **options: Unpack[commands.Options]) -> Data:
+    """Run a command, and return its ``exit_code``, ``stdout`` and ``stderr``."""
+    result = commands.run(argv, FOREVER, **options).as_text()
+    return {"exit_code": result.exit_code, "stdout": result.stdout, "stderr": result.stderr}
+
+
+def read_stdout(*argv: str) -> str:
+    """Return the stripped output of a command, whether or not it succeeds."""
+    return commands.run(argv, FOREVER).stdout.strip()
+
+
+def read_unit_states(*units: str) -> list[str]:
+    """Return the state of each unit, such as "active". Raises ValueError if systemd does not answer."""
+    states = read_stdout("systemctl", "is-active", *units).split()
+    if len(states) != len(units):
+        raise ValueError("systemd does not answer")
+    return states
+
+
+def read_text(path: str) -> str | None:
+    """Return the stripped text of a file; None if it is missing. Raises OSError for a link that a service made."""
+    try:
+        with files.open_for_reading(Path(path)) as file:
+            return file.read().decode(errors="replace").strip()
+    except FileNotFoundError:
+        return None
+
+
+def read_json(path: str) -> Any:
+    """Return the data in a state file; an empty dict if the file is missing or empty."""
+    return json.loads(read_text(path) or "{}")
+
+
+def read_mtimes(pattern: str) -> dict[str, int]:
+    """Return the Unix time of the last change of each path that matches a glob pattern."""
+    mtimes = {}
+    for path in sorted(glob.glob(pattern, include_hidden=True)):  # noqa: PTH207
+        with suppress(FileNotFoundError):
+            mtimes[path] = int(os.lstat(path).st_mtime)
+    return mtimes
+
+
+def read_host_state(
+    units: Sequence[str] = (),
+    texts: Mapping[str, str] = _EMPTY,
+    documents: Mapping[str, str] = _EMPTY,
+    listings: Mapping[str, str] = _EMPTY,
+    outputs: Mapping[str, Sequence[str]] = _EMPTY,
+) -> Data:
+    """Return the Unix time as ``now``, the states of ``units`` under that key, and a value for each other key.
+
+    ``texts`` and ``documents`` map keys to paths for `read_text` and `read_json`, ``listings`` to patterns for
+    `read_mtimes`, and ``outputs`` to arguments for `run_command`.
+    """
+    answer: Data = {"units": read_unit_states(*units)} if units else {}
+    answer |= {key: read_text(path) for key, path in texts.items()}
+    answer |= {key: read_json(path) for key, path in documents.items()}
+    answer |= {key: read_mtimes(pattern) for key, pattern in listings.items()}
+    answer |= {key: run_command(argv) for key, argv in outputs.items()}
+    return answer | {"now": time.time()}
+
+
+def parse_validity(certificate_der: bytes) -> list[str]:
+    """Return the start and the end of a certificate's validity in ISO 8601. Raises HostError.
+
+    The ssl module decodes only certificates that it has verified, and openssl takes 20 ms for each one.
+    """
+    times = _DER_TIME.findall(certificate_der)[:2]
+    if len(times) < 2:
+        raise HostError("the certificate is malformed")
+    return [(b"%s%sT%sZ" % (century or b"20", day, clock)).decode() for century, day, clock in times]
+
+
+def request_http(
+    url: str,
+    headers: Mapping[str, str] = _EMPTY,
+    body: str = "",
+    address: str = "",
+    ca_file: str | None = "",
+    identity: str = "",
+) -> Data:
+    """Send a GET request, or a POST request if there is a ``body``. Raises OSError, HostError.
+
+    - ``address``: the address or Unix socket to connect to, instead of the URL's host.
+    - ``ca_file``: the CA that must have signed an HTTPS server's certificate. With None, any certificate will do.
+    - ``identity``: the path of a client certificate and its key, without ``.crt`` and ``.key``.
+
+    Returns ``status``, ``headers`` (in lower case) and ``body``; for HTTPS also the certificate's ``validity``.
+    """
+    parts = urlsplit(url)
+    target = quote(f"{parts.path}?{parts.query}" if parts.query else parts.path, safe=punctuation)
+    fields = {"Host": parts.netloc, "User-Agent": "holdfast", "Accept": "*/*", **headers}
+    if body:
+        fields["Content-Length"] = str(len(body.encode()))
+    header_lines = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
+    request = f"{'POST' if body else 'GET'} {target} HTTP/1.1\r\n{header_lines}\r\n{body}".encode()
+    is_unix_socket, port = address.startswith("/"), parts.port or (80 if parts.scheme == "http" else 443)
+    with socket.socket(socket.AF_UNIX if is_unix_socket else socket.AF_INET) as connection:
+        try:
+            connection.connect(address if is_unix_socket else (address or parts.hostname, port))
+        except (ConnectionRefusedError, FileNotFoundError):
+            raise HostError(f"nothing listens on {address if is_unix_socket else f'port {port}'}") from None
+        if parts.scheme == "http":
+            return _exchange(connection, request)
+        context = _make_tls_context(ca_file, identity)
+        with context.wrap_socket(connection, server_hostname=parts.hostname) as tls_socket:
+            validity = parse_validity(tls_socket.getpeercert(binary_form=True) or b"")
+            return _exchange(tls_socket, request) | {"validity": validity}
+
+
+def _make_tls_context(ca_file: str | None, identity: str) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if ca_file is None:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    else:
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        context.load_verify_locations(ca_file)
+    if identity:
+        context.load_cert_chain(f"{identity}.crt", f"{identity}.key")
+    return context
+
+
+def _exchange(connection: socket.socket, request: bytes) -> Data:
+    # A server that rejects the client may have closed the connection already. Its reason is still there to read.
+    with suppress(OSError):
+        connection.sendall(request)
+    with http.client.HTTPResponse(connection) as response:
+        try:
+            response.begin()
+            # http.client would take an interim response, such as 103 Early Hints, for the final one.
+            while response.status < http.client.OK:
+                response.headers = None  # type: ignore[assignment]
+                response.begin()
+            body = response.read().decode(errors="replace")
+        except http.client.HTTPException as error:
+            raise HostError(f"no valid response: {error}") from None
+        headers = {name.lower(): value for name, value in response.getheaders()}
+        return {"status": response.status, "headers": headers, "body": body}
