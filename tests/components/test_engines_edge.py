@@ -14,7 +14,7 @@ from holdfast.components.keepalived.probes import find_violations as address_vio
 from holdfast.design.design import Design, find_engine_problems, make_design
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, File, Secret, User
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Output, Reading, State
 from holdfast.model.spec import Spec
 from tests.support.cluster_files import build_design, build_spec
 
@@ -43,11 +43,10 @@ def edge(options: str = "", hosts: str = "a, b, c") -> str:
 # base
 
 
-def host_answer(**changes: str) -> Output:
+def host_answer(**changes: str) -> Answer:
     tracking = "C0A80001,10.0.0.1,3,1700000000.0,0.000012000,0.0,0.0,1.0,0.0,0.1,0.01,0.001,64.0,Normal"
     facts = {"system": "running", "failed": "", "disk": "/:41:12:9000MB /var/lib:50:5:9000MB ", "container": "none"}
-    facts |= {"tracking": tracking} | changes
-    return Output(0, "".join(f"{key}={text}\n" for key, text in facts.items()))
+    return facts | {"tracking": tracking} | changes
 
 
 @pytest.mark.parametrize(

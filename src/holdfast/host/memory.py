@@ -1,4 +1,4 @@
-"""Determine this host's memory, and each layer's share of it. It is also a program: ``memory [LAYER]``."""
+"""Determine this host's memory, and each layer's share of it. It is also a program: ``memory LAYER``."""
 
 import re
 import sys
@@ -40,14 +40,9 @@ def share_mb(layer: str) -> int:
     return shares_mb().get(layer, FALLBACK_MB)
 
 
-def main(layer: str = "") -> None:
-    """Print the share of ``layer`` in MiB. Without a layer, print all shares as ``name=value`` lines for a probe."""
-    if layer:
-        print(share_mb(layer))
-        return
-    print(f"memory={total_mb()} MB")
-    for name, size_mb in shares_mb().items():
-        print(f"memory for {name}={size_mb} MB")
+def main(layer: str) -> None:
+    """Print the share of ``layer`` in MiB."""
+    print(share_mb(layer))
 
 
 if __name__ == "__main__":

@@ -190,7 +190,7 @@ def test_status_says_what_is_open_and_that_old_lists_tell_nothing() -> None:
 
 def test_only_the_units_that_had_failed_before_are_excused() -> None:
     def host(failed: str, disk: str = "") -> ClusterHealth:
-        found = read_host(Output(0, f"container=lxc\nfailed={failed}\ndisk={disk}"))
+        found = read_host({"system": "degraded", "container": "lxc", "failed": failed, "disk": disk})
         return ClusterHealth(
             "a",
             [

@@ -21,7 +21,7 @@ from holdfast.components.base.service.reserve import (
     reserve_size_mib,
 )
 from holdfast.host.mounts import mount_points
-from holdfast.model.probes import Output, State
+from holdfast.model.probes import Answer, State
 from holdfast.runner.onhost import act
 from holdfast.runner.onhost.entry import main
 from holdfast.runner.onhost.reserve import release_reserve_if_full
@@ -81,8 +81,8 @@ def test_other_disks_are_not_looked_at() -> None:
     assert mounted_below(Path("/var/lib/postgresql"), MOUNTS) == []
 
 
-def host(disk: str, failed: str = "") -> Output:
-    return Output(0, f"system=running\nfailed={failed}\ndisk={disk}\ncontainer=systemd-nspawn\n")
+def host(disk: str, failed: str = "") -> Answer:
+    return {"system": "running", "failed": failed, "disk": disk, "container": "systemd-nspawn"}
 
 
 def test_a_disk_warns_before_it_is_full_with_the_room_that_is_left() -> None:

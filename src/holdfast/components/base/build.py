@@ -4,7 +4,7 @@ import json
 
 from holdfast.model import damaged_data
 from holdfast.model.component import Context
-from holdfast.model.memory_budget import CLAIMS_FILE, PROGRAM
+from holdfast.model.memory_budget import CLAIMS_FILE
 from holdfast.model.memory_claims import memory_claims
 from holdfast.model.parts import (
     LAB_KEY,
@@ -24,7 +24,6 @@ from holdfast.model.spec import Host
 from holdfast.model.ssh import Ssh
 from holdfast.model.templates import program_source, render
 
-PROBE = "/usr/local/lib/holdfast/base-probe"
 RESERVE = "/usr/local/lib/holdfast/base-reserve"
 OPERATORS, KEYS = "/usr/local/lib/holdfast/base-operators", "/etc/holdfast/operators"
 CHRONYD = "/usr/local/lib/holdfast/base-chronyd"
@@ -50,7 +49,6 @@ def build(context: Context) -> tuple[Part, ...]:
         # Restart sshd, because a socket-activated one may not survive a reload. A restart ends no session.
         File(SSHD_CONFIG, render(__package__, "sshd.conf.j2"), unit="ssh.service", effect=Effect.RESTART),
         *_operator_key_parts(context.spec.ssh),
-        File(PROBE, render(__package__, "probe.sh.j2", memory=PROGRAM, claims=CLAIMS_FILE), mode=0o755),
         File(RESERVE, program_source(__package__, "reserve"), mode=0o755),
         File(damaged_data.PROGRAM, program_source(__package__, "put_aside"), mode=0o755),
         Step("reserve of the disk", (RESERVE, "settle"), (RESERVE, "check")),

@@ -1,6 +1,6 @@
-"""Interpret the output of the host's probe."""
+"""Interpret the answer of the host's probe."""
 
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from holdfast.model.warnings import KEYS_ONLY_REMEDY, PASSWORD_LOGIN, Code, by_code
 
@@ -15,14 +15,11 @@ PASSWORD_LOGIN_WARNING = f"{PASSWORD_LOGIN}: {KEYS_ONLY_REMEDY}"
 _CONTAINER_CLOCK = "the clock is managed by this container's host"
 
 
-def read_host(output: Output) -> Reading:
-    """Read ``key=value`` lines of the probe script."""
-    if output.exit_code:
-        return Reading(
-            State.UNKNOWN, reason=f"the host could not be examined: {output.stderr.strip() or 'no answer'}"
-        )
-    facts = dict(line.split("=", 1) for line in output.stdout.splitlines() if "=" in line)
-    if facts.get("system") in ("initializing", "starting"):
+def read_host(facts: Answer) -> Reading:
+    """Read the facts that `service/probe.py` collects."""
+    if "error" in facts:
+        return Reading(State.UNKNOWN, reason=f"the host could not be examined: {facts['error']}")
+    if facts["system"] in ("initializing", "starting"):
         return Reading(State.STARTING, reason="the host is still starting its units", facts=facts)
     nearly_full_disks = filter(_is_nearly_full, _parse_disks(facts))
     disk_warnings = [(Code.DISK_NEARLY_FULL, _describe_disk(disk)) for disk in nearly_full_disks]
@@ -46,12 +43,12 @@ def read_host(output: Output) -> Reading:
     )
 
 
-def _describe_failed_units(facts: dict[str, str]) -> str:
+def _describe_failed_units(facts: Answer) -> str:
     failed_units = facts.get("failed", "").split()
     return f"failed units: {', '.join(failed_units)}" if failed_units else ""
 
 
-def _parse_disks(facts: dict[str, str]) -> list[tuple[str, int, int, int]]:
+def _parse_disks(facts: Answer) -> list[tuple[str, int, int, int]]:
     """Return mount point, used space (%), used inodes (%) and the space left (MB) of each disk with data."""
     entries = {tuple(entry.split(":")) for entry in facts.get("disk", "").split()}
     return [
@@ -84,11 +81,11 @@ def _describe_disk(disk: tuple[str, int, int, int]) -> str:
     return f"the disk of {mount} is {level}: {left_mb} MB left ({usage})"
 
 
-def _in_container(facts: dict[str, str]) -> bool:
-    return facts.get("container", "none") != "none"
+def _in_container(facts: Answer) -> bool:
+    return bool(facts.get("container", "none") != "none")
 
 
-def _describe_clock_problem(facts: dict[str, str]) -> str:
+def _describe_clock_problem(facts: Answer) -> str:
     if _in_container(facts):
         return ""
     # The fields of `chronyc -c tracking`: the fifth is the offset in seconds, the last the leap status.
