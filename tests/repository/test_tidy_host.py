@@ -22,7 +22,6 @@ RENAMES_ITSELF = {
 }
 # Shell that moves files and need not flush them.
 MOVES_UNFLUSHED = {
-    "components/pki/templates/probe.sh.j2": "an answer that is kept on tmpfs",
     "components/pgbackrest/faults.py": "a drill's own damage",
 }
 

@@ -10,7 +10,7 @@ AUTHORITY = "/etc/holdfast/ca.crt"
 # The CAs of all certificates that the host renews.
 AUTHORITIES = "/etc/holdfast/authorities.crt"
 CERTIFICATES = "/var/lib/holdfast/certificates"
-PROBE, RENEW = f"{LIBRARY}/pki-probe", f"{LIBRARY}/pki-renew"
+RENEW = f"{LIBRARY}/pki-renew"
 SERVICE, TIMER = "holdfast-certificates.service", "holdfast-certificates.timer"
 
 
@@ -20,20 +20,12 @@ def build(context: Context) -> tuple[Part, ...]:
         host_certificate(context.host),
         *(host_certificate(context.host, purpose) for purpose in context.identities),
     )
-    # The probe does not check the copies that other components hold. An apply renews those later, after a health gate
-    # that waits for this probe, so an expired copy would block its own renewal.
-    probed_files = (*(f"{CERTIFICATES}/{entry.name}.pem" for entry in host_certificates), AUTHORITY)
     return (
         Package("openssl"),
         Package("python3"),
         *host_certificates,
         File(AUTHORITY, value_mark("pki/ca.crt")),
         File(AUTHORITIES, "".join(value_mark(f"{entry.authority}.crt") for entry in host_certificates)),
-        File(
-            PROBE,
-            render(__package__, "probe.sh.j2", files=probed_files, failure=f"{CERTIFICATES}/failure"),
-            mode=0o755,
-        ),
         File(RENEW, program_source(__package__, "renew"), mode=0o755),
         File(f"/etc/systemd/system/{SERVICE}", render(__package__, "renew.service.j2", program=RENEW)),
         *running_unit(TIMER, render(__package__, "renew.timer.j2", service=SERVICE)),

@@ -2,13 +2,21 @@
 
 from functools import partial
 
-from holdfast.components.pki.build import AUTHORITY, CERTIFICATES, PROBE, SERVICE
+from holdfast.components.pki.build import AUTHORITY, CERTIFICATES, SERVICE, host_certificate
 from holdfast.components.pki.readings import read_certificates
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe, command
+from holdfast.model.probes import Probe, own_collector
 
 
-def probes(_context: Context) -> tuple[Probe, ...]:
+def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe for the expiry of the host's certificates and of the CA."""
+    # The probe does not check the copies that other components hold. An apply renews those later, after a health gate
+    # that waits for this probe, so an expired copy would block its own renewal.
+    own_file, *purpose_files = (
+        f"{CERTIFICATES}/{host_certificate(context.host, purpose).name}.pem" for purpose in ("", *context.identities)
+    )
+    collector = own_collector(
+        __package__, required=(own_file, AUTHORITY), optional=purpose_files, failure_file=f"{CERTIFICATES}/failure"
+    )
     reader = partial(read_certificates, authority=AUTHORITY, folder=CERTIFICATES, unit=SERVICE)
-    return (Probe("certificates", command(PROBE), reader, units=(SERVICE,)),)
+    return (Probe("certificates", collector, reader, units=(SERVICE,)),)

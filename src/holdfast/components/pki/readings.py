@@ -1,27 +1,23 @@
-"""Interpret the output of the certificate probe."""
+"""Interpret the answer of the certificate probe."""
 
-from datetime import datetime
+from datetime import UTC, datetime
 
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.thresholds import CERTIFICATE_WARN_DAYS
 
 # The CA is valid for ten years. Only an apply can renew it, and does so when two years are left.
 WARN_AUTHORITY_DAYS = 365
 
 
-def read_certificates(output: Output, authority: str, folder: str, unit: str) -> Reading:
-    """Parse the probe's lines: ``now=TIME``, ``FILE=EXPIRY``, and ``failure=`` with the last renewal's error.
+def read_certificates(answer: Answer, authority: str, folder: str, unit: str) -> Reading:
+    """Judge the certificate that is closest to its warning limit.
 
     ``authority`` is the CA's file, ``folder`` holds the host's certificates, and ``unit`` renews them.
     """
-    expiry_times = dict(line.split("=", 1) for line in output.stdout.splitlines() if "=" in line)
-    failure, now = expiry_times.pop("failure", ""), expiry_times.pop("now", "")
-    if output.exit_code or not expiry_times:
-        return Reading(State.DOWN, reason=f"no certificate can be read: {output.stderr.strip() or 'no answer'}")
-    days_left = {
-        path: (datetime.fromisoformat(expires_at) - datetime.fromisoformat(now)).days
-        for path, expires_at in expiry_times.items()
-    }
+    if "error" in answer:
+        return Reading(State.DOWN, reason=f"no certificate can be read: {answer['error']}")
+    failure, now = answer["failure"], datetime.fromtimestamp(answer["now"], UTC)
+    days_left = {path: (datetime.fromisoformat(end) - now).days for path, end in answer["expiry_times"].items()}
     limits = {path: WARN_AUTHORITY_DAYS if path == authority else CERTIFICATE_WARN_DAYS for path in days_left}
     path = min(days_left, key=lambda candidate: days_left[candidate] - limits[candidate])
     name = path.removeprefix(f"{folder}/").removesuffix(".pem")

@@ -1,0 +1,22 @@
+"""Collect the expiry dates of a host's certificates."""
+
+import base64
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+from holdfast.host.certificates import read_pem_blocks
+from holdfast.host.collectors import Data, parse_validity, read_text
+
+
+def collect(required: Sequence[str], optional: Sequence[str], failure_file: str) -> Data:
+    """Return the time, the expiry of each certificate file, and the last renewal's error. Raises HostError.
+
+    An ``optional`` certificate is skipped until it has been issued, because the apply that does so waits for health.
+    """
+    issued = (path for path in optional if Path(path).with_suffix(".issuer.pem").exists())
+    expiry_times: dict[str, str] = {}
+    for path in (*required, *issued):
+        first_block = read_pem_blocks(Path(path), private_keys=False).partition("-----END")[0]
+        _, expiry_times[path] = parse_validity(base64.b64decode(first_block.partition("\n")[2]))
+    return {"now": time.time(), "expiry_times": expiry_times, "failure": read_text(failure_file)}
