@@ -1,11 +1,15 @@
 """The components' own collectors, against real files and sockets, with the modules that a request carries."""
 
+import json
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
+from holdfast.host import files
 from holdfast.model.probes import Reading, State, reading_of
 from tests.support.layouts import probes
-from tests.support.probing import collect, make_certificate
+from tests.support.probing import collect, http_response, make_certificate, serve
 
 
 def examine(component: str, name: str, **options: object) -> Reading:
@@ -24,3 +28,37 @@ def test_a_certificate_counts_once_it_has_been_issued(tmp_path: Path) -> None:
     assert examine("pki", "certificates", **options).state is State.DOWN
     (tmp_path / "dcs.pem").write_text("garbage")
     assert examine("pki", "certificates", **options).state is State.DOWN
+
+
+def examine_postgres(folder: Path, rows: str = "", **status: object) -> tuple[Reading, list[str]]:
+    """Return the reading of a leader whose files are in ``folder``, and the requests that its Patroni got."""
+    (folder / "api").mkdir(exist_ok=True)
+    make_certificate(folder / "api/host")
+    (folder / "ca.crt").write_text((folder / "api/host.crt").read_text())
+    paths = {key: str(folder / key) for key in probes("postgres")["postgres"].collect.options["paths"]}
+    pages = (json.dumps({"state": "running", "role": "primary", **status}), '{"members": []}')
+    with serve(*map(http_response, pages), identity=folder / "api/host") as (port, requests):
+        options = {"url": f"https://127.0.0.1:{port}", "paths": paths | {"tls": str(folder)}}
+        return examine("postgres", "postgres", psql_argv=["cat"], query=rows, **options), requests
+
+
+@pytest.mark.parametrize("lost", ["", "failsafe_mode_is_active", "cluster_unlocked"])
+def test_the_probe_of_postgres_does_not_wait_for_a_dcs_that_is_lost(tmp_path: Path, lost: str) -> None:
+    reading, requests = examine_postgres(tmp_path, "", **{lost: True})
+    assert [request.split()[1] for request in requests] == ["/patroni"] + ([] if lost else ["/cluster"])
+    assert (reading.state, reading.role, reading.warnings) == (State.DEGRADED if lost else State.OK, "leader", {})
+
+
+def test_the_probe_of_postgres_reads_rows_and_state_files(tmp_path: Path) -> None:
+    for name in ("data/base/5/16384_init", "data.damaged/old", "corrupt_marker"):
+        files.replace(tmp_path / name, "")
+    files.replace(tmp_path / "maintenance/extensions", '{"unavailable": ["vector"]}')
+    (tmp_path / "skipped_patches").mkdir()
+    reading, _ = examine_postgres(tmp_path, '{"shares": {"ids": 0.5}}\n{"edited": ["ttl"]}\n')
+    assert (reading.state, reading.role, reading.facts["share of ids"]) == (State.DEGRADED, "leader", "0.500000")
+    expected = {"DATA_CORRUPT", "DATA_QUARANTINED", "SETTINGS_DRIFT", "TABLE_UNLOGGED", "EXTENSION_MISSING"}
+    assert {code.name for code in reading.warnings} == expected
+    files.replace(tmp_path / "bootstrap", '{"restored_to": ""}')
+    assert examine_postgres(tmp_path)[0].is_full_copy
+    files.replace(tmp_path / "hold", '{"held": {"host": "b", "leads": ""}}')
+    assert examine_postgres(tmp_path)[0].facts == {"held": "b"}

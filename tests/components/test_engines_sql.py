@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 
 from holdfast.components import haproxy, postgres
-from holdfast.components.etcd.readings import read_etcd
 from holdfast.components.haproxy.build import _quote_for_haproxy
 from holdfast.components.haproxy.readings import read_haproxy
 from holdfast.components.postgres.defaults import LOOP_WAIT_S, RETRY_TIMEOUT_S, TTL_S, dynamic_configuration
@@ -25,9 +24,10 @@ from holdfast.model.component import Context
 from holdfast.model.contract import Component
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File, Package, Unit
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Output, Reading, State, reading_of
 from holdfast.model.spec import Durability, Spec
 from tests.support.databases import apart, placed, reading, refused, script, spec, weaknesses_of
+from tests.support.layouts import probes
 
 # postgres: options and promises
 
@@ -270,23 +270,18 @@ exec grep -h . "{tmp_path}/${{address%%:*}}"
 # Readers of what no sample has
 
 
-@pytest.mark.parametrize("read", [read_etcd, read_postgres, read_haproxy])
-@pytest.mark.parametrize("stdout", ["", "not json\n", "[]\n", "null\n", "{}\n", '{"state": null'])
-def test_nonsense_is_never_ok(read: Any, stdout: str) -> None:
-    reading = read(Output(7, stdout, "curl: (7) no"))
-    assert reading.state is not State.OK
-    assert reading.reason
+@pytest.mark.parametrize("component", ["etcd", "postgres", "haproxy"])
+def test_a_refusal_is_down_and_is_quoted(component: str) -> None:
+    probe = probes(component)[component]
+    is_command = "argv" in probe.collect.options
+    reading = reading_of(probe, {"exit_code": 7, "stderr": "refused"} if is_command else {"error": "refused"})
+    assert (reading.state, "refused" in reading.reason) == (State.DOWN, True)
 
 
-@pytest.mark.parametrize("read", [read_etcd, read_postgres])
-def test_a_refusal_is_quoted(read: Any) -> None:
-    assert "refused" in read(Output(7, "", "curl: (7) refused")).reason
-
-
-def patroni(**own: Any) -> Output:
+def patroni(**own: Any) -> dict[str, Any]:
     state = {"state": "running", "role": "replica", "replication_state": "streaming", "patroni": {"name": "a"}}
     cluster = {"members": [{"name": "a", "role": "replica", "state": "streaming", "lag": own.pop("lag", 0)}]}
-    return Output(0, f"{json.dumps(state | own)}\n{json.dumps(cluster)}\n")
+    return {"status": state | own, "cluster": cluster, "details": {}}
 
 
 @pytest.mark.parametrize(
@@ -301,18 +296,18 @@ def patroni(**own: Any) -> Output:
         (patroni(replication_state="in archive recovery"), State.DEGRADED, "does not stream"),
     ],
 )
-def test_a_members_own_words_are_judged(output: Output, state: State, words: str) -> None:
+def test_a_members_own_words_are_judged(output: Answer, state: State, words: str) -> None:
     reading = read_postgres(output)
     assert reading.state is state
     assert words in reading.reason
 
 
 def test_nobody_loses_patience_while_a_new_cluster_is_restored_but_does_when_no_backup_answers() -> None:
-    def told(*notes: dict[str, object]) -> Reading:
-        first = patroni(state="running custom bootstrap script", replication_state=None).stdout
-        return read_postgres(Output(0, first + "".join(f"{json.dumps(note)}\n" for note in notes)))
+    def told(details: dict[str, object]) -> Reading:
+        answer = patroni(state="running custom bootstrap script", replication_state=None)
+        return read_postgres(answer | {"details": details})
 
-    restored = told({"restored_to": ""}, {"restored_kb": 5 * 1024})
+    restored = told({"restored_to": "", "restored_kb": 5 * 1024})
     assert (restored.state, restored.is_full_copy) == (State.STARTING, True)
     assert "from the backups: 5 MiB so far" in restored.reason
     waiting = told({"waits_for_backups": "store: no answer"})

@@ -1,6 +1,5 @@
 """Work that grows with the data goes on while it makes progress, and fails when it only waits."""
 
-import json
 import os
 import sys
 from collections.abc import Iterable
@@ -125,7 +124,7 @@ def test_postgres_reports_progress_only_while_it_recovers_or_is_far_behind() -> 
     def progress(state: str, lag_bytes: int) -> Progress | None:
         own = {"state": state, "role": "replica", "patroni": {"name": "b"}, "xlog": {"replayed_location": 7}}
         cluster = {"members": [{"name": "b", "lag": lag_bytes}]}
-        return read_postgres(Output(0, f"{json.dumps(own)}\n{json.dumps(cluster)}")).gate_progress
+        return read_postgres({"status": own, "cluster": cluster, "details": {}}).gate_progress
 
     assert progress("starting", 0) == Progress()
     assert progress("running", 900 * MB) == Progress(7, 900 * MB)

@@ -7,14 +7,13 @@ import pytest
 
 from holdfast.components.etcd.readings import read_etcd
 from holdfast.components.postgres.readings import read_postgres
-from holdfast.model.probes import Output, Probe, Reading, State, command, reading_of
+from holdfast.model.probes import Answer, Output, Probe, Reading, State, command, reading_of
 from tests.support.project import COMPONENTS
 
 
-def sample(component: str, name: str) -> Output:
+def sample(component: str, name: str) -> Answer:
     path: Path = COMPONENTS / component / "samples" / f"{name}.json"
-    data = json.loads(path.read_text())
-    return Output(data["exit_code"], data["stdout"], data["stderr"])
+    return dict(json.loads(path.read_text()))
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -101,12 +102,12 @@ def test_a_layer_without_data_names_those_that_can_be_rebuilt(design: Design) ->
 
 @pytest.mark.parametrize(("is_alone", "state"), [(False, State.DEGRADED), (True, State.OK)])
 def test_no_gate_waits_for_a_corrupt_member_that_cannot_be_rebuilt(is_alone: bool, state: State) -> None:
-    def read_sample(engine: str, name: str) -> str:
-        return str(json.loads((COMPONENTS / engine / "samples" / f"{name}.json").read_text())["stdout"])
+    def read_sample(engine: str, name: str) -> Any:
+        return json.loads((COMPONENTS / engine / "samples" / f"{name}.json").read_text())
 
-    writer = json.loads(read_sample("galera", "member-writer")) | {"corrupt": "a bad page"}
+    writer = json.loads(read_sample("galera", "member-writer")["stdout"]) | {"corrupt": "a bad page"}
     for reading in (
-        read_postgres(Output(0, read_sample("postgres", "postgres-corrupt")), is_only_member=is_alone),
+        read_postgres(read_sample("postgres", "postgres-corrupt"), is_only_member=is_alone),
         read_member(Output(0, json.dumps(writer)), is_alone=is_alone),
     ):
         assert reading.state is state

@@ -3,7 +3,6 @@
 import asyncio
 import json
 import os
-import re
 import socket
 import subprocess
 import sys
@@ -39,7 +38,6 @@ from holdfast.runner.onhost.processes import NoAnswerError
 from holdfast.runner.onhost.protocol import Data
 from tests.support.fake_cluster import Lab
 from tests.support.fake_machine import Machine
-from tests.support.layouts import probes as probes_of_component
 from tests.support.probing import collect, probe_entry, shell_entry
 from tests.support.toy_engines import spec
 
@@ -253,17 +251,3 @@ def test_a_member_whose_units_are_unknown_is_not_healthy(lab: Lab, monkeypatch: 
     monkeypatch.setattr(lab.machines["a"], "_survey", without_systemd)
     reading = dict(asyncio.run(lab.cluster().status()).members)[A]
     assert (reading.state, reading.role, reading.reason) == (State.UNKNOWN, "leader", "systemctl timed out")
-
-
-@pytest.mark.parametrize("lost", ["", "failsafe_mode_is_active", "cluster_unlocked"])
-def test_the_probe_of_postgres_does_not_wait_for_a_dcs_that_is_lost(tmp_path: Path, lost: str) -> None:
-    (tmp_path / "patroni").write_text(json.dumps({"state": "running", "role": "primary", lost: True}))
-    (tmp_path / "cluster").write_text('{"members": []}')
-    probe = probes_of_component("postgres")["postgres"]
-    # Files stand for the two pages, and need no certificates.
-    script = re.sub(r" --(cacert|cert|key) \S+", "", probe.collect.options["argv"][2])
-    argv = ["sh", "-c", script, "probe", tmp_path.as_uri(), str(tmp_path)]
-    said = subprocess.run(argv, capture_output=True, text=True, timeout=30).stdout
-    assert said.splitlines()[1] == ("{}" if lost else '{"members": []}')
-    reading = probe.read(Output(0, said))
-    assert (reading.state, reading.role) == (State.DEGRADED if lost else State.OK, "leader")

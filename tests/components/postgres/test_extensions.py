@@ -29,7 +29,6 @@ from holdfast.components.postgres.service.extensions import (
 )
 from holdfast.design.design import make_design
 from holdfast.model.parts import File, Package, Part, Step
-from holdfast.model.probes import Output
 from holdfast.model.warnings import Code
 from tests.support.databases import apart, facts, parsed, refused, spec
 
@@ -127,8 +126,8 @@ def test_nothing_is_due_on_a_replica_or_before_the_library_is_loaded(server: Ser
 
 
 def test_a_host_without_the_package_is_named() -> None:
-    answers: list[object] = [{"state": "running", "role": "primary"}, {}, {"unavailable": ["vector"]}]
-    reading = read_postgres(Output(0, "\n".join(map(json.dumps, answers)), ""))
+    status = {"state": "running", "role": "primary"}
+    reading = read_postgres({"status": status, "cluster": {}, "details": {"unavailable": ["vector"]}})
     assert "uses vector" in reading.warnings[Code.EXTENSION_MISSING]
 
 

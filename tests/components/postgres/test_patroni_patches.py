@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.postgres.readings import read_postgres
-from holdfast.model.probes import Output, State
+from holdfast.model.probes import State
 from holdfast.model.templates import program_source
 from holdfast.model.warnings import Code
 from tests.support import project
@@ -113,7 +113,7 @@ for start, lsn in ((1, 90), (1, 100), (1, 90), (2, 90)):
     handler.get_postgresql_status()
     print(int(patroni.tags["readable"]), end="")
 """
-LEADER = '{"state": "running", "role": "primary"}\n{}\n'
+LEADER = {"status": {"state": "running", "role": "primary"}, "cluster": {}, "details": {}}
 
 
 def start(folder: Path, old: str = "", new: str = "", main: str = PATRONI) -> tuple[set[str], str]:
@@ -143,7 +143,7 @@ def start(folder: Path, old: str = "", new: str = "", main: str = PATRONI) -> tu
 
 def test_all_patches_fit_the_known_patroni(tmp_path: Path) -> None:
     assert start(tmp_path) == ({"nodelay", "gateway", "reload"}, "")
-    assert not read_postgres(Output(0, LEADER)).warnings
+    assert not read_postgres(LEADER).warnings
 
 
 @pytest.mark.slow
@@ -164,7 +164,7 @@ def test_patroni_starts_without_a_patch_that_does_not_fit(
 ) -> None:
     applied, report = start(tmp_path, old, new)
     assert applied == {"nodelay", "gateway", "reload"} - {lost}
-    reading = read_postgres(Output(0, LEADER + report))
+    reading = read_postgres(LEADER | {"details": json.loads(report)})
     assert (reading.state, reading.role) == (State.OK, "leader")
     assert words in reading.warnings[Code.ENGINE_PATCH_SKIPPED]
 
@@ -207,7 +207,7 @@ def test_the_only_member_with_data_needs_no_timeline(other: object, may_lead: bo
 @pytest.mark.parametrize("renamed", ["fetch_node_status", "get_postgresql_status"])
 def test_a_member_without_a_safety_patch_is_degraded(renamed: str, tmp_path: Path) -> None:
     _, report = start(tmp_path, renamed, "other_name")
-    assert read_postgres(Output(0, LEADER + report)).state is State.DEGRADED
+    assert read_postgres(LEADER | {"details": json.loads(report)}).state is State.DEGRADED
     assert (tmp_path / "guarded").exists() is (renamed != "fetch_node_status")
 
 

@@ -21,7 +21,6 @@ from holdfast.components.postgres.service.restore_note import RestoreRecord
 from holdfast.host import commands, files, records
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import HostError, TimedOutError
-from holdfast.model.probes import Output
 from tests.support.databases import Keys, facts
 
 NOTE = RestoreRecord("latest", ("latest",), host="b", former_leader="a", former_timeline=4)
@@ -262,7 +261,7 @@ def test_a_held_leader_claims_all_wal_only_if_none_waits_for_the_archive(
     monkeypatch.setattr(Recovery, "_server", lambda _: nullcontext(True))
     restore.hold(own, dcs, NOTE)
     assert not start.may_start(own, dcs)
-    found = read_postgres(Output(0, Path(own.hold_file).read_text()))
+    found = read_postgres(json.loads(Path(own.hold_file).read_text()))
     assert (found.facts["archived"], "no repository has accepted 0007" in found.reason) == (fact, waiting)
 
 

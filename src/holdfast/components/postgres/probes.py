@@ -8,7 +8,7 @@ from holdfast.components.postgres.names import AS_POSTGRES, api_url, own_names
 from holdfast.components.postgres.readings import read_postgres
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import Probe, Reading, Watch, WatchSample, command
+from holdfast.model.probes import Probe, Reading, Watch, WatchSample, own_collector
 from holdfast.model.templates import render
 
 # The watch keeps one session open over the local socket. The session ends when its server stops or, because of
@@ -23,10 +23,19 @@ _LEADER_QUERY = """select case when pg_is_in_recovery() then 'replica' else 'lea
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe for a member's own state, its view of the cluster, and anything that blocks replication."""
-    # The script is sent inline: a file would be missing on servers that an older version has set up.
     names = own_names(context)
-    script = render(__package__, "probe.sh.j2", names=names, drift=render_drift_query(context))
-    argv = ("sh", "-c", script, "postgres-probe", api_url(context), names.data)
+    paths = {
+        "tls": names.tls,
+        "data": names.data,
+        "hold": names.hold_file,
+        "bootstrap": names.bootstrap_file,
+        "skipped_patches": names.skipped_patches_file,
+        "corrupt_marker": names.corrupt_marker,
+        "maintenance": f"/run/{names.maintenance_name}",
+    }
+    psql_argv = (*AS_POSTGRES, f"{names.bin_dir}/psql", "-XqAt", "-d", names.conninfo())
+    query = render(__package__, "probe.sql.j2", names=names, drift=render_drift_query(context))
+    collector = own_collector(__package__, url=api_url(context), paths=paths, psql_argv=psql_argv, query=query)
     rebuild_command = f"holdfast host replace {context.host.name} --layer {context.layer.name}"
     reader = partial(
         read_postgres,
@@ -34,14 +43,8 @@ def probes(context: Context) -> tuple[Probe, ...]:
         rebuild_command=rebuild_command,
         is_only_member=len(context.peers) == 1,
     )
-    return (
-        Probe(
-            "postgres",
-            command(*argv),
-            reader,
-            units=(names.unit, *((names.guard_unit,) if context.peers[1:] else ())),
-        ),
-    )
+    units = (names.unit, names.guard_unit) if context.peers[1:] else (names.unit,)
+    return (Probe("postgres", collector, reader, units),)
 
 
 def watches(context: Context) -> tuple[Watch, ...]:

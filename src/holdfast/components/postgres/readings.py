@@ -1,9 +1,9 @@
-"""Interpret the output of the PostgreSQL probe."""
+"""Interpret the answer of the PostgreSQL probe."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from holdfast.model.probes import APPLY_REMEDY, Output, Reading, State, parse_json_object
+from holdfast.model.probes import APPLY_REMEDY, Answer, Reading, State
 from holdfast.model.progress import Progress
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
@@ -18,24 +18,22 @@ _STARTING = frozenset({"starting", "restarting", "initializing new cluster", "ru
 
 
 def read_postgres(
-    output: Output,
+    answer: Answer,
     patronictl: str = "patronictl",
     rebuild_command: str = "holdfast host replace",
     is_only_member: bool = False,
 ) -> Reading:
-    """Parse the probe's output, one JSON object per line: the member's status, the cluster's, then any details.
+    """Interpret the member's status, the cluster's, and the details that `service/probe.py` collects.
 
     ``patronictl`` and ``rebuild_command`` are the commands to name in remedies. The only member of a
     cluster cannot be rebuilt, so with ``is_only_member`` corruption is only a warning, and does not block a health
     gate.
     """
-    answers = [parse_json_object(line) for line in output.stdout.splitlines() if line.strip()]
-    if answers and "held" in answers[0]:
-        return _held_reading(answers[0])
-    if not answers or "state" not in answers[0]:
-        return Reading(State.DOWN, reason=f"Patroni {output.no_answer_message}")
-    status, cluster = (*answers, {})[:2]
-    details = {key: value for answer in answers[2:] for key, value in answer.items()}
+    if "held" in answer:
+        return _held_reading(answer)
+    if "error" in answer:
+        return Reading(State.DOWN, reason=f"Patroni does not answer: {answer['error']}")
+    status, cluster, details = answer["status"], answer["cluster"], answer["details"]
     if copy_progress := _describe_data_copy(status, details):
         return Reading(State.STARTING, reason=copy_progress, facts=_facts(status, cluster), is_full_copy=True)
     health_details = (details | {"is_corrupt": False}) if is_only_member else details

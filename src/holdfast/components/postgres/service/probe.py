@@ -1,0 +1,62 @@
+"""Collect a member's health: Patroni's status, the state files of our programs, and the server's own findings."""
+
+import json
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from holdfast.host import commands
+from holdfast.host.collectors import Data, read_json, read_mtimes, read_stdout, read_text, request_http
+from holdfast.host.errors import HostError
+from holdfast.host.waiting import FOREVER
+
+# The details are optional, and a server that hangs must not hide what Patroni reports.
+_PSQL_ENVIRONMENT = {"PGCONNECT_TIMEOUT": "1", "PGOPTIONS": "-c statement_timeout=1s -c search_path= -c jit=off"}
+
+
+def collect(url: str, paths: Mapping[str, str], psql_argv: Sequence[str], query: str) -> Data:
+    """Return Patroni's ``status`` of this member and of the ``cluster``, and further ``details``.
+
+    While a restore holds the member, Patroni does not run, and the result is the record of that restore.
+    """
+    if held := read_json(paths["hold"]):
+        return dict(held)
+    request = partial(request_http, ca_file=f"{paths['tls']}/ca.crt", identity=f"{paths['tls']}/api/host")
+    status, cluster = json.loads(request(f"{url}/patroni")["body"]), Data()
+    # Without the dcs, Patroni would wait for it, and the whole probe would time out.
+    if not status.get("failsafe_mode_is_active") and not status.get("cluster_unlocked"):
+        with suppress(OSError, HostError, ValueError):
+            cluster = json.loads(request(f"{url}/cluster")["body"])
+    details = _read_details(paths)
+    rows = commands.run(psql_argv, FOREVER, stdin_data=query, env=os.environ | _PSQL_ENVIRONMENT, cwd="/").stdout
+    for row in rows.split("\n"):
+        with suppress(ValueError):
+            details |= json.loads(row)
+    return {"status": status, "cluster": cluster, "details": details}
+
+
+def _read_details(paths: Mapping[str, str]) -> Data:
+    """Return what the state files and the data directory show. An unreadable file must not hide the member's role."""
+    data_folder, details = paths["data"], Data()
+    for path in (paths["skipped_patches"], f"{paths['maintenance']}/extensions", paths["bootstrap"]):
+        with suppress(OSError, ValueError):
+            details |= read_json(path)
+    if details.get("restored_to") == "":
+        details["restored_kb"] = _measure_size_kb(data_folder)
+    with suppress(OSError):
+        if (reason := read_text(f"{paths['maintenance']}/reason")) is not None:
+            details |= {"copied_kb": _measure_size_kb(data_folder), "copied_because": reason}
+    if os.path.lexists(paths["corrupt_marker"]):
+        details["is_corrupt"] = True
+    with suppress(OSError):
+        if read_mtimes(f"{data_folder}.damaged/[!.]*"):
+            details["quarantine"] = f"{data_folder}.damaged"
+        # Unlogged relations have an init fork, so no database needs to be opened.
+        details["has_unlogged"] = any(Path(data_folder).glob("base/*/*_init"))
+    return details
+
+
+def _measure_size_kb(folder: str) -> int:
+    return int(read_stdout("du", "-sk", folder).partition("\t")[0] or 0)
