@@ -62,3 +62,14 @@ def test_the_probe_of_postgres_reads_rows_and_state_files(tmp_path: Path) -> Non
     assert examine_postgres(tmp_path)[0].is_full_copy
     files.replace(tmp_path / "hold", '{"held": {"host": "b", "leads": ""}}')
     assert examine_postgres(tmp_path)[0].facts == {"held": "b"}
+
+
+def test_etcd_is_asked_for_its_health_and_its_status(tmp_path: Path) -> None:
+    make_certificate(tmp_path / "host")
+    (tmp_path / "ca.crt").write_text((tmp_path / "host.crt").read_text())
+    pages = (http_response('{"health":"false"}', 503), http_response('{"header":{"member_id":"1"},"leader":"1"}'))
+    with serve(*pages, identity=tmp_path / "host") as (port, requests):
+        reading = examine("etcd", "etcd", url=f"https://127.0.0.1:{port}", tls_folder=str(tmp_path))
+    assert (reading.state, reading.role) == (State.DOWN, "leader")
+    assert requests[1].startswith("POST /v3/maintenance/status ")
+    assert requests[1].endswith("Content-Length: 2\r\n\r\n{}")

@@ -7,7 +7,7 @@ import pytest
 
 from holdfast.components.etcd.readings import read_etcd
 from holdfast.components.postgres.readings import read_postgres
-from holdfast.model.probes import Answer, Output, Probe, Reading, State, command, reading_of
+from holdfast.model.probes import Answer, Probe, Reading, State, command, reading_of
 from tests.support.project import COMPONENTS
 
 
@@ -31,8 +31,8 @@ def test_a_database_member_names_what_mends_it(name: str, remedy: str) -> None:
 
 
 def test_a_full_store_of_the_dcs_is_not_mended_by_an_apply() -> None:
-    health = '{"health":"true"}\n{"header":{"member_id":"1"},"leader":"1","errors":["memberID:1 alarm:NOSPACE"]}\n'
-    assert "alarm disarm" in read_etcd(Output(0, health)).remedy
+    status = '{"header":{"member_id":"1"},"leader":"1","errors":["memberID:1 alarm:NOSPACE"]}'
+    assert "alarm disarm" in read_etcd({"health": '{"health":"true"}', "status": status}).remedy
 
 
 def test_who_does_not_know_the_cause_points_to_the_plan_and_to_the_journal() -> None:

@@ -3,13 +3,14 @@
 import json
 
 from holdfast.components.etcd.build import CLIENT_PORT, TLS, UNIT, data_folder
-from holdfast.components.etcd.probes import TLS_OPTIONS, curl_options
 from holdfast.components.injections import expect_output, expire_certificate, on_each_member
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Output
 from holdfast.model.quoting import python_argv, shell_argv
 
+# etcdctl and curl use the same names for these options.
+TLS_OPTIONS = ("--cacert", f"{TLS}/ca.crt", "--cert", f"{TLS}/host.crt", "--key", f"{TLS}/host.key")
 # Raise the alarm as a member does when its quota is used up. All members refuse writes until it is disarmed.
 _RAISE_ALARM_SCRIPT = """
 import json, ssl, sys, urllib.request
@@ -111,7 +112,7 @@ def _inject_nospace(context: Context) -> Injection:
 
 def _inject_leadership(context: Context) -> Injection:
     url = f"https://{context.host.address}:{CLIENT_PORT}"
-    status_argv = ("curl", *curl_options(), "--max-time", "2", "-d", "{}", f"{url}/v3/maintenance/status")
+    status_argv = ("curl", "-sS", *TLS_OPTIONS, "--max-time", "2", "-d", "{}", f"{url}/v3/maintenance/status")
     return Injection(
         context.host.name,
         (python_argv(_TAKE_LEADERSHIP_SCRIPT, url, TLS),),

@@ -7,36 +7,15 @@ from holdfast.components.etcd.build import CLIENT_PORT, TLS, UNIT
 from holdfast.components.etcd.readings import read_broker, read_etcd
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import Probe, Reading, State, command
-
-# etcdctl and curl use the same names for these options.
-TLS_OPTIONS = ("--cacert", f"{TLS}/ca.crt", "--cert", f"{TLS}/host.crt", "--key", f"{TLS}/host.key")
+from holdfast.model.probes import Probe, Reading, State, command, own_collector
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Return the probes of the member and of its lock broker.
-
-    One curl call fetches both /health, which succeeds only with a quorum, and the status, which names the leader.
-    """
-    url = f"https://{context.host.address}:{CLIENT_PORT}"
-    argv = (
-        "curl",
-        *curl_options(),
-        f"{url}/health",
-        "--next",
-        *curl_options(),
-        "-d",
-        "{}",
-        f"{url}/v3/maintenance/status",
-    )
-    member_probe = Probe("etcd", command(*argv), read_etcd, units=(UNIT,))
+    """Return the probes of the member and of its lock broker."""
+    collector = own_collector(__package__, url=f"https://{context.host.address}:{CLIENT_PORT}", tls_folder=TLS)
+    member_probe = Probe("etcd", collector, read_etcd, units=(UNIT,))
     broker_probe = Probe("locks", command("systemctl", "is-active", broker.UNIT), read_broker, units=(broker.UNIT,))
     return (member_probe, broker_probe) if broker.client_layers(context.spec) else (member_probe,)
-
-
-def curl_options() -> tuple[str, ...]:
-    """Return the curl options for querying a member from its own host."""
-    return ("-sS", *TLS_OPTIONS, "-w", "\\n")
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:

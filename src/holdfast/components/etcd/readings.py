@@ -1,21 +1,20 @@
-"""Interpret the output of etcd's probes."""
+"""Interpret the answers of etcd's probes."""
 
 from collections.abc import Mapping
 from typing import Any
 
-from holdfast.model.probes import Output, Reading, State, parse_json_object
+from holdfast.model.probes import Answer, Output, Reading, State, parse_json_object
 from holdfast.model.warnings import Code
 
 QUOTA_BYTES = 2 * 1024**3
 _DEFRAG_REMEDY = "on that host, as root: etcdctl defrag --cluster, then etcdctl alarm disarm"
 
 
-def read_etcd(output: Output) -> Reading:
-    """Parse the health and status responses, one JSON object per line."""
-    answers = [parse_json_object(line) for line in output.stdout.splitlines() if line.strip()]
-    if not answers:
-        return Reading(State.DOWN, reason=output.no_answer_message)
-    health, status = answers[0], answers[1] if len(answers) > 1 else {}
+def read_etcd(answer: Answer) -> Reading:
+    """Parse the health and status responses."""
+    if "error" in answer:
+        return Reading(State.DOWN, reason=f"does not answer: {answer['error']}")
+    health, status = parse_json_object(answer["health"]), parse_json_object(answer["status"])
     role = _parse_role(status)
     facts = _parse_facts(status)
     if status.get("isLearner"):
