@@ -24,10 +24,11 @@ from holdfast.model.component import Context
 from holdfast.model.contract import Component
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File, Package, Unit
-from holdfast.model.probes import Answer, Output, Reading, State, reading_of
+from holdfast.model.probes import Answer, Reading, State, reading_of
 from holdfast.model.spec import Durability, Spec
 from tests.support.databases import apart, placed, reading, refused, script, spec, weaknesses_of
 from tests.support.layouts import probes
+from tests.support.probing import http_answer
 
 # postgres: options and promises
 
@@ -272,9 +273,7 @@ exec grep -h . "{tmp_path}/${{address%%:*}}"
 
 @pytest.mark.parametrize("component", ["etcd", "postgres", "haproxy"])
 def test_a_refusal_is_down_and_is_quoted(component: str) -> None:
-    probe = probes(component)[component]
-    is_command = "argv" in probe.collect.options
-    reading = reading_of(probe, {"exit_code": 7, "stderr": "refused"} if is_command else {"error": "refused"})
+    reading = reading_of(probes(component)[component], {"error": "refused"})
     assert (reading.state, "refused" in reading.reason) == (State.DOWN, True)
 
 
@@ -359,10 +358,10 @@ def test_words_of_a_check_cannot_leave_their_quotes() -> None:
     assert _quote_for_haproxy('PING "x" $HOME \\\r\n') == '"PING \\"x\\" \\$HOME \\\\\\r\\n"'
 
 
-def statistics(**up: str) -> Output:
+def statistics(**up: str) -> Answer:
     rows = [f"sql_{farm},{name},UP,0" for farm, names in up.items() for name in names]
     rows += [f"sql_{farm},{name},DOWN 1/2,0" for farm, names in up.items() for name in set("abc") - set(names)]
-    return Output(0, "\n".join(["# pxname,svname,status,bck", *rows, "sql_replicas,a-leader,UP,1"]) + "\n")
+    return http_answer("\n".join(["# pxname,svname,status,bck", *rows, "sql_replicas,a-leader,UP,1"]) + "\n")
 
 
 @pytest.mark.parametrize(
@@ -374,7 +373,7 @@ def statistics(**up: str) -> Output:
         (statistics(leader="a", replicas=""), "no database replica is reachable"),
     ],
 )
-def test_a_router_says_whom_it_would_use(output: Output, words: str) -> None:
+def test_a_router_says_whom_it_would_use(output: Answer, words: str) -> None:
     assert read_haproxy(output).reason == words
 
 
@@ -385,6 +384,6 @@ def test_several_leaders_are_no_fault_where_all_servers_write() -> None:
 
 def test_a_single_database_host_has_no_replica_to_miss() -> None:
     assert (
-        read_haproxy(Output(0, "# pxname,svname,status,bck\nsql_leader,a,UP,0\nsql_replicas,a,DOWN,0\n")).state
+        read_haproxy(http_answer("# pxname,svname,status,bck\nsql_leader,a,UP,0\nsql_replicas,a,DOWN,0\n")).state
         is State.OK
     )

@@ -7,21 +7,18 @@ from holdfast.components.haproxy.readings import read_drained, read_haproxy, rea
 from holdfast.components.haproxy.relays import relay_unit, relayed_databases
 from holdfast.components.haproxy.web import DRAINED_DIR, is_edge
 from holdfast.model.component import Context
-from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, command
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, command, host_state, http_request
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Query the router's statistics, over a socket that only root may open."""
-    argv = ("curl", "-sS", "--unix-socket", STATISTICS_SOCKET, "http://localhost/;csv")
-    drained_probe = Probe(
-        "drained", command("sh", "-c", f"ls -A {DRAINED_DIR} 2>/dev/null; echo listed"), read_drained
-    )
+    drained_probe = Probe("drained", host_state(listings={"drained": f"{DRAINED_DIR}/*"}), read_drained)
     multi_writer_backends = [
         f"sql_leader{database.suffix}" for database in routed_databases(context) if database.all_write
     ]
     statistics_probe = Probe(
         "haproxy",
-        command(*argv),
+        http_request("http://localhost/;csv", address=STATISTICS_SOCKET),
         partial(read_haproxy, multi_writer_backends=multi_writer_backends),
         (UNIT,),
         LOCAL_REQUEST_TIMEOUT_S,

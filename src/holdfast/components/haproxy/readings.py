@@ -1,23 +1,23 @@
-"""Turn the output of the router's probes into readings."""
+"""Turn the answers of the router's probes into readings."""
 
 import csv
 import io
 from collections.abc import Collection, Sequence
 
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Output, Reading, State
 
 # The backends of a layer with a custom name have that name appended after a hyphen.
 _DISPLAY_NAMES = {"sql_leader": "leader", "sql_replicas": "replicas", "cache_primary": "cache"}
 
 
-def read_haproxy(output: Output, multi_writer_backends: Collection[str] = ()) -> Reading:
+def read_haproxy(answer: Answer, multi_writer_backends: Collection[str] = ()) -> Reading:
     """Read which servers of each backend are up.
 
     In ``multi_writer_backends`` every server takes writes, so it is normal that several of them are up.
     """
-    if output.exit_code or not output.stdout.startswith("# pxname"):
-        return Reading(State.DOWN, reason=output.no_answer_message)
-    backends = _parse_backends(output.stdout)
+    if not answer.get("body", "").startswith("# pxname"):
+        return Reading(State.DOWN, reason=f"does not answer: {answer.get('error', 'no statistics')}")
+    backends = _parse_backends(answer["body"])
     up_servers = {
         backend: sorted(name for name, is_up in servers.items() if is_up) for backend, servers in backends.items()
     }
@@ -32,7 +32,7 @@ def read_haproxy(output: Output, multi_writer_backends: Collection[str] = ()) ->
     )
     facts = {_display_name(backend): ", ".join(servers) for backend, servers in up_servers.items()}
     # Not a fault of the balancer: the application's own probe reports the problem.
-    if unavailable_servers := _unavailable_web_servers(output.stdout):
+    if unavailable_servers := _unavailable_web_servers(answer["body"]):
         facts["out of use"] = unavailable_servers
     return Reading(State.DEGRADED if problems else State.OK, reason=problems, facts=facts)
 
@@ -93,12 +93,8 @@ def read_relays(output: Output, units: Sequence[str]) -> Reading:
     return Reading(State.OK)
 
 
-def read_drained(output: Output) -> Reading:
+def read_drained(answer: Answer) -> Reading:
     """Read which servers an operator or an apply has drained."""
-    *drained_servers, last_word = output.stdout.split() or [""]
-    if last_word != "listed":
-        return Reading(State.UNKNOWN, reason=output.stderr.strip() or "the drained servers cannot be listed")
-    if drained_servers:
-        names = ", ".join(drained_servers)
+    if names := ", ".join(path.rpartition("/")[2] for path in answer["drained"]):
         return Reading(State.DEGRADED, reason=f"taken out of use: {names}", facts={"drained": names})
     return Reading(State.OK)
