@@ -17,6 +17,7 @@ from holdfast.model.parts import Certificate, File, Secret, User
 from holdfast.model.probes import Answer, Output, Reading, State
 from holdfast.model.spec import Spec
 from tests.support.cluster_files import build_design, build_spec
+from tests.support.probing import http_answer
 
 HOSTS = "hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}\n"
 APP = "  app: {hosts: [a, b, c], source: web, command: python3 -m web}\n"
@@ -223,9 +224,9 @@ def test_a_certificate_is_warned_of_in_time_and_no_gate_waits_for_that(
     (probe,) = made.components["nginx"].probes(made.contexts[Member("nginx", "a")])
     counters = "Active connections: 1 \nserver accepts handled requests\n 1 1 1 \n"
     end = datetime(2027, 3, 18, 5, 6, 26, tzinfo=UTC)
-    shown = f"Start date:{end - timedelta(days=lifetime):%b %d %T %Y} GMT\nExpire date:{end:%b %d %T %Y} GMT\n"
+    validity = {"validity": [(end - timedelta(days=lifetime)).isoformat(), end.isoformat()]}
     found = [
-        probe.read(Output(0, f"{counters}Date:{end - timedelta(days=left):%a, %d %b %Y %T} GMT\n{shown}"))
+        probe.read(http_answer(counters, date=f"{end - timedelta(days=left):%a, %d %b %Y %T} GMT") | validity)
         for left in (days, days - 1)
     ]
     assert [each.state for each in found] == [State.OK, State.OK]
