@@ -1,6 +1,8 @@
 """The components' own collectors, against real files and sockets, with the modules that a request carries."""
 
 import json
+import os
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -73,3 +75,22 @@ def test_etcd_is_asked_for_its_health_and_its_status(tmp_path: Path) -> None:
     assert (reading.state, reading.role) == (State.DOWN, "leader")
     assert requests[1].startswith("POST /v3/maintenance/status ")
     assert requests[1].endswith("Content-Length: 2\r\n\r\n{}")
+
+
+@pytest.fixture
+def active_units(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    files.replace(tmp_path / "bin/systemctl", "#!/bin/sh\nshift\nfor unit; do echo active; done\n", 0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
+
+
+@pytest.mark.usefixtures("active_units")
+@pytest.mark.skipif(not shutil.which("ip"), reason="needs iproute2")
+def test_the_holder_has_the_address_unless_it_only_keeps_it_for_a_provider(tmp_path: Path) -> None:
+    def read_role(**settings: object) -> str:
+        (tmp_path / "settings").write_text(json.dumps({"folder": str(tmp_path), **settings}))
+        return examine("keepalived", "vrrp", settings_file=f"{tmp_path}/settings").role
+
+    (tmp_path / "holder").write_text("0\n")
+    assert examine("keepalived", "vrrp", settings_file=f"{tmp_path}/settings").state is State.UNKNOWN
+    assert (read_role(vip="127.0.0.1"), read_role(vip="203.0.113.9")) == ("holder", "standby")
+    assert read_role(vip="127.0.0.1", moved_within_s=5) == "standby"

@@ -14,11 +14,7 @@ from holdfast.model.terms import EdgeTerms
 
 UNIT = "keepalived.service"
 CONFIG = "/etc/keepalived/keepalived.conf"
-INTERFACE_SCRIPT, RELEASE_SCRIPT, PROBE_SCRIPT = (
-    f"{LIBRARY}/vip-interface",
-    f"{LIBRARY}/vip-release",
-    f"{LIBRARY}/vip-probe",
-)
+INTERFACE_SCRIPT, RELEASE_SCRIPT = f"{LIBRARY}/vip-interface", f"{LIBRARY}/vip-release"
 # A separate service that runs keepalived's health checks.
 PACKAGE = "vip_watch"
 WATCH_UNIT, WATCH_SETTINGS_FILE = "vip-watch.service", "/etc/holdfast/vip.json"
@@ -98,7 +94,6 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("keepalived"),
         _render_script(INTERFACE_SCRIPT, "interface.sh.j2", values),
         _render_script(RELEASE_SCRIPT, "release.sh.j2", values),
-        _render_script(PROBE_SCRIPT, "probe.sh.j2", values),
         File(
             CONFIG, render(__package__, "keepalived.conf.j2", **values), mode=0o640, unit=UNIT, effect=Effect.RELOAD
         ),
@@ -169,7 +164,6 @@ def _template_values(context: Context) -> dict[str, object]:
         "holder_bonus": HOLDER_BONUS,
         "check_cost": FAILED_CHECK_PENALTY,
         "config": CONFIG,
-        "watch_unit": WATCH_UNIT,
         "run": RUN_DIR,
         "run_name": RUN_DIR.rpartition("/")[2],
         "find_interface": INTERFACE_SCRIPT,

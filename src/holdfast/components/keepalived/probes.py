@@ -2,16 +2,18 @@
 
 from collections.abc import Mapping
 
-from holdfast.components.keepalived.build import PROBE_SCRIPT, UNIT, WATCH_UNIT
+from holdfast.components.keepalived.build import UNIT, WATCH_SETTINGS_FILE, WATCH_UNIT
 from holdfast.components.keepalived.readings import HOLDER, read_vrrp
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import Probe, Reading, command
+from holdfast.model.probes import Probe, Reading, own_collector
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
     """Return the probe that checks whether keepalived runs and whether this host has the address."""
-    return (Probe("vrrp", command(PROBE_SCRIPT), read_vrrp, units=(UNIT, WATCH_UNIT)),)
+    units = (UNIT, WATCH_UNIT)
+    collector = own_collector(__package__, settings_file=WATCH_SETTINGS_FILE, units=units)
+    return (Probe("vrrp", collector, read_vrrp, units),)
 
 
 def find_violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:

@@ -1,20 +1,18 @@
-"""Turn the output of keepalived's probe into a reading."""
+"""Turn the answer of keepalived's probe into a reading."""
 
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Reading, State
 
 HOLDER, STANDBY = "holder", "standby"
 
 
-def read_vrrp(output: Output) -> Reading:
-    """Return the reading for the probe's ``key=value`` lines.
+def read_vrrp(answer: Answer) -> Reading:
+    """Return the reading for the probe's facts.
 
     - ``unit``, ``watch``: the systemd states of keepalived and of vip-watch.
     - ``address``: the interface that has the floating address, if any.
     - ``why``: the reason why this host must not hold the address, if any.
     """
-    facts = dict(line.split("=", 1) for line in output.stdout.splitlines() if "=" in line)
-    if output.exit_code or "unit" not in facts:
-        return Reading(State.UNKNOWN, reason=f"the host could not be asked: {output.stderr.strip() or 'no answer'}")
+    facts = dict(answer)
     role = HOLDER if facts.get("address") else STANDBY
     if facts["unit"] == "active" and facts.get("watch") == "active":
         reason = facts.pop("why", "")
