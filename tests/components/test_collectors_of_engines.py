@@ -12,6 +12,7 @@ from holdfast.host import files
 from holdfast.model.probes import Reading, State, reading_of
 from tests.support.layouts import probes
 from tests.support.probing import collect, http_response, make_certificate, serve
+from tests.support.project import COMPONENTS
 
 
 def examine(component: str, name: str, **options: object) -> Reading:
@@ -94,3 +95,12 @@ def test_the_holder_has_the_address_unless_it_only_keeps_it_for_a_provider(tmp_p
     assert examine("keepalived", "vrrp", settings_file=f"{tmp_path}/settings").state is State.UNKNOWN
     assert (read_role(vip="127.0.0.1"), read_role(vip="203.0.113.9")) == ("holder", "standby")
     assert read_role(vip="127.0.0.1", moved_within_s=5) == "standby"
+
+
+def test_the_firewall_reports_its_markers() -> None:
+    probe = probes("firewall")["table"]
+    healthy = json.loads((COMPONENTS / "firewall/samples/table-healthy.json").read_text())
+    marker = probe.collect.options["listings"]["reloaded"]
+    assert "at 2026-12-23 04:25 UTC" in probe.read(healthy | {"reloaded": {marker: healthy["now"] - 60}}).warning
+    assert not probe.read(healthy | {"reloaded": {marker: healthy["now"] - 86400}}).warnings
+    assert "given up" in examine("firewall", "table", listings={"lockout": __file__}).reason

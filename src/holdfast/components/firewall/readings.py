@@ -1,20 +1,23 @@
-"""Interpret the output of the firewall's probes."""
+"""Interpret the answers of the firewall's probes."""
 
 import re
+from datetime import UTC, datetime
 
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Output, Reading, State
 from holdfast.model.warnings import Code, Warnings
 
 # The host touches this file when it has reloaded a table that was flushed.
 RELOADED_MARKER = "/run/holdfast-firewall-reloaded"
-# The marker file that `service/lockout.py` creates, and the probe's output while that file exists.
-LOCKOUT_MARKER, LOCKED_OUT = "/var/lib/holdfast/lockout/locked-out", "locked-out"
+# The marker file that `service/lockout.py` creates.
+LOCKOUT_MARKER = "/var/lib/holdfast/lockout/locked-out"
+_WARN_OF_RELOAD_S = 24 * 3600
 _DROPPED = re.compile(r"counter packets (\d+) bytes \d+ comment \"all else\"")
 
 
-def read_table(output: Output) -> Reading:
-    """Read the listing of the input chain."""
-    if output.stdout.strip() == LOCKED_OUT:
+def read_table(answer: Answer) -> Reading:
+    """Read the listing of the input chain, and the host's marker files."""
+    output = Output(**answer["chain"])
+    if answer["lockout"]:
         reason = "this host was given up, or is a snapshot from before the cluster grew: reinstall and replace it"
         return Reading(State.DOWN, reason=reason)
     if output.exit_code:
@@ -28,13 +31,15 @@ def read_table(output: Output) -> Reading:
         return Reading(State.DOWN, reason="the input chain has lost its rules")
     accept_rule_count = sum(" accept" in line for line in output.stdout.splitlines())
     facts = {"rules": str(accept_rule_count), "dropped_packets": drop_counter.group(1)}
-    return Reading(State.OK, facts=facts, warnings=_reload_warning(output.stdout))
+    return Reading(State.OK, facts=facts, warnings=_reload_warning(answer))
 
 
-def _reload_warning(stdout: str) -> Warnings:
-    if not (match := re.match("reloaded (.+)", stdout)):
+def _reload_warning(answer: Answer) -> Warnings:
+    reloaded_at = answer["reloaded"].get(RELOADED_MARKER, 0)
+    if answer["now"] - reloaded_at >= _WARN_OF_RELOAD_S:
         return {}
-    message = f"something flushed the firewall at {match[1]}, and the host reloaded it"
+    moment = datetime.fromtimestamp(reloaded_at, UTC)
+    message = f"something flushed the firewall at {moment:%F %R} UTC, and the host reloaded it"
     return {Code.FIREWALL_RELOADED: f"{message}. Delete {RELOADED_MARKER} to clear this warning"}
 
 
