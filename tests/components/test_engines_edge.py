@@ -14,7 +14,7 @@ from holdfast.components.keepalived.probes import find_violations as address_vio
 from holdfast.design.design import Design, find_engine_problems, make_design
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, File, Secret, User
-from holdfast.model.probes import Answer, Output, Reading, State
+from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.spec import Spec
 from tests.support.cluster_files import build_design, build_spec
 from tests.support.probing import http_answer
@@ -323,24 +323,31 @@ def test_an_application_is_asked_under_the_name_that_visitors_use(options: str, 
     asked = file(made, "haproxy@b", "/etc/haproxy/haproxy.cfg")
     assert f' hdr Host "{name}" hdr X-Forwarded-Proto https ' in asked
     (probe,) = made.components["app"].probes(made.contexts[Member("app", "b")])
-    assert f"Host: {name}" in probe.collect.options["argv"]
-    assert "X-Forwarded-Proto: https" in probe.collect.options["argv"]
+    assert probe.collect.options["headers"] == {"Host": name, "X-Forwarded-Proto": "https"}
 
 
 @pytest.mark.parametrize(
     ("answer", "state", "reason"),
     [
-        ("ok\n200 ", State.OK, ""),
-        ("\n302 http://10.5.0.2:8000/login", State.OK, ""),
-        ("\n301 https://www.shop.example/up", State.OK, ""),
-        ("\n301 https://shop.example/up", State.DOWN, "must trust the header X-Forwarded-Proto"),
-        ("Who?\n400 ", State.DOWN, "answers 400: Who? (requested with Host: shop.example; if the application"),
-        ("Not Found\n404 ", State.DOWN, "if its health check has another path, set the option `health`"),
-        ("\n503 ", State.DOWN, "its health path /up answers 503: no text"),
+        (http_answer("ok"), State.OK, ""),
+        (http_answer("", 302, location="/login"), State.OK, ""),
+        (http_answer("", 301, location="https://www.shop.example/up"), State.OK, ""),
+        (
+            http_answer("", 301, location="https://shop.example/up"),
+            State.DOWN,
+            "must trust the header X-Forwarded-Proto",
+        ),
+        (
+            http_answer("Who?", 400),
+            State.DOWN,
+            "answers 400: Who? (requested with Host: shop.example; if the application",
+        ),
+        (http_answer("Not Found", 404), State.DOWN, "if its health check has another path, set the option `health`"),
+        (http_answer("", 503), State.DOWN, "its health path /up answers 503: no text"),
     ],
 )
-def test_an_answer_to_a_visitor_is_health_and_a_circle_is_not(answer: str, state: State, reason: str) -> None:
-    reading = read_health(Output(0, answer), host_header="shop.example", path="/up")
+def test_an_answer_to_a_visitor_is_health_and_a_circle_is_not(answer: Answer, state: State, reason: str) -> None:
+    reading = read_health(answer, host_header="shop.example", path="/up")
     assert reading.state is state
     assert reason in reading.reason
 

@@ -17,6 +17,7 @@ from holdfast.wire.base import Address, Wire, WireError
 from holdfast.workflows import clusters
 from tests.support.cluster_files import cached_design
 from tests.support.fake_machine import Data, Machine
+from tests.support.probing import http_answer
 from tests.support.project import ROOT
 
 
@@ -53,8 +54,7 @@ class Settled(Machine):
             self.live = part["target"]
 
     def _observe(self, request: Data) -> list[Data]:
-        well = {"exit_code": 0, "stdout": "200", "stderr": ""}
-        sick = {"exit_code": 7, "stdout": "", "stderr": "refused"}
+        well, sick = http_answer(""), {"error": "refused"}
         found = sick if self.unfit and self.live.endswith(self.unfit) else well
         return [{"event": "answer", "answer": {probe["key"]: found for probe in request["probes"]}}]
 

@@ -15,11 +15,11 @@ from holdfast.drills.clients.endpoints import applications
 from holdfast.drills.faults.catalogue import scenarios
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, File, Package, Unit, User
-from holdfast.model.probes import Output
 from holdfast.runner.authority import new_authority
 from tests.support.applications import TEXT, design, file, refused
 from tests.support.cluster_files import build_spec
 from tests.support.layouts import units
+from tests.support.probing import http_answer
 
 GALERA, POSTGRES = Member("galera", "a"), Member("postgres", "a")
 
@@ -331,15 +331,13 @@ def test_the_first_page_of_a_php_site_is_looked_at_before_the_next_server_gets_a
     def asked(text: str) -> list[str]:
         made = design(text)
         member = Member("app", "a")
-        return [probe.collect.options["argv"][-1] for probe in made.components["app"].probes(made.contexts[member])]
+        return [probe.collect.options["url"] for probe in made.components["app"].probes(made.contexts[member])]
 
     assert asked(PHP) == ["http://10.5.0.1:8000/healthz", "http://10.5.0.1:8000/"]
     # The site has a path of its own for that.
     assert asked(PHP.replace("php: public", "php: public, health: /status")) == ["http://10.5.0.1:8000/status"]
 
 
-@pytest.mark.parametrize(
-    ("status", "state"), [("200", "ok"), ("302 https://x/login", "ok"), ("401", "ok"), ("500", "down")]
-)
-def test_a_page_may_want_a_login_but_not_fail(status: str, state: str) -> None:
-    assert read_page(Output(0, f"\n{status}", ""), "x", "/").state == state
+@pytest.mark.parametrize(("status", "state"), [(200, "ok"), (302, "ok"), (401, "ok"), (500, "down")])
+def test_a_page_may_want_a_login_but_not_fail(status: int, state: str) -> None:
+    assert read_page(http_answer("", status), "x", "/").state == state

@@ -13,7 +13,7 @@ from holdfast.components.app.workers import (
     single_programs,
 )
 from holdfast.model.component import Context
-from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, command
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, command, http_request
 from holdfast.model.spec import Layer
 
 
@@ -35,17 +35,11 @@ def probes(context: Context) -> tuple[Probe, ...]:
 def _http_probe(context: Context, probe_name: str, path: str, reader: Callable[..., Reading]) -> Probe:
     """Return a probe that sends the request that an edge host would send for an HTTPS visitor."""
     host_header = health_check_host(context.spec, context.layer, context.host)
-    headers = ("--header", f"Host: {host_header}", "--header", "X-Forwarded-Proto: https")
-    output_options = ("--silent", "--show-error", "--write-out", "\n%{http_code} %{redirect_url}")
+    headers = {"Host": host_header, "X-Forwarded-Proto": "https"}
     url = f"http://{context.host.address}:{port_of(context.layer)}{path}"
     read = partial(reader, host_header=host_header, path=path)
-    return Probe(
-        probe_name,
-        command("curl", *output_options, *headers, "--globoff", url),
-        read,
-        (app_unit(context.layer),),
-        LOCAL_REQUEST_TIMEOUT_S,
-    )
+    request = http_request(url, headers=headers)
+    return Probe(probe_name, request, read, (app_unit(context.layer),), LOCAL_REQUEST_TIMEOUT_S)
 
 
 def _worker_probes(layer: Layer) -> Iterator[Probe]:

@@ -1,11 +1,12 @@
-"""Interpret the output of the application's probes."""
+"""Interpret the answers of the application's probes."""
 
 import json
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
+from urllib.parse import urlsplit
 
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Output, Reading, State
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
 _LINE_MAX = 200
@@ -13,11 +14,6 @@ _LINE_MAX = 200
 _LATE_S = 120
 # A worker with more restarts than this is reported as failing repeatedly.
 _RESTARTS_MAX = 2
-_CURL_ERRORS = {
-    7: "nothing listens on its port",
-    52: "it closed the connection without an answer",
-    56: "it reset the connection",
-}
 # Statuses with which applications reject an unknown Host. 404 may also mean an unknown path.
 _WRONG_HOST_STATUSES = {"400", "403", "404", "421"}
 _DOMAIN_HINT = "if the application does not accept that name, set the option `domains`"
@@ -28,21 +24,18 @@ _REDIRECT_LOOP = (
 )
 
 
-def read_health(output: Output, host_header: str, path: str) -> Reading:
-    """Read curl's output: the response body, followed by a line with the status and the redirect URL.
-
-    ``host_header`` and ``path`` are those of the request.
-    """
-    if output.exit_code:
-        return Reading(State.DOWN, reason=_CURL_ERRORS.get(output.exit_code, output.stderr.strip() or "no answer"))
-    body, _, last_line = output.stdout.rpartition("\n")
-    status, _, redirect_url = last_line.partition(" ")
+def read_health(answer: Answer, host_header: str, path: str) -> Reading:
+    """Read the response of the health path. ``host_header`` and ``path`` are those of the request."""
+    if "error" in answer:
+        return Reading(State.DOWN, reason=answer["error"])
+    status, location = str(answer["status"]), urlsplit(answer["headers"].get("location", ""))
     facts = {"status": status}
-    if redirect_url == f"https://{host_header}{path}":
+    redirect_url = location._replace(path=location.path or "/").geturl()
+    if status.startswith("3") and redirect_url == f"https://{host_header}{path}":
         return Reading(State.DOWN, reason=_REDIRECT_LOOP, facts=facts)
     if status.startswith(("2", "3")):
         return Reading(State.OK, facts=facts)
-    first_line = next(iter(body.strip().splitlines()), "")[:_LINE_MAX]
+    first_line = next(iter(answer["body"].strip().splitlines()), "")[:_LINE_MAX]
     advice = f"{_PATH_HINT}; {_DOMAIN_HINT}" if status == "404" else _DOMAIN_HINT
     hint = f" (requested with Host: {host_header}; {advice})" if status in _WRONG_HOST_STATUSES else ""
     return Reading(
@@ -50,9 +43,9 @@ def read_health(output: Output, host_header: str, path: str) -> Reading:
     )
 
 
-def read_page(output: Output, host_header: str, path: str) -> Reading:
+def read_page(answer: Answer, host_header: str, path: str) -> Reading:
     """Read the response of a site's first page. A 4xx is healthy: the page may need a login, or not exist."""
-    reading = read_health(output, host_header, path)
+    reading = read_health(answer, host_header, path)
     if reading.facts.get("status", "").startswith("4"):
         return Reading(State.OK, facts=reading.facts)
     return replace(reading, reason=reading.reason.replace("its health path", "its page"))
