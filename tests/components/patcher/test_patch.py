@@ -1,6 +1,5 @@
 """Patching: who goes when, what the gates refuse, what a rollback covers, and what status says."""
 
-import json
 from dataclasses import replace
 
 import pytest
@@ -15,7 +14,7 @@ from holdfast.components.patcher.service.pending import filter_unfixed
 from holdfast.host import records
 from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Reading, State
 from holdfast.model.updates import PatchOrder, PendingUpdates, Phase, Turn, Update, read_updates
 from holdfast.runner.patching import find_hosts_to_roll_back, plan_patch_steps
 from tests.support.patching import design
@@ -178,7 +177,7 @@ def test_a_vulnerability_of_the_kernel_is_open_until_the_reboot() -> None:
 def test_status_says_what_is_open_and_that_old_lists_tell_nothing() -> None:
     holes = {"openssl": {"exploited": ["CVE-1"], "remote": [], "as_of": "2026-12-01"}}
     found = {"fetched_s": 6 * DAY_S, "since_s": {"libssl3t64": 0, "tzdata": DAY_S}, "holes": holes}
-    reading = read_patching(Output(0, f"{9 * DAY_S}\nopen.json:{json.dumps(found)}\n"))
+    reading = read_patching({"now": 9 * DAY_S, "folder": {"patch": 0}, "open": found, "turn": {}, "result": {}})
     assert (reading.state, reading.facts["days unpatched"], reading.facts["exploited vulnerabilities"]) == (
         State.OK,
         "9",

@@ -3,11 +3,11 @@
 from holdfast.components.patcher.build import SERVICE, STATE_FOLDER
 from holdfast.components.patcher.readings import read_patching
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe, command
-
-_PRINT_STATE_FILES = 'cd "$0" && date +%s && { grep -sH "" open.json turn.json result.json || true; }'
+from holdfast.model.probes import Probe, host_state
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    """Return the probe that prints the host's time and the patcher's state files."""
-    return (Probe("updates", command("sh", "-c", _PRINT_STATE_FILES, STATE_FOLDER), read_patching, units=(SERVICE,)),)
+    """Return the probe that reads the host's time and the patcher's state files."""
+    documents = {name: f"{STATE_FOLDER}/{name}.json" for name in ("open", "turn", "result")}
+    collector = host_state(documents=documents, listings={"folder": STATE_FOLDER})
+    return (Probe("updates", collector, read_patching, units=(SERVICE,)),)

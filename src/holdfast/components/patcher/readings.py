@@ -1,10 +1,9 @@
-"""Turn the output of the patcher's probe into a reading."""
+"""Turn the answer of the patcher's probe into a reading."""
 
-import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
 DAY_S = 86400
@@ -17,16 +16,13 @@ _VULNERABILITY_KINDS = {
 }
 
 
-def read_patching(output: Output) -> Reading:
-    """Return the reading for the probe's output: the Unix time, then ``NAME.json:CONTENT`` for each state file."""
-    if output.exit_code:
-        reason = f"cannot tell which updates are pending: {output.stderr.strip() or 'no answer'}"
+def read_patching(answer: Answer) -> Reading:
+    """Return the reading for the patcher's state files."""
+    if not answer.get("folder"):
+        reason = f"cannot tell which updates are pending: {answer.get('error', 'the patcher is not installed')}"
         return Reading(State.UNKNOWN, reason=reason, remedy="holdfast apply")
-    clock, *lines = output.stdout.splitlines()
-    files = {name: json.loads(text) for name, _, text in (line.partition(".json:") for line in lines)}
-    open_updates, result = files.get("open"), files.get("result", {})
-    phase = files.get("turn", {}).get("phase", "done")
-    now_s = int(clock)
+    open_updates, result, now_s = answer["open"], answer["result"], int(answer["now"])
+    phase = answer["turn"].get("phase", "done")
     metrics = {"being patched": int(phase not in ("done", "failed"))}
     if open_updates:
         metrics |= _update_metrics(open_updates, now_s)
