@@ -244,7 +244,7 @@ def test_an_open_copy_ends_by_itself_and_one_that_does_not_start_is_removed(
 
 def test_every_engine_reports_a_failed_restore_test_in_the_same_words() -> None:
     tests = {"b": RestoreTest(NOON, "a page is damaged", 5)}
-    postgres = read_backup(Output(0, f"proofs notes={records.to_json({'shop': tests})}\nclock now={NOON:.0f}"), {})
+    postgres = read_backup({"tests": records.dump({"shop": tests}), "now": NOON}, {})
     mariadb = read_archive(Output(0, records.to_json({"now": NOON, "note": ArchiveProgress(test_results=tests)})))
     said = "failed its restore test at 2026-12-18 12:00 UTC: a page is damaged"
     assert postgres.reason == f"the backup of shop {said}"
@@ -312,9 +312,9 @@ def test_postgres_repeats_a_backup_that_came_before_the_first_checkpoint(
 
 @pytest.mark.parametrize(("in_charge_s", "is_late"), [(5, False), (HOUR_S, True)])
 def test_a_site_is_not_late_for_the_time_when_it_stood_by(in_charge_s: float, is_late: bool) -> None:
-    note = records.to_json(backups.LastRun(NOON - WEEK_S, {"shop 1": backups.BackupState(newest_end=NOON - WEEK_S)}))
-    said = f"site switched={NOON - in_charge_s:.0f}\nupkeep state=inactive\nupkeep note={note}\nclock now={NOON:.0f}"
-    reason = read_backup(Output(0, said), {}).reason
+    note = records.dump(backups.LastRun(NOON - WEEK_S, {"shop 1": backups.BackupState(newest_end=NOON - WEEK_S)}))
+    answer = {"term": {"term": NOON - in_charge_s}, "units": ["inactive"], "last_run": note, "now": NOON}
+    reason = read_backup(answer, {}).reason
     assert ("timer has not run" in reason, "the newest backup" in reason) == (is_late, is_late)
 
 

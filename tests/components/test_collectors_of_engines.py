@@ -104,3 +104,18 @@ def test_the_firewall_reports_its_markers() -> None:
     assert "at 2026-12-23 04:25 UTC" in probe.read(healthy | {"reloaded": {marker: healthy["now"] - 60}}).warning
     assert not probe.read(healthy | {"reloaded": {marker: healthy["now"] - 86400}}).warnings
     assert "given up" in examine("firewall", "table", listings={"lockout": __file__}).reason
+
+
+@pytest.mark.usefixtures("active_units")
+def test_unarchived_wal_counts_only_on_a_leader_at_the_site_in_charge(tmp_path: Path) -> None:
+    for name in ("data/postmaster.pid", "data/pg_wal/archive_status/1.ready", "given", "missed"):
+        files.replace(tmp_path / name, "1000")
+        os.utime(tmp_path / name, (1000, 1000))
+    paths = {"data_folder": f"{tmp_path}/data", "given_file": f"{tmp_path}/given"}
+    databases = {"shop": paths | {"missed_files": {"b": f"{tmp_path}/missed", "c": f"{tmp_path}/none"}}}
+    reading = examine("pgbackrest", "backup", databases=databases)
+    assert ("any repository" in reading.reason, "repository on b" in reading.reason) == (True, True)
+    assert reading.facts == {"given of shop": "1000"}
+    assert examine("pgbackrest", "backup", databases=databases, standby_file=__file__).state is State.OK
+    (tmp_path / "data/standby.signal").touch()
+    assert examine("pgbackrest", "backup", databases=databases).state is State.OK

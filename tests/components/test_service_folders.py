@@ -3,7 +3,6 @@
 import os
 import subprocess
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -15,8 +14,10 @@ from holdfast.components.prometheus.service import members
 from holdfast.components.restic.service import placing
 from holdfast.host import files
 from holdfast.host.errors import HostError
+from holdfast.model.probes import own_collector
 from holdfast.model.templates import render
 from tests.support.archives import let_everybody_in
+from tests.support.probing import collect
 
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
 NOBODY = 65534
@@ -52,20 +53,17 @@ def test_metrics_are_written_through_no_link(own: Path) -> None:
 @pytest.mark.parametrize("engine", ["postgres", "pgbackrest"])
 def test_a_probe_reads_a_note_through_no_link(own: Path, engine: str) -> None:
     note = own / "note"
-    fields = ("hold_file", "skipped_patches_file", "bootstrap_file", "tls", "maintenance_name", "bin_dir")
-    paths = dict.fromkeys(fields, note)
-    values = dict.fromkeys(("note", "sent", "upkeep"), note) | {"standby": "", "databases": (), "own": True}
-    names = SimpleNamespace(**paths, conninfo=str, data=own, corrupt_marker=own, dynamic_file=own, restart_file=own)
-    script = render(f"holdfast.components.{engine}", "probe.sh.j2", names=names, drift="", **values)
-
-    def said() -> str:
-        return subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=False).stdout
-
-    note.write_text("its own words")
-    assert "its own words" in said()
+    options: dict[str, Any] = {
+        "postgres": {"url": "", "paths": {"hold": str(note)}, "psql_argv": [], "query": ""},
+        "pgbackrest": {"databases": {}, "standby_file": "", "state": {"documents": {"last_run": str(note)}}},
+    }
+    collector = own_collector(f"holdfast.components.{engine}", **options[engine])
+    own.chmod(0o777)
+    note.write_text('{"text": "its own words"}')
+    assert "its own words" in str(collect(collector))
     note.unlink()
     note.symlink_to("../etc/shadow")
-    assert "secret" not in said()
+    assert "it is not followed" in collect(collector)["error"]
 
 
 def test_forged_version_flags_are_gone_before_an_update_of_mariadb(own: Path) -> None:

@@ -250,8 +250,8 @@ def test_a_damaged_backup_is_named() -> None:
 def test_damaged_wal_is_a_warning_that_holds_up_no_gate() -> None:
     said = "status: error\n  archiveId: 17-1, total WAL checked: 8, total valid WAL: 7\n    other: 1\n"
     assert (count_invalid_wal(said), count_invalid_wal("")) == (1, 0)
-    note = json.dumps({"at": 9, "kept": {"postgres 1": {"why": "", "newest": 9, "damaged_wal": 1}}})
-    found = read_backup(Output(0, f"upkeep state=inactive\nupkeep note={note}\nclock now=10\n"), {})
+    note = {"at": 9, "kept": {"postgres 1": {"why": "", "newest": 9, "damaged_wal": 1}}}
+    found = read_backup({"units": ["inactive"], "last_run": note, "now": 10}, {})
     assert (found.state, list(found.warnings)) == (State.OK, [Code.RESTORE_TEST_FAILED])
 
 

@@ -1,6 +1,5 @@
 """The cluster's state in pgBackRest's repositories: only its own vault replaces it, and failures are told."""
 
-import json
 import shutil
 from pathlib import Path
 
@@ -10,7 +9,7 @@ from holdfast.components.pgbackrest.build import UPLOAD_RESULTS
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.service import cluster_state as state
 from holdfast.host import records
-from holdfast.model.probes import Output, State
+from holdfast.model.probes import State
 from tests.support.file_backups import read, write
 
 
@@ -25,7 +24,7 @@ from tests.support.file_backups import read, write
     ],
 )
 def test_status_tells_why_a_repository_lacks_the_state(notes: object, expected: State, words: str) -> None:
-    found = read_backup(Output(0, f"upkeep sent={json.dumps(notes)}\nclock now=1000\n"), {"2": "c"})
+    found = read_backup({"uploads": notes, "now": 1000}, {"2": "c"})
     assert (found.state, words in found.reason) == (expected, True)
 
 

@@ -1,6 +1,7 @@
 """Probe whether WAL is archived and backups are made."""
 
 from functools import partial
+from typing import Any
 
 from holdfast.components.pgbackrest.build import (
     MISSED_FOLDER,
@@ -15,11 +16,10 @@ from holdfast.components.pgbackrest.build import (
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.spec import repositories_served
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe, command
+from holdfast.model.probes import Probe, own_collector
 from holdfast.model.site_state import STANDBY, TERM_FILE
 from holdfast.model.sql import WalTerms
 from holdfast.model.storage import repositories
-from holdfast.model.templates import render
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -27,30 +27,28 @@ def probes(context: Context) -> tuple[Probe, ...]:
     if not context.bindings_of(WalTerms):
         return ()
     served_repositories = repositories_served(context.spec, context.layer, context.host.name)
-    # The script is sent inline: a file would be missing on servers that an older version set up.
-    script = render(
-        __package__,
-        "probe.sh.j2",
-        databases=local_databases(context),
-        own=served_repositories,
-        standby=STANDBY if context.spec.sites else "",
-        term=TERM_FILE,
-        note=UPKEEP_STATE,
-        sent=UPLOAD_RESULTS,
-        proofs=RESTORE_TEST_RESULTS,
-        upkeep=UPKEEP_UNIT,
-        missed=MISSED_FOLDER,
-        spool=SPOOL,
-        repositories=repositories(context.spec, context.layer),
-    )
+    databases = {
+        database.server.component: _list_paths(context, database.server.component, database.offer.terms.data_folder)
+        for database in local_databases(context)
+    }
+    state: dict[str, Any] = {"documents": {"tests": RESTORE_TEST_RESULTS} if databases else {}}
+    if served_repositories:
+        state["documents"] |= {"last_run": UPKEEP_STATE, "uploads": UPLOAD_RESULTS}
+        state["units"] = (UPKEEP_UNIT,)
+    if context.spec.sites:
+        state["listings"] = {"term": TERM_FILE}
+    standby_file = STANDBY if context.spec.sites else ""
+    collector = own_collector(__package__, databases=databases, standby_file=standby_file, state=state)
     reader = partial(
         read_backup, locations={str(repository.number): repository.location for repository in served_repositories}
     )
-    return (
-        Probe(
-            "backup",
-            command("sh", "-c", script),
-            reader,
-            units=(SERVER_UNIT, UPKEEP_UNIT) if served_repositories else (SERVER_UNIT,),
-        ),
-    )
+    units = (SERVER_UNIT, UPKEEP_UNIT) if served_repositories else (SERVER_UNIT,)
+    return (Probe("backup", collector, reader, units),)
+
+
+def _list_paths(context: Context, database: str, data_folder: str) -> dict[str, object]:
+    missed_files = {
+        repository.location: f"{MISSED_FOLDER}/{database}.{repository.number}"
+        for repository in repositories(context.spec, context.layer)
+    }
+    return {"data_folder": data_folder, "given_file": f"{SPOOL}/{database}.given", "missed_files": missed_files}

@@ -1,32 +1,26 @@
-"""Turn the output of pgBackRest's probe into a reading."""
+"""Turn the answer of pgBackRest's probe into a reading."""
 
-import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from holdfast.model import backup_status as status
 from holdfast.model.backup_schedule import DAY_S
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
 
-def read_backup(output: Output, locations: Mapping[str, str]) -> Reading:
-    """Return the reading for the probe's ``SUBJECT KEY=VALUE`` lines, the last of which is the host's time.
+def read_backup(answer: Answer, locations: Mapping[str, str]) -> Reading:
+    """Return the reading for the data that `service/probe.py` collects.
 
     ``locations``: the locations of the repositories that the host serves, by number.
     """
-    pairs = [line.partition("=") for line in output.stdout.splitlines()]
-    fields = {name: field_value for name, _, field_value in pairs}
-    if output.exit_code or "clock now" not in fields:
-        return Reading(State.UNKNOWN, reason=f"no answer: {output.stderr.strip() or 'no output'}")
-    now, switched_at = int(fields["clock now"]), int(fields.get("site switched", 0))
-    last_run: Mapping[str, Any] = json.loads(fields.get("upkeep note", "{}"))
-    test_results: Mapping[str, Any] = json.loads(fields.get("proofs notes", "{}"))
+    now, switched_at = int(answer["now"]), max(answer.get("term", {}).values(), default=0)
+    databases, last_run, upload_results = (answer.get(key, {}) for key in ("databases", "last_run", "uploads"))
+    test_results = answer.get("tests", {})
     tests = [(f"of {name}", result) for name, results in test_results.items() for result in results.values()]
-    upload_results: Mapping[str, Any] = json.loads(fields.get("upkeep sent", "{}"))
     faults = (
-        *_archiving_faults(fields, now),
-        *(_backup_faults(last_run, fields["upkeep state"], now, switched_at) if "upkeep state" in fields else ()),
+        *_archiving_faults(databases, now),
+        *(_backup_faults(last_run, answer["units"][0], now, switched_at) if "units" in answer else ()),
         *status.restore_test_warnings(tests),
     )
     uploads = (
@@ -36,12 +30,10 @@ def read_backup(output: Output, locations: Mapping[str, str]) -> Reading:
     problems = (*filter(None, uploads), *(text for _, text in faults))
     newest_ends = [backup_state["newest"] for backup_state in last_run.get("kept", {}).values()]
     facts = {"newest_backup": str(int(min(newest_ends)))} if newest_ends else {}
-    timestamps = ((name.partition(" "), timestamp) for name, timestamp in fields.items())
-    facts |= {
-        f"{key} of {database}": timestamp for (database, _, key), timestamp in timestamps if key in ("copy", "given")
-    }
+    for name, times in databases.items():
+        facts |= {f"{key} of {name}": str(times[key]) for key in ("copy", "given") if key in times}
     facts |= status.restore_test_fact(tests)
-    awaits_first_backup = not problems and "upkeep state" in fields and not (newest_ends and all(newest_ends))
+    awaits_first_backup = not problems and "units" in answer and not (newest_ends and all(newest_ends))
     # Only a warning, so that no gate waits for the first backup: it may take hours.
     warnings = by_code(
         ((Code.NO_BACKUP_YET, "there is no backup yet" if awaits_first_backup else ""), *_damage_warnings(last_run))
@@ -65,12 +57,11 @@ def _damage_warnings(last_run: Mapping[str, Any]) -> Iterator[CodedWarning]:
             )
 
 
-def _archiving_faults(fields: Mapping[str, str], now: int) -> Iterator[CodedWarning]:
-    for name, timestamp in fields.items():
-        database, _, key = name.partition(" ")
-        if key == "waits" or key.startswith("misses-"):
-            destination = "any repository" if key == "waits" else f"the repository on {key.removeprefix('misses-')}"
-            yield from status.archiving_warnings(f"WAL of {database}", destination, float(timestamp), now)
+def _archiving_faults(databases: Mapping[str, Any], now: int) -> Iterator[CodedWarning]:
+    for name, times in databases.items():
+        yield from status.archiving_warnings(f"WAL of {name}", "any repository", times.get("waits", now), now)
+        for location, missed_at in times["misses"].items():
+            yield from status.archiving_warnings(f"WAL of {name}", f"the repository on {location}", missed_at, now)
 
 
 def _backup_faults(

@@ -1,0 +1,32 @@
+"""Collect the state of WAL archiving and of backups."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from holdfast.host.collectors import Data, read_host_state, read_mtimes, read_text
+
+
+def collect(databases: Mapping[str, Mapping[str, Any]], standby_file: str, state: Mapping[str, Any]) -> Data:
+    """Return the state of each local database, and the result of `read_host_state` for the options in ``state``.
+
+    Only the site in charge makes backups, so the result has only the time while ``standby_file`` exists.
+    """
+    if standby_file and Path(standby_file).exists():
+        return read_host_state()
+    return {"databases": {name: _examine(**paths) for name, paths in databases.items()}} | read_host_state(**state)
+
+
+def _examine(data_folder: str, given_file: str, missed_files: Mapping[str, str]) -> Data:
+    """Return the Unix times at which a ``copy`` was opened, a backup was ``given`` out, and WAL began to wait.
+
+    ``waits`` is about all repositories, and ``misses`` has a time for each repository that lacks some WAL.
+    """
+    patterns = {"copy": f"{data_folder}-copy/postmaster.pid", "given": given_file}
+    misses = {}
+    # Only a leader archives WAL. Segments that wait on a replica date from when it was the leader.
+    if Path(data_folder, "postmaster.pid").exists() and not Path(data_folder, "standby.signal").exists():
+        patterns["waits"] = f"{data_folder}/pg_wal/archive_status/*.ready"
+        misses = {location: float(text) for location, path in missed_files.items() if (text := read_text(path))}
+    times = {key: min(mtimes.values()) for key, pattern in patterns.items() if (mtimes := read_mtimes(pattern))}
+    return times | {"misses": misses}
