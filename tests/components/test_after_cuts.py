@@ -23,10 +23,10 @@ from holdfast.components.postgres.service import restored_copy, start, wal
 from holdfast.host import files
 from holdfast.host.errors import HostError
 from holdfast.model.member import Member
-from holdfast.model.probes import Output
 from holdfast.model.templates import render
 from holdfast.runner.onhost.users import lacks_group
 from tests.support import databases
+from tests.support.probing import http_answer
 
 
 def lay(folder: Path, *names: str) -> None:
@@ -153,8 +153,8 @@ def test_a_writer_that_a_cut_has_stopped_still_hands_its_log_over(handed_over: s
     note = {"since": "7.0", "former": "a", "phase": recovery.HELD}
     writer = {"phase": "ready", "position": 9, "why": "waits for b", "handed_over": handed_over}
     readings = {
-        a: read_member(Output(7, "") if handed_over is None else Output(0, json.dumps(writer))),
-        b: read_member(Output(0, json.dumps({"phase": recovery.HELD, "why": "", "restore": note}))),
+        a: read_member({"error": "refused"} if handed_over is None else http_answer(json.dumps(writer))),
+        b: read_member(http_answer(json.dumps({"phase": recovery.HELD, "why": "", "restore": note}))),
     }
     assert [each.host for each in recovery._hold_task(contexts[0], contexts[1], note).pending(readings)] == late
 

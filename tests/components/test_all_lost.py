@@ -31,6 +31,7 @@ from holdfast.model.probes import Output, Reading, State
 from tests.support.backups import full, log
 from tests.support.file_backups import WITH_RESTIC, design, read, settings, write
 from tests.support.lab.storage import sftp_storage
+from tests.support.probing import http_answer
 
 TEXT = """\
 name: blog
@@ -148,7 +149,7 @@ def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> facts.GaleraFacts:
 def waiting(member: facts.GaleraFacts) -> Reading:
     with pytest.raises(WaitsError):
         run.wait_for_turn(member, BootstrapState(READY))
-    return read_member(Output(0, Path(member.starting_file).read_text()))
+    return read_member(http_answer(Path(member.starting_file).read_text()))
 
 
 def test_a_member_without_data_starts_no_cluster_until_it_is_known_to_be_new(

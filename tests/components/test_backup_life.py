@@ -136,7 +136,7 @@ def test_a_repository_that_stays_silent_is_reported(mariadb: Any, monkeypatch: p
         repositories={"c": RepositoryState(error="c does not answer", failing_since=NOON)}
     )
     known = ArchiveProgress(repositories=archive.archive_binlogs(mariadb, "one"))
-    found = read_archive(Output(0, records.to_json({"now": NOON + status.ARCHIVE_LAG_S + 1, "note": known})))
+    found = read_archive(records.dump({"now": NOON + status.ARCHIVE_LAG_S + 1, "note": known}))
     said = "the binlog has not reached the repository on c since 2026-12-18 12:00 UTC: c does not answer"
     assert found.warnings == {Code.ARCHIVING_FAILING: said}
 
@@ -245,7 +245,7 @@ def test_an_open_copy_ends_by_itself_and_one_that_does_not_start_is_removed(
 def test_every_engine_reports_a_failed_restore_test_in_the_same_words() -> None:
     tests = {"b": RestoreTest(NOON, "a page is damaged", 5)}
     postgres = read_backup({"tests": records.dump({"shop": tests}), "now": NOON}, {})
-    mariadb = read_archive(Output(0, records.to_json({"now": NOON, "note": ArchiveProgress(test_results=tests)})))
+    mariadb = read_archive(records.dump({"now": NOON, "note": ArchiveProgress(test_results=tests)}))
     said = "failed its restore test at 2026-12-18 12:00 UTC: a page is damaged"
     assert postgres.reason == f"the backup of shop {said}"
     assert mariadb.warnings == {Code.RESTORE_TEST_FAILED: f"the backup on b {said}"}
@@ -254,7 +254,7 @@ def test_every_engine_reports_a_failed_restore_test_in_the_same_words() -> None:
 
 def test_what_never_happened_is_not_late() -> None:
     mariadb = read_archive(
-        Output(0, records.to_json({"now": NOON, "note": ArchiveProgress(repositories={"b": RepositoryState()})}))
+        records.dump({"now": NOON, "note": ArchiveProgress(repositories={"b": RepositoryState()})})
     )
     files = read_files(
         Output(0, records.to_json({"now": NOON, "note": FilesProgress(), "checks": {}})), has_files=True
@@ -264,13 +264,13 @@ def test_what_never_happened_is_not_late() -> None:
 
 def test_a_stalled_timer_and_a_missed_backup_are_reported() -> None:
     known = ArchiveProgress(NOON - HOUR_S, {"b": RepositoryState(last_backup_at=NOON - 2 * DAY_S)})
-    found = read_archive(Output(0, records.to_json({"now": NOON, "note": known})))
+    found = read_archive(records.dump({"now": NOON, "note": known}))
     assert set(found.warnings) == {Code.BACKUP_TIMER_STALLED, Code.BACKUP_OVERDUE}
 
 
 def test_the_records_of_the_last_version_are_read() -> None:
     sample = Path(archive.__file__).parents[1] / "samples/archive-well.json"
-    found = records.load(ArchiveProgress, json.loads(json.loads(sample.read_text())["stdout"])["note"])
+    found = records.load(ArchiveProgress, json.loads(sample.read_text())["note"])
     assert (found.repositories["a"].last_archived, found.test_results["a"].failure_reason, found.last_run.errors) == (
         22,
         "",
@@ -282,7 +282,7 @@ def test_the_records_of_the_last_version_are_read() -> None:
 
 def test_a_gap_in_the_binlog_is_reported() -> None:
     known = ArchiveProgress(NOON, {"b": RepositoryState(last_backup_at=NOON, has_gap=True)})
-    found = read_archive(Output(0, records.to_json({"now": NOON, "note": known})))
+    found = read_archive(records.dump({"now": NOON, "note": known}))
     assert "on b has a gap" in found.warnings[Code.ARCHIVING_FAILING]
 
 

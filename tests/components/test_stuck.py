@@ -18,8 +18,9 @@ from holdfast.components.postgres.service.guard import find_failover_obstacle
 from holdfast.components.postgres.service.start import remove_temporary_files
 from holdfast.host import disks
 from holdfast.host.waiting import holds_within
-from holdfast.model.probes import Output, State
+from holdfast.model.probes import State
 from tests.support.galera import member_a
+from tests.support.probing import http_answer
 
 WELL = MemberState("runs", "replica", wsrep_state=4, members=("a", "b", "c"))
 SLEEP = (sys.executable, "-c", "import time; time.sleep(30)")
@@ -103,7 +104,7 @@ def test_status_says_what_all_wait_for_and_no_value() -> None:
     assert describe_long_change(["8 ALTER USER app IDENTIFIED BY 'secret'"]) == "a large change"
     assert describe_long_change([]) == ""
     applying = describe_long_change(["8 delete from visits where token = 'secret'"])
-    reading = read_member(Output(0, json.dumps(dump_without_none(replace(WELL, slow_change=applying))), ""))
+    reading = read_member(http_answer(json.dumps(dump_without_none(replace(WELL, slow_change=applying)))))
     assert (reading.state, reading.role) == (State.DEGRADED, "replica")
     assert reading.reason == "all writes wait while it applies delete from visits"
 

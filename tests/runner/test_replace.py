@@ -24,6 +24,7 @@ from holdfast.wire.known_keys import KnownKeys
 from holdfast.wire.ssh import HostKey
 from holdfast.workflows.replace import accept_host_key
 from tests.support.cluster_files import example_design
+from tests.support.probing import http_answer
 from tests.support.project import COMPONENTS
 
 ROLES = {"etcd": ("leader", "follower"), "postgres": ("leader", "replica"), "valkey": ("primary", "replica")}
@@ -105,10 +106,10 @@ def test_no_gate_waits_for_a_corrupt_member_that_cannot_be_rebuilt(is_alone: boo
     def read_sample(engine: str, name: str) -> Any:
         return json.loads((COMPONENTS / engine / "samples" / f"{name}.json").read_text())
 
-    writer = json.loads(read_sample("galera", "member-writer")["stdout"]) | {"corrupt": "a bad page"}
+    writer = json.loads(read_sample("galera", "member-writer")["body"]) | {"corrupt": "a bad page"}
     for reading in (
         read_postgres(read_sample("postgres", "postgres-corrupt"), is_only_member=is_alone),
-        read_member(Output(0, json.dumps(writer)), is_alone=is_alone),
+        read_member(http_answer(json.dumps(writer)), is_alone=is_alone),
     ):
         assert reading.state is state
         assert Code.DATA_CORRUPT in reading.warnings

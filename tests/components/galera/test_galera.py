@@ -27,9 +27,10 @@ from holdfast.components.galera.service.roles import (
     should_claim,
 )
 from holdfast.components.galera.service.state import MemberState, build_waiting_state
-from holdfast.model.probes import Output, State
+from holdfast.model.probes import State
 from tests.support.effort import tries
 from tests.support.galera import CLUSTER, ORDER, ready, starters
+from tests.support.probing import http_answer
 
 
 def test_the_first_member_starts_a_new_cluster() -> None:
@@ -308,7 +309,7 @@ def test_a_member_is_left_out_when_others_serve_and_do_not_count_it() -> None:
     ],
 )
 def test_status_says_why_a_member_does_not_serve(said: str, state: State, words: str) -> None:
-    reading = read_member(Output(0, said), force_command="FORCE")
+    reading = read_member(http_answer(said), force_command="FORCE")
     assert reading.state is state
     assert words in reading.reason
     assert ("FORCE" in reading.remedy) == ("waits for c" in words)

@@ -13,10 +13,11 @@ from holdfast.components.galera.service.standby import Heartbeat, Lineage, check
 from holdfast.components.galera.service.state import dump_without_none
 from holdfast.host import files, quarantine, records
 from holdfast.host.errors import HostError
-from holdfast.model.probes import Output, State
+from holdfast.model.probes import State
 from holdfast.model.site_state import Report, Term
 from holdfast.model.warnings import Code
 from tests.support.galera import ORDER, REPLICA, WRITER, member_a, ready, starters
+from tests.support.probing import http_answer
 
 
 def crashed(name: str, position: int, members: str) -> BootstrapState:
@@ -88,13 +89,13 @@ def test_interrupted_transfers_leave_one_whole_copy_in_quarantine(
     newest = quarantine.list_entries(tmp_path / datadir.QUARANTINE)[-1]
     assert {(newest / name).read_text() for name in names} == {"old"}
     state = replace(WRITER, quarantines=datadir.list_quarantines(tmp_path))
-    assert Code.DATA_QUARANTINED in read_member(Output(0, records.to_json(dump_without_none(state)))).warnings
+    assert Code.DATA_QUARANTINED in read_member(http_answer(records.to_json(dump_without_none(state)))).warnings
 
 
 def test_a_drift_check_that_keeps_failing_is_unknown_and_no_alarm(tmp_path: Path) -> None:
     check = drift.DriftCheck(replace(member_a(tmp_path), parameters_file=tmp_path / "missing"))
     states = [replace(WRITER, drift=check.run()) for _ in range(drift.MAX_FAILURES)]
-    readings = [read_member(Output(0, records.to_json(dump_without_none(state)))) for state in states]
+    readings = [read_member(http_answer(records.to_json(dump_without_none(state)))) for state in states]
     assert [(reading.state, reading.warnings) for reading in readings[-2:]] == [(State.OK, {}), (State.UNKNOWN, {})]
 
 

@@ -13,6 +13,7 @@ from holdfast.components.galera.service.state import Restore
 from holdfast.host import records
 from holdfast.model.member import Member
 from holdfast.model.probes import Output
+from tests.support.probing import http_answer
 
 State = dict[str, Any]
 NOTE = {"since": "7.0", "at": 0, "what": "", "goal": {"history": "one"}, "left": "one", "host": "a", "former": "b"}
@@ -50,7 +51,7 @@ def test_a_resumed_restore_archives_the_binlog_with_the_last_commit(
     """It began on a, while b was the writer. None: that host is gone."""
     note = NOTE | {"phase": "restores" if a is HELD else "prepared"}
     states = {name: each for name, each in {"a": a | {"restore": note}, "b": b, "c": c}.items() if each}
-    readings = {Member("galera", name): read_member(Output(0, told(states[name]))) for name in states}
+    readings = {Member("galera", name): read_member(http_answer(told(states[name]))) for name in states}
     layer = SimpleNamespace(options=None)
     contexts: Any = [
         SimpleNamespace(member=each, host=SimpleNamespace(name=each.host), layer=layer) for each in readings
@@ -75,6 +76,6 @@ def test_the_note_of_an_earlier_restore_does_not_make_old_data_the_restored_ones
 def test_a_member_that_somebody_has_stopped_is_started_for_a_restore(b: State, started: bool) -> None:
     note = NOTE | {"phase": "restores", "former": "a"}
     states = {"a": HELD | {"restore": note}, "b": b}
-    readings = {Member("galera", name): read_member(Output(0, told(each))) for name, each in states.items()}
+    readings = {Member("galera", name): read_member(http_answer(told(each))) for name, each in states.items()}
     one, other = (cast(Any, SimpleNamespace(member=each, host=SimpleNamespace(name=each.host))) for each in readings)
     assert bool(recovery._hold_task(other, one, note).pending(readings)) is started

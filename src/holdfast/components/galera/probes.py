@@ -22,29 +22,25 @@ from holdfast.components.galera.readings import read_archive, read_member, read_
 from holdfast.components.galera.spec import is_arbitrator
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, Watch, WatchSample, command
+from holdfast.model.probes import (
+    LOCAL_REQUEST_TIMEOUT_S,
+    Probe,
+    Reading,
+    Watch,
+    WatchSample,
+    host_state,
+    http_request,
+)
 
 SERVING_ROLES = ("writer", "replica")
-READ_ARCHIVE_PROGRESS = (
-    """printf '{"now": %s, "note": ' "$(date +%s)"; """
-    f"cat {ARCHIVE_STATE_FILE} 2>/dev/null | grep . || echo '{{}}'; echo '}}'"
-)
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probes of a member's state and, if the database has backups, of its archive progress file."""
     if is_arbitrator(context):
-        # The service owns the folder, so root must not follow links there.
-        return (
-            Probe(
-                "vote",
-                command("dd", f"if={VOTE_FILE}", "iflag=nofollow", "status=none"),
-                read_vote,
-                units=(ARBITRATOR_UNIT,),
-            ),
-        )
+        return (Probe("vote", host_state(documents={"vote": VOTE_FILE}), read_vote, units=(ARBITRATOR_UNIT,)),)
     url = f"https://{context.host.address}:{STATUS_PORT}/state"
-    argv = ("curl", "-sS", "--header", "Holdfast-Drift: 1", "--cacert", f"{TLS}/ca.crt", url)
+    request = http_request(url, headers={"Holdfast-Drift": "1"}, ca_file=f"{TLS}/ca.crt")
     rebuild_command = f"holdfast host replace {context.host.name} --layer {context.layer.name}"
     parser = partial(
         read_member,
@@ -54,18 +50,11 @@ def probes(context: Context) -> tuple[Probe, ...]:
         convert_command=" ".join(tool_argv("convert")),
     )
     units = (UNIT, STATUS_UNIT, *((SITE_UNIT,) if context.spec.sites else ()))
-    member_probe = Probe("member", command(*argv), parser, units, LOCAL_REQUEST_TIMEOUT_S)
+    member_probe = Probe("member", request, parser, units, LOCAL_REQUEST_TIMEOUT_S)
     if not find_store_terms(context):
         return (member_probe,)
-    return (
-        member_probe,
-        Probe(
-            "archive",
-            command("sh", "-c", READ_ARCHIVE_PROGRESS),
-            read_archive,
-            units=(ARCHIVE_UNIT, BACKUP_UNIT, SEED_UNIT),
-        ),
-    )
+    progress = host_state(documents={"note": ARCHIVE_STATE_FILE})
+    return (member_probe, Probe("archive", progress, read_archive, units=(ARCHIVE_UNIT, BACKUP_UNIT, SEED_UNIT)))
 
 
 def watches(context: Context) -> tuple[Watch, ...]:

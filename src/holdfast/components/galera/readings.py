@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from holdfast.model import backup_status as status
-from holdfast.model.probes import APPLY_REMEDY, Output, Reading, State, parse_json_object
+from holdfast.model.probes import APPLY_REMEDY, Answer, Reading, State, parse_json_object
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
 # `wsrep_local_state` of a member that gives a state transfer, and of a member that has all changes.
@@ -13,7 +13,7 @@ _DONOR, _SYNCED = 2, 4
 
 
 def read_member(
-    output: Output,
+    answer: Answer,
     force_command: str = "",
     convert_command: str = "",
     rebuild_command: str = "",
@@ -25,9 +25,9 @@ def read_member(
     ``is_alone`` means that the cluster has no other member. Such a member cannot be rebuilt, so its corruption is
     only a warning, and blocks no health gate.
     """
-    state = parse_json_object(output.stdout)
+    state = parse_json_object(answer.get("body", ""))
     reading = _add_integrity(
-        _read_member(output, state, force_command, convert_command), state, rebuild_command, is_alone
+        _read_member(answer, state, force_command, convert_command), state, rebuild_command, is_alone
     )
     if not reading.role and "cluster" in state and state.get("position", -1) >= 0:
         # `recovery.py` compares these two facts to find the member that has the last commit.
@@ -45,12 +45,9 @@ def read_member(
     return replace(reading, facts={**reading.facts, "restore": restore})
 
 
-def _read_member(output: Output, state: dict[str, Any], force: str, convert: str) -> Reading:
-    if output.exit_code or "phase" not in state:
-        error_lines = output.stderr.strip().splitlines()
-        return Reading(
-            State.DOWN, reason=f"does not report its state: {error_lines[0] if error_lines else 'no answer'}"
-        )
+def _read_member(answer: Answer, state: dict[str, Any], force: str, convert: str) -> Reading:
+    if "phase" not in state:
+        return Reading(State.DOWN, reason=f"does not report its state: {answer.get('error', 'no answer')}")
     if state["phase"] == "ready":
         return _read_waiting_member(state, force)
     if state["phase"] != "runs":
@@ -114,27 +111,20 @@ def _warn_of_unsafe_tables(tables: Mapping[str, Any], convert: str) -> Iterator[
         )
 
 
-def read_vote(output: Output) -> Reading:
+def read_vote(answer: Answer) -> Reading:
     """Read the arbitrator's state file."""
-    reason = parse_json_object(output.stdout).get("why")
-    if output.exit_code or reason is None:
+    reason = answer.get("vote", {}).get("why")
+    if reason is None:
         return Reading(State.DOWN, reason="the arbitrator does not run")
     return Reading(State.STARTING, reason=reason) if reason else Reading(State.OK, "arbitrator")
 
 
-def read_archive(output: Output) -> Reading:
+def read_archive(answer: Answer) -> Reading:
     """Read the archive progress file. A failed backup is only a warning, because the member still serves."""
-    document = parse_json_object(output.stdout)
-    if output.exit_code or "now" not in document:
-        return Reading(
-            State.UNKNOWN, reason=f"cannot read the state of its backups: {output.stderr.strip() or 'no output'}"
-        )
-    progress = document["note"]
+    progress = answer["note"]
     tests = [(f"on {repository}", test) for repository, test in progress.get("proofs", {}).items()]
     facts = {name: str(progress[name]) for name in ("newest_backup", "given", "opened") if progress.get(name)}
-    warnings = by_code(
-        (*_warn_of_backup_problems(progress, float(document["now"])), *status.restore_test_warnings(tests))
-    )
+    warnings = by_code((*_warn_of_backup_problems(progress, answer["now"]), *status.restore_test_warnings(tests)))
     return Reading(State.OK, facts=facts | status.restore_test_fact(tests), warnings=warnings)
 
 
