@@ -119,3 +119,13 @@ def test_unarchived_wal_counts_only_on_a_leader_at_the_site_in_charge(tmp_path: 
     assert examine("pgbackrest", "backup", databases=databases, standby_file=__file__).state is State.OK
     (tmp_path / "data/standby.signal").touch()
     assert examine("pgbackrest", "backup", databases=databases).state is State.OK
+
+
+@pytest.mark.usefixtures("active_units")
+def test_the_password_of_the_cache_is_in_no_argument(tmp_path: Path) -> None:
+    settings_file = tmp_path / "cache.json"
+    assert examine("valkey", "server", settings_file=str(settings_file)).state is State.DOWN
+    settings_file.write_text('{"own": "10.5.0.1", "tls": "/tls", "passwords": {"probe": "secret"}}')
+    client = r"""case "$REDISCLI_AUTH $*" in *secret*secret*) ;; secret*INFO*) printf 'role:master\r\n' ;; esac"""
+    files.replace(tmp_path / "bin/valkey-cli", f"#!/bin/sh\n{client}\n", 0o755)
+    assert examine("valkey", "server", settings_file=str(settings_file)).role == "primary"

@@ -1,12 +1,16 @@
 """On hosts of different sizes, every engine runs with its share of the memory."""
 
+import json
 from collections.abc import Iterator
 
 import pytest
 
 from holdfast.host.waiting import wait_until
+from holdfast.model.member import Member
 from holdfast.model.memory_budget import LIMIT_FILE, PROGRAM
+from holdfast.runner import agent
 from tests.support.lab.cluster import LabCluster, own_cluster
+from tests.support.probing import probe_entry
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -72,7 +76,9 @@ def test_valkey_gets_its_share_and_starts_with_it_again(site: LabCluster) -> Non
     assert line != f"maxmemory:{256 * MIB}"
 
     def has_share(host: str) -> bool:
-        return line in site.inside(host, "/usr/local/lib/holdfast/cache-probe", "server", check=False).split()
+        info = site.design.components["valkey"].probes(site.design.contexts[Member("valkey", host)])[0].collect
+        request = agent.encode_request("observe", {"probes": [probe_entry(info)]}).decode()
+        return line in json.loads(site.inside(host, *agent.ARGV, stdin=request))["answer"]["k"]["stdout"].split()
 
     wait_until("the size", lambda: has_share("b") and has_share("c"), 30)
     since = site.inside("c", "date", "+@%s").strip()

@@ -55,10 +55,6 @@ def build(context: Context) -> tuple[Part, ...]:
         File(names.settings_file, _render_settings(context), mode=0o600, sensitive=True),
         *_program_parts(context),
         launcher_file("cache-tool", f"{PACKAGE}."),
-        File(names.script("probe"), _render_probe_script(context), mode=0o755),
-        File(
-            names.probe_password, f"REDISCLI_AUTH={value_mark(names.secret('probe'))}\n", mode=0o600, sensitive=True
-        ),
         *(_server_parts(context) if host_name in context.layer.hosts else ()),
         *(_sentinel_parts(context) if host_name in sentinel_hosts(context.spec, context.layer) else ()),
         *(_flush_parts(names) if context.spec.sites and host_name in context.layer.hosts else ()),
@@ -119,11 +115,6 @@ def _render_settings(context: Context) -> str:
         "claims": {host.address: memory_claims(context.spec, host.name) for host in auto_sized_hosts},
     }
     return json.dumps(settings, indent=2, sort_keys=True) + "\n"
-
-
-def _render_probe_script(context: Context) -> str:
-    names = names_of(context.layer)
-    return render(__package__, "probe.sh.j2", host=context.host, names=names, tls=_tls_folder(context))
 
 
 def _render_warning_script(context: Context) -> str:

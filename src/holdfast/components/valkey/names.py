@@ -21,7 +21,6 @@ class CacheNames:
     - ``state``: the folder of the server's and the sentinel's data.
     - ``settings_file``: the settings of Holdfast's programs. It contains the operator's password, so it lies outside
       ``folder``, which the engine's user may write to.
-    - ``probe_password``: the file with the password that probes use.
     - ``library``: the folder of the cache's scripts.
     - ``secret_prefix``: the prefix of the names of its secrets.
     """
@@ -34,7 +33,6 @@ class CacheNames:
     folder: str
     state: str
     settings_file: str
-    probe_password: str
     library: str
     secret_prefix: str
 
@@ -82,7 +80,6 @@ def names_of(layer: Layer) -> CacheNames:
         folder=f"/etc/valkey/{name}",
         state=f"/var/lib/valkey-{name}",
         settings_file=f"/etc/holdfast/cache-{name}.json",
-        probe_password=f"/etc/holdfast/cache-{name}-probe.env",
         library=f"{LIBRARY}/cache-{name}",
         secret_prefix=f"cache-{name}",
     )
@@ -98,7 +95,6 @@ DEFAULT_NAMES = CacheNames(
     folder="/etc/valkey",
     state="/var/lib/valkey",
     settings_file="/etc/holdfast/cache.json",
-    probe_password="/etc/holdfast/cache-probe.env",  # noqa: S106 (its file)
     library=LIBRARY,
     secret_prefix="cache",  # noqa: S106 (part of a name)
 )

@@ -1,24 +1,27 @@
 """Probe the roles of the cache's servers, and whether the sentinels could elect a new primary."""
 
 from collections.abc import Mapping
+from functools import partial
 
 from holdfast.components.valkey.names import DEFAULT_NAMES, names_of
 from holdfast.components.valkey.readings import PRIMARY, read_sentinel, read_sentinel_only, read_server
 from holdfast.components.valkey.spec import sentinel_hosts
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, State, Watch, WatchSample, command
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, State, Watch, WatchSample, own_collector
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probes for this host's server and sentinel, if it runs them."""
     host_name, names = context.host.name, names_of(context.layer)
-    script = names.script("probe")
-    server = Probe("server", command(script, "server"), read_server, (names.server,), LOCAL_REQUEST_TIMEOUT_S)
+    ask = partial(own_collector, __package__, settings_file=names.settings_file)
+    info = ask(port=names.port, query=("INFO", "replication", "persistence", "memory", "stats", "commandstats"))
+    quorum = ask(port=names.sentinel_port, query=("SENTINEL", "CKQUORUM", names.group))
+    server = Probe("server", info, read_server, (names.server,), LOCAL_REQUEST_TIMEOUT_S)
     keeps_data = host_name in context.layer.hosts
     # The member takes its role from the server, or from the sentinel on a host without data.
     reader = read_sentinel if keeps_data else read_sentinel_only
-    sentinel = Probe("sentinel", command(script, "sentinel"), reader, (names.sentinel,), LOCAL_REQUEST_TIMEOUT_S)
+    sentinel = Probe("sentinel", quorum, reader, (names.sentinel,), LOCAL_REQUEST_TIMEOUT_S)
     return (
         *((server,) if keeps_data else ()),
         *((sentinel,) if host_name in sentinel_hosts(context.spec, context.layer) else ()),
