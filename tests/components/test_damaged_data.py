@@ -11,7 +11,7 @@ from holdfast.components.base.service import put_aside
 from holdfast.components.restic.service import progress, repair
 from holdfast.host import crashes
 from holdfast.host import ledger as ledgers
-from holdfast.model.probes import Output, read_quarantine
+from holdfast.model.probes import read_quarantine
 
 BLOCK, OTHER = "01MAM3AK2ZXZ27M36P49E0TG8P", "01MAM3AKA2TJCNRE4WRCZ97NZN"
 FAILED = "opening storage failed"
@@ -57,9 +57,9 @@ def test_when_all_blocks_are_well_the_newest_figures_are_put_aside(
 
 
 def test_what_was_put_aside_is_told() -> None:
-    found = read_quarantine(Output(0, f"{BLOCK}.1798118400\n"), "/var/lib/x.damaged")
+    found = read_quarantine({"entries": {f"/var/lib/x.damaged/{BLOCK}.1798118400": 0}}, "/var/lib/x.damaged")
     assert f"damaged data ({BLOCK}.1798118400) was moved to /var/lib/x.damaged" in found.warning
-    assert not read_quarantine(Output(0, ""), "/var/lib/x.damaged").warning
+    assert not read_quarantine({"entries": {}}, "/var/lib/x.damaged").warning
 
 
 # The repository of files, as the host that keeps it finds it after a power cut.

@@ -5,7 +5,7 @@ Use it only for engines whose data also exists on another server. `components/ba
 
 from functools import partial
 
-from holdfast.model.probes import Probe, command, read_quarantine
+from holdfast.model.probes import Probe, host_state, read_quarantine
 from holdfast.model.quoting import AS_ROOT, systemd_word
 
 PROGRAM = "/usr/local/lib/holdfast/put-aside"
@@ -24,7 +24,5 @@ def quarantine_setting(unit: str, user: str, folder: str, error_pattern: str, *n
 
 def quarantine_probe(folder: str, unit: str) -> Probe:
     """Return the probe that reports the quarantined entries of ``folder``."""
-    script = f'ls -A "{folder}.damaged" 2>/dev/null || true'
-    return Probe(
-        "damaged", command("sh", "-c", script), partial(read_quarantine, folder=f"{folder}.damaged"), units=(unit,)
-    )
+    collector = host_state(listings={"entries": f"{folder}.damaged/*"})
+    return Probe("damaged", collector, partial(read_quarantine, folder=f"{folder}.damaged"), units=(unit,))

@@ -226,11 +226,9 @@ def parse_json_object(line: str | bytes) -> dict[str, Any]:
     return parsed if isinstance(parsed, dict) else {}
 
 
-def read_quarantine(output: Output, folder: str) -> Reading:
+def read_quarantine(answer: Answer, folder: str) -> Reading:
     """Parse the listing of the quarantine ``folder``. Its files cause only a warning, as the service runs anyway."""
-    names = output.stdout.split()
-    if output.exit_code:
-        return Reading(State.UNKNOWN, reason=output.stderr.strip() or "no answer")
+    names = [path.rpartition("/")[2] for path in answer["entries"]]
     summary = f"damaged data ({', '.join(names[:3])}{', …' if names[3:] else ''}) was moved to {folder}"
     text = f"{summary}, and the service runs without it. Delete that folder to clear this warning"
     return Reading(State.OK, warnings={Code.DATA_QUARANTINED: text} if names else {})

@@ -4,8 +4,8 @@ import json
 import time
 from datetime import UTC, datetime, timedelta
 
+from holdfast.components.prometheus.alert_commands import CURL_WITH_CERTIFICATE
 from holdfast.components.prometheus.build import TSDB
-from holdfast.components.prometheus.probes import CURL_WITH_CERTIFICATE
 from holdfast.components.victorialogs.build import INSERT_PATH
 from tests.support.lab.cluster import LabCluster
 

@@ -3,14 +3,16 @@
 import json
 from datetime import datetime
 
-from holdfast.components.prometheus.build import ALERTMANAGER_PORT
-from holdfast.components.prometheus.probes import CURL_WITH_CERTIFICATE
+from holdfast.components.prometheus.build import ALERTMANAGER_PORT, TLS
 from holdfast.components.prometheus.routes import OPERATORS_RECEIVER
 from holdfast.components.prometheus.spec import MetricsOptions, server_hosts
 from holdfast.model.alert import ActiveAlert, AlertCommands
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
 from holdfast.model.quoting import shell_argv
+
+_TLS_OPTIONS = ("--cacert", f"{TLS}/ca.crt", "--cert", f"{TLS}/client.crt", "--key", f"{TLS}/client.key")
+CURL_WITH_CERTIFICATE = ("curl", "--silent", "--show-error", *_TLS_OPTIONS)
 
 # Sends a test alert, and waits until all receivers have accepted it. Alertmanager counts the notifications that
 # receivers accept, and logs their errors to the journal. The alert expires by itself, and its resolution is sent too.

@@ -14,18 +14,7 @@ from holdfast.components.prometheus.readings import read_http_status, read_refus
 from holdfast.components.prometheus.spec import server_hosts
 from holdfast.model.component import Context
 from holdfast.model.damaged_data import quarantine_probe
-from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, command
-
-CURL = ("curl", "--silent", "--show-error")
-CURL_WITH_CERTIFICATE = (
-    *CURL,
-    "--cacert",
-    f"{TLS}/ca.crt",
-    "--cert",
-    f"{TLS}/client.crt",
-    "--key",
-    f"{TLS}/client.key",
-)
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, http_request
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -33,30 +22,16 @@ def probes(context: Context) -> tuple[Probe, ...]:
     base_url = f"https://{context.host.address}"
     if context.host.name not in server_hosts(context.spec, context.layer):
         # This host has no client certificate for metrics, so the exporter is expected to refuse it.
-        argv = (*CURL, "--cacert", "/etc/holdfast/ca.crt", f"{base_url}:{EXPORTER_PORT}/")
-        return (Probe("refusal", command(*argv), read_refusal, (EXPORTER_UNIT,), LOCAL_REQUEST_TIMEOUT_S),)
-    status_only = ("--output", "/dev/null", "--write-out", "%{http_code}")
+        request = http_request(f"{base_url}:{EXPORTER_PORT}/", ca_file="/etc/holdfast/ca.crt")
+        return (Probe("refusal", request, read_refusal, (EXPORTER_UNIT,), LOCAL_REQUEST_TIMEOUT_S),)
+
+    def probe_page(name: str, port: int, path: str, unit: str) -> Probe:
+        request = http_request(f"{base_url}:{port}{path}", ca_file=f"{TLS}/ca.crt", identity=f"{TLS}/client")
+        return Probe(name, request, read_http_status, (unit,), LOCAL_REQUEST_TIMEOUT_S)
+
     return (
-        Probe(
-            "exporter",
-            command(*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{EXPORTER_PORT}/"),
-            read_http_status,
-            (EXPORTER_UNIT,),
-            LOCAL_REQUEST_TIMEOUT_S,
-        ),
-        Probe(
-            "server",
-            command(*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{SERVER_PORT}/-/ready"),
-            read_http_status,
-            (SERVER_UNIT,),
-            LOCAL_REQUEST_TIMEOUT_S,
-        ),
-        Probe(
-            "alerts",
-            command(*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{ALERTMANAGER_PORT}/-/ready"),
-            read_http_status,
-            (ALERTMANAGER_UNIT,),
-            LOCAL_REQUEST_TIMEOUT_S,
-        ),
+        probe_page("exporter", EXPORTER_PORT, "/", EXPORTER_UNIT),
+        probe_page("server", SERVER_PORT, "/-/ready", SERVER_UNIT),
+        probe_page("alerts", ALERTMANAGER_PORT, "/-/ready", ALERTMANAGER_UNIT),
         quarantine_probe(TSDB, SERVER_UNIT),
     )

@@ -1,20 +1,19 @@
-"""Interpret the output of the probes of the metrics layer."""
+"""Interpret the answers of the probes of the metrics layer."""
 
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Reading, State
 
 
-def read_http_status(output: Output) -> Reading:
+def read_http_status(answer: Answer) -> Reading:
     """Interpret an HTTP status code. After a start, a server returns 503 while it loads its data."""
-    code = output.stdout.strip()
-    if output.exit_code:
-        return Reading(State.DOWN, reason=output.stderr.strip() or "no answer")
-    if code == "503":
+    if "error" in answer:
+        return Reading(State.DOWN, reason=answer["error"])
+    if answer["status"] == 503:
         return Reading(State.STARTING, reason="is loading its stored data")
-    return Reading(State.OK) if code == "200" else Reading(State.DOWN, reason=f"answers {code or 'nothing'}")
+    return Reading(State.OK) if answer["status"] == 200 else Reading(State.DOWN, reason=f"answers {answer['status']}")
 
 
-def read_refusal(output: Output) -> Reading:
+def read_refusal(answer: Answer) -> Reading:
     """Interpret a request without a client certificate: an exporter that demands one is healthy."""
-    if "certificate required" in output.stderr:
+    if "certificate required" in answer.get("error", ""):
         return Reading(State.OK)
-    return Reading(State.DOWN, reason=output.stderr.strip() or "accepts clients without a certificate")
+    return Reading(State.DOWN, reason=answer.get("error", "accepts clients without a certificate"))
