@@ -10,6 +10,7 @@ import pytest
 
 from holdfast.host import files
 from holdfast.model.probes import Reading, State, reading_of
+from holdfast.model.templates import render
 from tests.support.layouts import probes
 from tests.support.probing import collect, http_response, make_certificate, serve
 from tests.support.project import COMPONENTS
@@ -129,3 +130,11 @@ def test_the_password_of_the_cache_is_in_no_argument(tmp_path: Path) -> None:
     client = r"""case "$REDISCLI_AUTH $*" in *secret*secret*) ;; secret*INFO*) printf 'role:master\r\n' ;; esac"""
     files.replace(tmp_path / "bin/valkey-cli", f"#!/bin/sh\n{client}\n", 0o755)
     assert examine("valkey", "server", settings_file=str(settings_file)).role == "primary"
+
+
+def test_the_log_server_gets_its_login(tmp_path: Path) -> None:
+    login = render("holdfast.components.victorialogs", "curl.j2", folder=tmp_path, login="a", password="b")
+    (tmp_path / "curl").write_text(login)
+    with serve(http_response("", 401)) as (port, requests):
+        reading = examine("victorialogs", "metrics", url=f"http://127.0.0.1:{port}/", folder=str(tmp_path))
+    assert (reading.state, "Authorization: Basic YTpi\r\n" in requests[0]) == (State.DOWN, True)

@@ -1,18 +1,18 @@
-"""Interpret the output of the log server's probe."""
+"""Interpret the answer of the log server's probe."""
 
 import re
 
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Reading, State
 
 _METRIC = re.compile(r"^(vl_[a-z_]+)(?:\{[^}]*\})? ([0-9.e+-]+)$", re.MULTILINE)
 
 
-def read_metrics(output: Output) -> Reading:
+def read_metrics(answer: Answer) -> Reading:
     """Read the server's metrics. A server with a nearly full disk becomes read-only."""
-    if output.exit_code:
-        return Reading(State.DOWN, reason=output.stderr.strip() or "no answer")
+    if "error" in answer or answer["status"] != 200:
+        return Reading(State.DOWN, reason=answer.get("error") or f"answers {answer['status']}")
     metrics: dict[str, float] = {}
-    for name, number in _METRIC.findall(output.stdout):
+    for name, number in _METRIC.findall(answer["body"]):
         metrics[name] = metrics.get(name, 0.0) + float(number)
     facts = {"lines": f"{metrics['vl_storage_rows']:.0f}", "bytes": f"{metrics['vl_data_size_bytes']:.0f}"}
     if metrics["vl_storage_is_read_only"]:

@@ -1,0 +1,12 @@
+"""Request the log server's metrics."""
+
+import base64
+
+from holdfast.host.collectors import Data, read_text, request_http
+
+
+def collect(url: str, folder: str) -> Data:
+    """Return the response. The login is the first quoted text in the file that configures curl for searches."""
+    login = (read_text(f"{folder}/curl") or "").partition('"')[2].partition('"')[0]
+    headers = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
+    return request_http(url, headers, ca_file=f"{folder}/tls/ca.crt")
