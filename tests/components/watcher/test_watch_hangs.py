@@ -1,5 +1,6 @@
 """A database that hangs: when it is taken for that, when it is left alone, and that nothing survives its end."""
 
+import json
 import os
 import signal
 import socket
@@ -21,7 +22,7 @@ from holdfast.components.watcher.service.local import LocalDatabase
 from holdfast.components.watcher.service.protocol import determine_role
 from holdfast.components.watcher.service.values import DatabaseRole, HostIdentity, LeaderKey, Snapshot, SyncKey
 from holdfast.host import killing
-from holdfast.model.probes import Output, State
+from holdfast.model.probes import Answer, State
 from tests.support.watcher import settings_of
 
 NOW = 1000.0
@@ -238,10 +239,10 @@ def test_nobody_holds_a_process_without_a_debugger() -> None:
 # What is told
 
 
-def status(more: str) -> Output:
+def status(more: str) -> Answer:
     fields = '"at": 99, "name": "a", "leader": "a", "acts": true, "silent": [], "why": "", "fence": null'
     fields += ', "dcs_silent_s": 0, "self_fenced_s": 0'
-    return Output(0, f"100\n{{{fields}{more}}}", "")
+    return {"now": 100, "status": json.loads(f"{{{fields}{more}}}")}
 
 
 def test_a_hang_that_is_left_alone_degrades_and_a_kill_is_remembered() -> None:

@@ -1,9 +1,8 @@
 """Interpret the output of the watcher's probe."""
 
-import json
 from typing import Any
 
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Reading, State
 
 # The watcher writes its status every 5 s.
 STALE_AFTER_S = 20.0
@@ -13,20 +12,19 @@ DCS_SILENT_S = 10.0
 REPORT_KILL_FOR_S = 3600.0
 
 
-def read_watch(output: Output) -> Reading:
-    """Interpret the probe's output: the host's time on the first line, followed by the watcher's status file.
+def read_watch(answer: Answer) -> Reading:
+    """Interpret the watcher's status file at the host's time.
 
     `Watcher._status` in `service/watcher.py` explains the keys of that file.
     """
-    if output.exit_code:
+    if not answer.get("status"):
         reason = "does not run: a dead leader is detected only when its lease expires"
-        return Reading(State.DOWN, reason=f"{reason} ({output.stderr.strip() or 'no answer'})")
-    host_time, _, status_json = output.stdout.partition("\n")
-    status: dict[str, Any] = json.loads(status_json)
+        return Reading(State.DOWN, reason=f"{reason} ({answer.get('error', 'it has no status file')})")
+    status, now = answer["status"], answer["now"]
     facts = _status_facts(status)
-    if (problem := _describe_problem(status, float(host_time))) != "":
+    if (problem := _describe_problem(status, now)) != "":
         return Reading(State.DEGRADED, reason=problem, facts=facts)
-    reason = _describe_recent_kill(status, float(host_time)) or ("" if status["acts"] else str(status["why"]))
+    reason = _describe_recent_kill(status, now) or ("" if status["acts"] else str(status["why"]))
     return Reading(State.OK, reason=reason, facts=facts)
 
 
