@@ -12,7 +12,7 @@ from holdfast.design.errors import SpecError
 from holdfast.host import records
 from holdfast.model.member import Member
 from holdfast.model.parts import File
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Reading, State
 from holdfast.model.site_state import Message, Report, SiteView, Term
 from holdfast.model.task import Task
 from holdfast.runner.errors import RunError
@@ -74,7 +74,7 @@ def seen(term: Term, writer: str, hosts: str = "abcz", lag_s: float = 1.0, count
     view = SiteView(
         100.0, term, True, {name: Message(term, True, {"database": each}) for name, each in reports.items()}
     )
-    answer = Output(0, f"100.0\n{records.to_json(view)}")
+    answer = {"now": 100.0, "view": records.dump(view)}
     asked = (Member("sitekeeper", host) for host in hosts)
     return {each: design().components["sitekeeper"].probes(design().contexts[each])[0].read(answer) for each in asked}
 

@@ -10,7 +10,6 @@ from holdfast.components.sitekeeper.readings import read_site
 from holdfast.components.sitekeeper.service import __main__ as keeper
 from holdfast.host import records, sites
 from holdfast.host.errors import HostError
-from holdfast.model.probes import Output
 from holdfast.model.site_state import FRESH_S, WRITING_FACT, Message, Report, SiteView, Term
 
 NEAR, FAR = dict.fromkeys("abc", ""), dict.fromkeys("xyz", "")
@@ -105,5 +104,5 @@ def test_programs_refuse_a_view_that_is_missing_damaged_or_old(tmp_path: Path) -
 def test_the_open_folder_of_a_lost_site_is_no_second_writer(lost: bool, writing: str) -> None:
     term, near = Term(2, "south", lost), {"database": "a", "files": "a"}
     view = SiteView(1.0, term, False, {"a": Message(term, False, dict.fromkeys(near, REPORT))})
-    output = Output(0, f"1\n{records.to_json(view)}", "")
-    assert read_site(output, "north", near, {}, ["files"]).facts[WRITING_FACT] == writing
+    answer = {"now": 1, "view": records.dump(view)}
+    assert read_site(answer, "north", near, {}, ["files"]).facts[WRITING_FACT] == writing

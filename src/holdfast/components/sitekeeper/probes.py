@@ -5,7 +5,7 @@ from functools import partial
 from holdfast.components.sitekeeper.build import UNIT, replicated_layers
 from holdfast.components.sitekeeper.readings import read_site
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe, command
+from holdfast.model.probes import Probe, host_state
 from holdfast.model.site_state import VIEW_FILE
 
 
@@ -21,6 +21,4 @@ def probes(context: Context) -> tuple[Probe, ...]:
         local_layers=replicated_layers(spec),
         remote_layers=replicated_layers(spec.other_site),
     )
-    # The service owns the folder, so root must not follow symlinks there.
-    script = f"date +%s.%N && dd if={VIEW_FILE} iflag=nofollow status=none"
-    return (Probe("site", command("sh", "-c", script), reader, units=(UNIT,)),)
+    return (Probe("site", host_state(documents={"view": VIEW_FILE}), reader, units=(UNIT,)),)

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from holdfast.host import records
 from holdfast.model import site_state
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.site_state import SiteView
 from holdfast.model.warnings import Code
 
@@ -17,17 +17,16 @@ Layers = Mapping[str, Sequence[str]]
 
 
 def read_site(
-    output: Output, site: str, local_layers: Layers, remote_layers: Layers, file_layers: Sequence[str] = ()
+    answer: Answer, site: str, local_layers: Layers, remote_layers: Layers, file_layers: Sequence[str] = ()
 ) -> Reading:
-    """Interpret the probe's output: the host's time on the first line, followed by its `SiteView`.
+    """Interpret the host's `SiteView` at the host's time.
 
     ``local_layers`` and ``remote_layers`` map each replicated layer to its hosts at this site and at the other
     site. ``file_layers`` names the layers that hold shared folders.
     """
-    if output.exit_code:
-        return Reading(State.DOWN, reason=f"does not run: {output.stderr.strip() or 'no answer'}")
-    clock, _, text = output.stdout.partition("\n")
-    now, view = float(clock), records.parse(SiteView, text)
+    if not answer.get("view"):
+        return Reading(State.DOWN, reason=f"does not run: {answer.get('error', 'it has written no view')}")
+    now, view = answer["now"], records.load(SiteView, answer["view"])
     if now - view.at > site_state.FRESH_S:
         return Reading(
             State.DOWN, reason=f"has not updated its view for {now - view.at:.0f} s: it would miss a switch"
