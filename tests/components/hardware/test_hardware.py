@@ -12,7 +12,7 @@ from holdfast.components.hardware.service import history, smart, sysfs
 from holdfast.components.hardware.service.device import Device
 from holdfast.components.prometheus.service.members import format_metrics
 from holdfast.design.cluster_status import Status, derive_status
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Reading, State
 from holdfast.views.status import StatusView
 from tests.support.device_samples import Json, ata, nvme, sas, write_sysfs
 from tests.support.layouts import design
@@ -25,9 +25,8 @@ def after(*days: Sequence[Device], age_s: int = 0) -> Reading:
     for day, devices in enumerate(days):
         now_s = day * history.DAY_S
         kept = history.add_snapshot(kept, history.take_snapshot(devices, now_s))
-    return read_report(
-        Output(0, f"none\n{now_s + age_s}\n{json.dumps(history.build_report(days[-1], kept, now_s))}\n")
-    )
+    report = json.loads(json.dumps(history.build_report(days[-1], kept, now_s)))
+    return read_report({"virtualization": {"stdout": "none\n"}, "now": now_s + age_s, "report": report})
 
 
 def disk_after(*days: Json) -> Reading:
@@ -126,7 +125,7 @@ def status_with(reading: Reading) -> Status:
 
 @pytest.mark.parametrize("width", [50, 120])
 def test_a_guest_is_not_called_healthy_but_its_cluster_is(width: int) -> None:
-    status, console = status_with(read_report(Output(0, "kvm\n"))), Console(width=width)
+    status, console = status_with(read_report({"virtualization": {"stdout": "kvm\n"}})), Console(width=width)
     assert status.health == "healthy"
     assert {each["state"] for each in status.as_json()["members"] if each["component"] == "hardware"} == {
         "unavailable"

@@ -3,10 +3,10 @@
 from holdfast.components.hardware.build import REPORT, TIMER
 from holdfast.components.hardware.readings import read_report
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe, command
+from holdfast.model.probes import Probe, host_state
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    """Return the probe. It prints the kind of virtualization, and on a physical host also the time and the report."""
-    script = 'systemd-detect-virt || { date +%s; cat "$0"; }'
-    return (Probe("report", command("sh", "-c", script, REPORT), read_report, units=(TIMER,)),)
+    """Return the probe. It collects the kind of virtualization, the time and the report."""
+    collector = host_state(documents={"report": REPORT}, outputs={"virtualization": ("systemd-detect-virt",)})
+    return (Probe("report", collector, read_report, units=(TIMER,)),)

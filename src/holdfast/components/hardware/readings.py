@@ -1,10 +1,9 @@
 """Turn the report on a server's devices into a reading."""
 
-import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.warnings import Code, Warnings, by_code
 
 Device = Mapping[str, Any]
@@ -32,17 +31,13 @@ _REPLACE_REMEDY = (
 _JOURNAL_REMEDY = "on that host: journalctl -u holdfast-hardware"
 
 
-def read_report(output: Output) -> Reading:
-    """Read three lines: the kind of virtualization, the time, and the report."""
-    if output.exit_code:
-        return Reading(
-            State.UNKNOWN, reason=f"no report: {output.stderr.strip() or 'no answer'}", remedy=_JOURNAL_REMEDY
-        )
-    virtualization, *rest = output.stdout.splitlines()
-    if virtualization != "none":
+def read_report(answer: Answer) -> Reading:
+    """Read the report of a physical host. A virtual host has no devices to examine."""
+    if (virtualization := answer["virtualization"]["stdout"].strip()) not in ("none", ""):
         return _unavailable_reading(f"this host is virtual ({virtualization})", {}, {})
-    report = json.loads(rest[1])
-    if (age_s := int(rest[0]) - report["at_s"]) > STALE_S:
+    if not (report := answer["report"]):
+        return Reading(State.UNKNOWN, reason="there is no report yet", remedy=_JOURNAL_REMEDY)
+    if (age_s := answer["now"] - report["at_s"]) > STALE_S:
         return Reading(
             State.UNKNOWN, reason=f"the last report is {age_s / 60:.0f} minutes old", remedy=_JOURNAL_REMEDY
         )
