@@ -27,7 +27,7 @@ from holdfast.model.backup import STATE_FETCH_FOLDER, STATE_FOLDER
 from holdfast.model.backup_status import STATE_LAG_S
 from holdfast.model.member import Member
 from holdfast.model.parts import Step, fill_values
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Reading, State
 from tests.support.backups import full, log
 from tests.support.file_backups import WITH_RESTIC, design, read, settings, write
 from tests.support.lab.storage import sftp_storage
@@ -92,7 +92,7 @@ def test_programs_and_design_mean_the_same_files() -> None:
 )
 def test_status_notices_a_storage_without_the_state(age_s: int, note: object, expected: State, fact: str) -> None:
     answer = {"now": 1000 + age_s, "note": {}, "checks": {}, "changed": 1000, "sent": {"s3:blog": note}}
-    found = read_files(Output(0, json.dumps(answer)), has_files=False, storages=("s3:blog",))
+    found = read_files(answer, has_files=False, storages=("s3:blog",))
     assert (found.state, found.facts["state"]) == (expected, fact)
 
 

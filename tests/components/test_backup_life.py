@@ -29,7 +29,7 @@ from holdfast.host.restore_tests import NO_REPOSITORY, RestoreTest, run_next_tes
 from holdfast.host.restored_copies import RestoredCopy
 from holdfast.model import backup_status as status
 from holdfast.model.backup_schedule import DAY_S, HOUR_S, WEEK_S, is_backup_due, is_due, retry_at
-from holdfast.model.probes import Output, State
+from holdfast.model.probes import State
 from holdfast.model.warnings import Code
 
 NOON = datetime(2026, 12, 18, 12, 0, tzinfo=UTC).timestamp()
@@ -256,9 +256,7 @@ def test_what_never_happened_is_not_late() -> None:
     mariadb = read_archive(
         records.dump({"now": NOON, "note": ArchiveProgress(repositories={"b": RepositoryState()})})
     )
-    files = read_files(
-        Output(0, records.to_json({"now": NOON, "note": FilesProgress(), "checks": {}})), has_files=True
-    )
+    files = read_files(records.dump({"now": NOON, "note": FilesProgress(), "checks": {}}), has_files=True)
     assert ([*mariadb.warnings], mariadb.facts, files.state) == ([Code.NO_BACKUP_YET], {}, State.OK)
 
 

@@ -138,3 +138,9 @@ def test_the_log_server_gets_its_login(tmp_path: Path) -> None:
     with serve(http_response("", 401)) as (port, requests):
         reading = examine("victorialogs", "metrics", url=f"http://127.0.0.1:{port}/", folder=str(tmp_path))
     assert (reading.state, "Authorization: Basic YTpi\r\n" in requests[0]) == (State.DOWN, True)
+
+
+def test_file_backups_report_damaged_files(tmp_path: Path) -> None:
+    assert examine("restic", "files", folder=f"{tmp_path}/restic").state is State.UNKNOWN
+    files.replace(tmp_path / "restic/damaged/1/data/pack", "")
+    assert "1 damaged files" in examine("restic", "files", folder=f"{tmp_path}/restic").warning

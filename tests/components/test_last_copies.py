@@ -1,6 +1,5 @@
 """No backup stops in silence, no stranger has one deleted, and nothing unimportant blocks an update."""
 
-import json
 import stat
 from dataclasses import replace
 from pathlib import Path
@@ -47,7 +46,7 @@ def test_a_backup_with_far_fewer_files_is_named() -> None:
     seen = count_backed_up_files(found, "a", NOW)
     assert seen == {"app": (0, 500)}
     answer = {"now": NOW, "note": {"newest": {"b": NOW}, "counts": seen}, "checks": {}}
-    warning = read_files(Output(0, json.dumps(answer), ""), has_files=True).warnings[Code.BACKUP_SHRUNK]
+    warning = read_files(answer, has_files=True).warnings[Code.BACKUP_SHRUNK]
     assert "has 0 files, one of this week had 500" in warning
 
 

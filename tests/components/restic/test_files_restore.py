@@ -30,7 +30,7 @@ from holdfast.host.errors import HostError
 from holdfast.host.peers import run_in_background
 from holdfast.host.waiting import wait_until
 from holdfast.model.backup_schedule import DAY_S
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Reading, State
 from holdfast.model.warnings import Code
 from tests.support.file_backups import WITH_RESTIC, read, write
 
@@ -202,7 +202,7 @@ def reading() -> Reading:
         "note": json.loads(progress.PROGRESS.read_text()),
         "checks": {},
     }
-    return read_files(Output(0, json.dumps(answer), ""), has_files=True)
+    return read_files(answer, has_files=True)
 
 
 @WITH_RESTIC

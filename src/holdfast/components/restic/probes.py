@@ -7,16 +7,7 @@ from holdfast.components.restic.readings import read_files
 from holdfast.components.restic.spec import layers_with_files, state_storages
 from holdfast.model.backup import STATE_FOLDER
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe, command
-
-# Prints the state files as one JSON object. $0 is the folder of the cluster's state.
-SCRIPT = """cd /var/lib/restic || exit 1
-printf '{"now": %s, "note": ' "$(date +%s)"; cat note.json 2>/dev/null | grep . || echo '{}'
-printf ', "damaged": %s' "$(find damaged -type f 2>/dev/null | wc -l)"
-printf ', "checks": '; cat checks.json 2>/dev/null | grep . || echo '{}'
-printf ', "changed": %s' "$(test -e "$0/current" && stat -c %Y "$0" || echo 0)"
-printf ', "sent": '; cat state.json 2>/dev/null | grep . || echo '{}'
-echo '}'"""
+from holdfast.model.probes import Probe, own_collector
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -25,11 +16,5 @@ def probes(context: Context) -> tuple[Probe, ...]:
     parser = partial(
         read_files, has_files=bool(layers_with_files(context.spec, context.host.name)), storages=storages
     )
-    return (
-        Probe(
-            "files",
-            command("sh", "-c", SCRIPT, STATE_FOLDER),
-            parser,
-            units=(MAINTENANCE_UNIT, *((STATE_UNIT,) if storages else ())),
-        ),
-    )
+    collector = own_collector(__package__, folder="/var/lib/restic", state_folder=STATE_FOLDER)
+    return (Probe("files", collector, parser, units=(MAINTENANCE_UNIT, *((STATE_UNIT,) if storages else ()))),)

@@ -1,11 +1,10 @@
-"""Interpret the output of the probe of file backups."""
+"""Interpret the answer of the probe of file backups."""
 
-import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from holdfast.model import backup_status as status
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
 DAMAGED = "/var/lib/restic/damaged"
@@ -14,16 +13,13 @@ DAMAGED = "/var/lib/restic/damaged"
 SHRUNK_SHARE, MANY_FILES = 0.1, 10
 
 
-def read_files(output: Output, has_files: bool, storages: Sequence[str] = ()) -> Reading:
-    """Return the reading for the state files that the probe prints.
+def read_files(report: Answer, has_files: bool, storages: Sequence[str] = ()) -> Reading:
+    """Return the reading for the state files that the probe collects.
 
     ``has_files``: the host has files to back up. ``storages``: the off-site storages to which it uploads the
-    cluster's state. The key "note" of the output is the `BackupProgress` of `service/progress.py`, under its stored
+    cluster's state. The key "note" of ``report`` is the `BackupProgress` of `service/progress.py`, under its stored
     keys.
     """
-    if output.exit_code:
-        return Reading(State.UNKNOWN, reason=f"no answer: {output.stderr.strip() or 'no output'}")
-    report = json.loads(output.stdout)
     now, progress, checks = report["now"], report["note"], report["checks"]
     state_faults = _state_upload_faults(report, storages)
     backup_failures = _backup_failures(progress, now) if has_files else ()
