@@ -3,24 +3,12 @@
 from holdfast.components.syslogng.build import NAME, sender_unit
 from holdfast.components.syslogng.readings import read_statistics
 from holdfast.model.component import Context
-from holdfast.model.probes import Probe, command
-from holdfast.model.quoting import shell_argv
+from holdfast.model.probes import Probe, host_state
 from holdfast.model.terms import LogStoreTerms
-
-# Arguments: the names of all log servers.
-STATISTICS = f"""
-for server in "$@"; do
-    echo "to $server"
-    syslog-ng-ctl stats --control="/run/{NAME}-$server/control" || exit 1
-done
-"""
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that reads the statistics of every sender."""
     servers = [binding.host.name for binding in context.bindings_of(LogStoreTerms)]
-    return (
-        Probe(
-            "senders", command(*shell_argv(STATISTICS, *servers)), read_statistics, tuple(map(sender_unit, servers))
-        ),
-    )
+    queries = {f"to {name}": ("syslog-ng-ctl", "stats", f"--control=/run/{NAME}-{name}/control") for name in servers}
+    return (Probe("senders", host_state(outputs=queries), read_statistics, tuple(map(sender_unit, servers))),)
