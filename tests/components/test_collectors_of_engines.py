@@ -144,3 +144,11 @@ def test_file_backups_report_damaged_files(tmp_path: Path) -> None:
     assert examine("restic", "files", folder=f"{tmp_path}/restic").state is State.UNKNOWN
     files.replace(tmp_path / "restic/damaged/1/data/pack", "")
     assert "1 damaged files" in examine("restic", "files", folder=f"{tmp_path}/restic").warning
+
+
+@pytest.mark.usefixtures("active_units")
+def test_the_mirror_names_a_lost_folder_only_if_it_has_files(tmp_path: Path) -> None:
+    (tmp_path / "lost-1/empty").mkdir(parents=True)
+    assert examine("rsync", "mirror", lost_pattern=f"{tmp_path}/lost-*") == Reading(State.OK)
+    files.replace(tmp_path / "lost-2/uploads/file", "")
+    assert "lost-2 has files" in examine("rsync", "mirror", lost_pattern=f"{tmp_path}/lost-*").warning

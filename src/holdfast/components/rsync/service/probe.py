@@ -1,0 +1,20 @@
+"""Collect the state of the mirror."""
+
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+
+from holdfast.host.collectors import Data, read_host_state, read_mtimes
+
+
+def collect(units: Sequence[str], failure_file: str, lost_pattern: str) -> Data:
+    """Return the states of ``units``, the last ``failure``, and the first of the ``lost`` folders that has files."""
+    lost_folder = ""
+    # The shared folder's own probe reports a broken mount.
+    with suppress(OSError):
+        lost_folder = next(filter(_has_files, read_mtimes(lost_pattern)), "")
+    return read_host_state(units, texts={"failure": failure_file}) | {"lost": lost_folder}
+
+
+def _has_files(folder: str) -> bool:
+    return any(names for _, _, names, _ in os.fwalk(folder))
