@@ -27,10 +27,11 @@ from holdfast.model.backup import STATE_FETCH_FOLDER, STATE_FOLDER
 from holdfast.model.backup_status import STATE_LAG_S
 from holdfast.model.member import Member
 from holdfast.model.parts import Step, fill_values
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Reading, State
 from tests.support.backups import full, log
 from tests.support.file_backups import WITH_RESTIC, design, read, settings, write
 from tests.support.lab.storage import sftp_storage
+from tests.support.probing import http_answer
 
 TEXT = """\
 name: blog
@@ -91,7 +92,7 @@ def test_programs_and_design_mean_the_same_files() -> None:
 )
 def test_status_notices_a_storage_without_the_state(age_s: int, note: object, expected: State, fact: str) -> None:
     answer = {"now": 1000 + age_s, "note": {}, "checks": {}, "changed": 1000, "sent": {"s3:blog": note}}
-    found = read_files(Output(0, json.dumps(answer)), has_files=False, storages=("s3:blog",))
+    found = read_files(answer, has_files=False, storages=("s3:blog",))
     assert (found.state, found.facts["state"]) == (expected, fact)
 
 
@@ -148,7 +149,7 @@ def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> facts.GaleraFacts:
 def waiting(member: facts.GaleraFacts) -> Reading:
     with pytest.raises(WaitsError):
         run.wait_for_turn(member, BootstrapState(READY))
-    return read_member(Output(0, Path(member.starting_file).read_text()))
+    return read_member(http_answer(Path(member.starting_file).read_text()))
 
 
 def test_a_member_without_data_starts_no_cluster_until_it_is_known_to_be_new(

@@ -29,7 +29,7 @@ from holdfast.host.restore_tests import NO_REPOSITORY, RestoreTest, run_next_tes
 from holdfast.host.restored_copies import RestoredCopy
 from holdfast.model import backup_status as status
 from holdfast.model.backup_schedule import DAY_S, HOUR_S, WEEK_S, is_backup_due, is_due, retry_at
-from holdfast.model.probes import Output, State
+from holdfast.model.probes import State
 from holdfast.model.warnings import Code
 
 NOON = datetime(2026, 12, 18, 12, 0, tzinfo=UTC).timestamp()
@@ -136,7 +136,7 @@ def test_a_repository_that_stays_silent_is_reported(mariadb: Any, monkeypatch: p
         repositories={"c": RepositoryState(error="c does not answer", failing_since=NOON)}
     )
     known = ArchiveProgress(repositories=archive.archive_binlogs(mariadb, "one"))
-    found = read_archive(Output(0, records.to_json({"now": NOON + status.ARCHIVE_LAG_S + 1, "note": known})))
+    found = read_archive(records.dump({"now": NOON + status.ARCHIVE_LAG_S + 1, "note": known}))
     said = "the binlog has not reached the repository on c since 2026-12-18 12:00 UTC: c does not answer"
     assert found.warnings == {Code.ARCHIVING_FAILING: said}
 
@@ -244,8 +244,8 @@ def test_an_open_copy_ends_by_itself_and_one_that_does_not_start_is_removed(
 
 def test_every_engine_reports_a_failed_restore_test_in_the_same_words() -> None:
     tests = {"b": RestoreTest(NOON, "a page is damaged", 5)}
-    postgres = read_backup(Output(0, f"proofs notes={records.to_json({'shop': tests})}\nclock now={NOON:.0f}"), {})
-    mariadb = read_archive(Output(0, records.to_json({"now": NOON, "note": ArchiveProgress(test_results=tests)})))
+    postgres = read_backup({"tests": records.dump({"shop": tests}), "now": NOON}, {})
+    mariadb = read_archive(records.dump({"now": NOON, "note": ArchiveProgress(test_results=tests)}))
     said = "failed its restore test at 2026-12-18 12:00 UTC: a page is damaged"
     assert postgres.reason == f"the backup of shop {said}"
     assert mariadb.warnings == {Code.RESTORE_TEST_FAILED: f"the backup on b {said}"}
@@ -254,23 +254,21 @@ def test_every_engine_reports_a_failed_restore_test_in_the_same_words() -> None:
 
 def test_what_never_happened_is_not_late() -> None:
     mariadb = read_archive(
-        Output(0, records.to_json({"now": NOON, "note": ArchiveProgress(repositories={"b": RepositoryState()})}))
+        records.dump({"now": NOON, "note": ArchiveProgress(repositories={"b": RepositoryState()})})
     )
-    files = read_files(
-        Output(0, records.to_json({"now": NOON, "note": FilesProgress(), "checks": {}})), has_files=True
-    )
+    files = read_files(records.dump({"now": NOON, "note": FilesProgress(), "checks": {}}), has_files=True)
     assert ([*mariadb.warnings], mariadb.facts, files.state) == ([Code.NO_BACKUP_YET], {}, State.OK)
 
 
 def test_a_stalled_timer_and_a_missed_backup_are_reported() -> None:
     known = ArchiveProgress(NOON - HOUR_S, {"b": RepositoryState(last_backup_at=NOON - 2 * DAY_S)})
-    found = read_archive(Output(0, records.to_json({"now": NOON, "note": known})))
+    found = read_archive(records.dump({"now": NOON, "note": known}))
     assert set(found.warnings) == {Code.BACKUP_TIMER_STALLED, Code.BACKUP_OVERDUE}
 
 
 def test_the_records_of_the_last_version_are_read() -> None:
     sample = Path(archive.__file__).parents[1] / "samples/archive-well.json"
-    found = records.load(ArchiveProgress, json.loads(json.loads(sample.read_text())["stdout"])["note"])
+    found = records.load(ArchiveProgress, json.loads(sample.read_text())["note"])
     assert (found.repositories["a"].last_archived, found.test_results["a"].failure_reason, found.last_run.errors) == (
         22,
         "",
@@ -282,7 +280,7 @@ def test_the_records_of_the_last_version_are_read() -> None:
 
 def test_a_gap_in_the_binlog_is_reported() -> None:
     known = ArchiveProgress(NOON, {"b": RepositoryState(last_backup_at=NOON, has_gap=True)})
-    found = read_archive(Output(0, records.to_json({"now": NOON, "note": known})))
+    found = read_archive(records.dump({"now": NOON, "note": known}))
     assert "on b has a gap" in found.warnings[Code.ARCHIVING_FAILING]
 
 
@@ -312,9 +310,9 @@ def test_postgres_repeats_a_backup_that_came_before_the_first_checkpoint(
 
 @pytest.mark.parametrize(("in_charge_s", "is_late"), [(5, False), (HOUR_S, True)])
 def test_a_site_is_not_late_for_the_time_when_it_stood_by(in_charge_s: float, is_late: bool) -> None:
-    note = records.to_json(backups.LastRun(NOON - WEEK_S, {"shop 1": backups.BackupState(newest_end=NOON - WEEK_S)}))
-    said = f"site switched={NOON - in_charge_s:.0f}\nupkeep state=inactive\nupkeep note={note}\nclock now={NOON:.0f}"
-    reason = read_backup(Output(0, said), {}).reason
+    note = records.dump(backups.LastRun(NOON - WEEK_S, {"shop 1": backups.BackupState(newest_end=NOON - WEEK_S)}))
+    answer = {"term": {"term": NOON - in_charge_s}, "units": ["inactive"], "last_run": note, "now": NOON}
+    reason = read_backup(answer, {}).reason
     assert ("timer has not run" in reason, "the newest backup" in reason) == (is_late, is_late)
 
 

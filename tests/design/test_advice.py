@@ -7,14 +7,13 @@ import pytest
 
 from holdfast.components.etcd.readings import read_etcd
 from holdfast.components.postgres.readings import read_postgres
-from holdfast.model.probes import Output, Probe, Reading, State, reading_of
+from holdfast.model.probes import Answer, Probe, Reading, State, command, reading_of
 from tests.support.project import COMPONENTS
 
 
-def sample(component: str, name: str) -> Output:
+def sample(component: str, name: str) -> Answer:
     path: Path = COMPONENTS / component / "samples" / f"{name}.json"
-    data = json.loads(path.read_text())
-    return Output(data["exit_code"], data["stdout"], data["stderr"])
+    return dict(json.loads(path.read_text()))
 
 
 @pytest.mark.parametrize(
@@ -32,13 +31,13 @@ def test_a_database_member_names_what_mends_it(name: str, remedy: str) -> None:
 
 
 def test_a_full_store_of_the_dcs_is_not_mended_by_an_apply() -> None:
-    health = '{"health":"true"}\n{"header":{"member_id":"1"},"leader":"1","errors":["memberID:1 alarm:NOSPACE"]}\n'
-    assert "alarm disarm" in read_etcd(Output(0, health)).remedy
+    status = '{"header":{"member_id":"1"},"leader":"1","errors":["memberID:1 alarm:NOSPACE"]}'
+    assert "alarm disarm" in read_etcd({"health": '{"health":"true"}', "status": status}).remedy
 
 
 def test_who_does_not_know_the_cause_points_to_the_plan_and_to_the_journal() -> None:
     def remedy(reading: Reading) -> str:
-        return reading_of(Probe("x", ("true",), lambda _: reading, units=("x.service",)), Output(0)).remedy
+        return reading_of(Probe("x", command("true"), lambda _: reading, units=("x.service",)), {}).remedy
 
     assert "holdfast plan" in remedy(Reading(State.DOWN))
     assert "journalctl -u x.service" in remedy(Reading(State.DOWN))

@@ -10,21 +10,21 @@ A *subcommand* is the name of a component, followed by the name of a module in i
 import json
 import re
 from collections.abc import Iterable, Mapping
+from dataclasses import asdict
 from functools import cache, partial
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
 from holdfast.model.component import Neighbour
-from holdfast.model.parts import Effect, File, Part, Program, escape_marks
-from holdfast.model.probes import Probe
+from holdfast.model.parts import Effect, File, Program, escape_marks
+from holdfast.model.probes import PROBES_FILE, Call, Probe
 from holdfast.model.templates import MANAGED_HEADER
 
 LIBRARY = "/usr/local/lib/holdfast"
 CURRENT_VERSION = f"{LIBRARY}/current"
 NODE = "/usr/local/sbin/holdfast-node"
 DIGESTS_FOLDER = f"{LIBRARY}/digests"
-PROBES_FILE = "/etc/holdfast/probes.json"
 
 _SOURCE_ROOT = Path(__file__).parents[2]
 # The program consists of these modules and of their imports.
@@ -71,17 +71,6 @@ def program_sources() -> Mapping[str, str]:
     for folder in map(Path, {path.rpartition("/")[0] for path in sources}):
         sources |= {f"{package}/__init__.py": MANAGED_HEADER for package in (folder, *folder.parents[:-1])}
     return dict(sorted(sources.items()))
-
-
-def shared_modules(*names: str) -> tuple[File, ...]:
-    """Check that those of the named modules which Holdfast itself has are in the program. Raises ValueError.
-
-    They need no parts of their own, so the result is empty.
-    """
-    own_names = (name for name in set(names) if (_SOURCE_ROOT / _relative_path(name)).exists())
-    if missing_names := [name for name in own_names if _relative_path(name) not in program_sources()]:
-        raise ValueError(f"servers lack {', '.join(sorted(missing_names))}; they get {', '.join(_SERVER_MODULES)}")
-    return ()
 
 
 def launcher_file(path: str, subcommand: str = "", *arguments: str, unit: str = "") -> File:
@@ -155,25 +144,23 @@ def _in_dependency_order(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(dependency for name in names for dependency in with_imports(name)))
 
 
-def probing_parts(neighbours: Iterable[Neighbour]) -> tuple[Part, ...]:
-    """Return the file `PROBES_FILE` for `host/probing.py`, and the modules that parse the probes' output."""
+def probes_file(neighbours: Iterable[Neighbour]) -> File:
+    """Return the file that lists the probes of a host's members for `host/health.py`."""
     probes = [_serialize_probe(neighbour, probe) for neighbour in neighbours for probe in neighbour.probes]
-    readers = shared_modules(*(probe["module"] for probe in probes))
     lines = ",\n".join(json.dumps(probe, ensure_ascii=False) for probe in probes)
-    return (*readers, File(PROBES_FILE, escape_marks(f"[\n{lines}\n]\n"), mode=0o600))
+    return File(PROBES_FILE, escape_marks(f"[\n{lines}\n]\n"), mode=0o600)
 
 
 def _serialize_probe(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
-    """Return a probe as JSON data. Its parser is stored as a module name, a function name and keyword options."""
+    """Return a probe as JSON data. Its reader is stored as a `Call`, like its collector."""
     read, options = (probe.read.func, probe.read.keywords) if isinstance(probe.read, partial) else (probe.read, {})
     return {
+        "key": f"{neighbour.member.component}/{probe.name}",
         "member": neighbour.member.component,
         "vital": neighbour.vital,
         "probe": probe.name,
-        "argv": probe.argv,
+        "collect": asdict(probe.collect),
         "timeout_s": probe.timeout_s,
         "units": probe.units,
-        "module": read.__module__,
-        "read": read.__name__,
-        "options": options,
+        "read": asdict(Call(f"{read.__module__}:{read.__name__}", options)),
     }

@@ -25,7 +25,6 @@ from holdfast.model.spec import Host
 from holdfast.model.ssh import Ssh
 from holdfast.model.templates import render
 
-PROBE = "/usr/local/lib/holdfast/base-probe"
 RESERVE = "/usr/local/lib/holdfast/base-reserve"
 OPERATORS, KEYS = "/usr/local/lib/holdfast/base-operators", "/etc/holdfast/operators"
 CHRONYD = "/usr/local/lib/holdfast/base-chronyd"
@@ -54,7 +53,6 @@ def build(context: Context) -> tuple[Part, ...]:
         # Restart sshd, because a socket-activated one may not survive a reload. A restart ends no session.
         File(SSHD_CONFIG, render(__package__, "sshd.conf.j2"), unit="ssh.service", effect=Effect.RESTART),
         *_operator_key_parts(context.spec.ssh),
-        File(PROBE, render(__package__, "probe.sh.j2", memory=PROGRAM, claims=CLAIMS_FILE), mode=0o755),
         launcher_file(RESERVE, "base reserve"),
         launcher_file(damaged_data.PROGRAM, "base put_aside"),
         Step("reserve of the disk", (RESERVE, "settle"), (RESERVE, "check")),

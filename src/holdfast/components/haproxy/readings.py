@@ -1,22 +1,22 @@
-"""Turn the output of the router's probes into readings."""
+"""Turn the answers of the router's probes into readings."""
 
 import csv
 from collections.abc import Collection, Sequence
 
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Answer, Output, Reading, State
 
 # The backends of a layer with a custom name have that name appended after a hyphen.
 _DISPLAY_NAMES = {"sql_leader": "leader", "sql_replicas": "replicas", "cache_primary": "cache"}
 
 
-def read_haproxy(output: Output, multi_writer_backends: Collection[str] = ()) -> Reading:
+def read_haproxy(answer: Answer, multi_writer_backends: Collection[str] = ()) -> Reading:
     """Read which servers of each backend are up.
 
     In ``multi_writer_backends`` every server takes writes, so it is normal that several of them are up.
     """
-    if output.exit_code or not output.stdout.startswith("# pxname"):
-        return Reading(State.DOWN, reason=output.no_answer_message)
-    rows = list(csv.DictReader(output.stdout.removeprefix("# ").splitlines()))
+    if not answer.get("body", "").startswith("# pxname"):
+        return Reading(State.DOWN, reason=f"does not answer: {answer.get('error', 'no statistics')}")
+    rows = list(csv.DictReader(answer["body"].removeprefix("# ").splitlines()))
     backends = _parse_backends(rows)
     up_servers = {
         backend: sorted(name for name, is_up in servers.items() if is_up) for backend, servers in backends.items()
@@ -85,12 +85,8 @@ def read_relays(output: Output, units: Sequence[str]) -> Reading:
     return Reading(State.OK)
 
 
-def read_drained(output: Output) -> Reading:
+def read_drained(answer: Answer) -> Reading:
     """Read which servers an operator or an apply has drained."""
-    *drained_servers, last_word = output.stdout.split() or [""]
-    if last_word != "listed":
-        return Reading(State.UNKNOWN, reason=output.stderr.strip() or "the drained servers cannot be listed")
-    if drained_servers:
-        names = ", ".join(drained_servers)
+    if names := ", ".join(path.rpartition("/")[2] for path in answer["drained"]):
         return Reading(State.DEGRADED, reason=f"taken out of use: {names}", facts={"drained": names})
     return Reading(State.OK)

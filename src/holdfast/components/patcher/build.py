@@ -6,7 +6,8 @@ from typing import Any
 
 from holdfast.model.component import Context, Declaration, Need, Neighbour, Peer
 from holdfast.model.parts import Directory, File, Link, Package, Part, User, escape_marks, running_unit, value_mark
-from holdfast.model.programs import PROBES_FILE, launcher_file, probing_parts
+from holdfast.model.probes import PROBES_FILE
+from holdfast.model.programs import launcher_file, probes_file
 from holdfast.model.spec import Host, Layer, Problem, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import DcsTerms
@@ -97,7 +98,7 @@ def build_host_settings(context: Context, neighbours: tuple[Neighbour, ...]) -> 
         "members": [_member_record(neighbour) for neighbour in neighbours if neighbour.member != context.member],
     }
     return (
-        *probing_parts(neighbours),
+        probes_file(neighbours),
         *_build_release_check(context, neighbours),
         File(f"{SETTINGS_FOLDER}/facts.json", escape_marks(json.dumps(settings, indent=1) + "\n")),
     )

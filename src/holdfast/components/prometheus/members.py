@@ -3,7 +3,7 @@
 from holdfast.components.prometheus.rules import DEFAULT_INTERVAL_S
 from holdfast.model.component import Context, Drain, Neighbour
 from holdfast.model.parts import Directory, File, Package, Part, running_unit
-from holdfast.model.programs import LIBRARY, PROBES_FILE, launcher_file, probing_parts
+from holdfast.model.programs import LIBRARY, launcher_file, probes_file
 from holdfast.model.templates import render
 
 PROGRAM = f"{LIBRARY}/prometheus-members"
@@ -12,11 +12,11 @@ SERVICE, TIMER = "prometheus-members.service", "prometheus-members.timer"
 
 
 def build_probing_parts(_context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
-    """Return the parts that probe all members of a host: the probes, their reader modules, and a timer."""
+    """Return the parts that probe all members of a host: the list of probes, and a timer."""
     return (
         Package("python3"),
         Directory(LIBRARY),
-        *probing_parts(neighbours),
+        probes_file(neighbours),
         launcher_file(PROGRAM, "prometheus members"),
         File(f"/etc/systemd/system/{SERVICE}", _render_unit("members.service")),
         *running_unit(TIMER, _render_unit("members.timer")),
@@ -33,4 +33,4 @@ def drain_host(_context: Context) -> Drain:
 
 
 def _render_unit(name: str) -> str:
-    return render(__package__, f"{name}.j2", program=PROGRAM, probes=PROBES_FILE, textfile=TEXTFILE)
+    return render(__package__, f"{name}.j2", program=PROGRAM, textfile=TEXTFILE)

@@ -21,7 +21,6 @@ class CacheNames:
     - ``state``: the folder of the server's and the sentinel's data.
     - ``settings_file``: the settings of Holdfast's programs. It contains the operator's password, so it lies outside
       ``folder``, which the engine's user may write to.
-    - ``probe_password``: the file with the password that probes use.
     - ``library``: the folder of the cache's scripts.
     - ``secret_prefix``: the prefix of the names of its secrets.
     """
@@ -34,7 +33,6 @@ class CacheNames:
     folder: str
     state: str
     settings_file: str
-    probe_password: str
     library: str
     secret_prefix: str
 
@@ -87,7 +85,6 @@ def _derive_names(name: str, port: int, sentinel_port: int) -> CacheNames:
         folder=f"/etc/valkey{subfolder}",
         state=f"/var/lib/valkey{suffix}",
         settings_file=f"/etc/holdfast/cache{suffix}.json",
-        probe_password=f"/etc/holdfast/cache{suffix}-probe.env",
         library=f"{LIBRARY}/cache{suffix}" if name else LIBRARY,
         secret_prefix=f"cache{suffix}",
     )
