@@ -1,6 +1,7 @@
 """Locks between the processes of one host. They use flock(2), so a lock is released when its holder exits."""
 
 import fcntl
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -27,7 +28,16 @@ def hold_lock(path: Path, timeout_s: float) -> Iterator[TextIO]:
         yield file
 
 
-def _acquire(file: TextIO) -> bool:
+def is_folder_locked(folder: Path) -> bool:
+    """Return whether a process holds a shared or an exclusive lock on a folder."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        return not _acquire(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _acquire(file: TextIO | int) -> bool:
     try:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:

@@ -71,15 +71,3 @@ def mark_version_in_use() -> None:
     # Any user can lock the folder. That must neither delay nor prevent a start.
     with suppress(OSError):
         fcntl.flock(os.open(ROOT, os.O_RDONLY), fcntl.LOCK_SH | fcntl.LOCK_NB)
-
-
-def is_version_in_use(folder: Path) -> bool:
-    """Return whether a process runs the version in ``folder``."""
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return True
-    finally:
-        os.close(descriptor)
-    return False

@@ -10,6 +10,7 @@ import pytest
 from holdfast.host.ledger import read_ledger
 from holdfast.model.parts import Program
 from holdfast.model.programs import CURRENT_VERSION, launcher_file, program_sources
+from holdfast.runner import agent
 from holdfast.runner.manifest import serialize_for_act, serialize_for_look
 from holdfast.runner.onhost import act, look, program
 from holdfast.runner.onhost.protocol import Data
@@ -157,3 +158,11 @@ def test_the_folders_of_loose_modules_go_with_them(tmp_path: Path, monkeypatch: 
         (tmp_path / name).touch()
     program.remove_loose_packages([f"{tmp_path}/holdfast/host/files.py", f"{tmp_path}/dashboard/web.py"])
     assert sorted(path.name for path in tmp_path.rglob("*")) == ["dashboard", "page.js"]
+
+
+@pytest.mark.parametrize("helper", ["look", "act", "retire"])
+def test_the_helpers_load_without_files_as_on_a_server(helper: str) -> None:
+    # The request carries the helper's modules but asks for another helper, so that nothing is changed.
+    request = agent.encode_request(helper, {"ask": "nothing"})
+    result = subprocess.run(agent.ARGV, input=request, capture_output=True, timeout=30)
+    assert (result.returncode, result.stderr) == (0, b"")

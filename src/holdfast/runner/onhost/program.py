@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.host.node import is_version_in_use
+from holdfast.host.locks import is_folder_locked
 from holdfast.runner.onhost import manifests
 from holdfast.runner.onhost.protocol import Data
 
@@ -73,7 +73,7 @@ def prune_versions(current_folder: Path, previous_name: str) -> None:
     """
     for folder in current_folder.parent.iterdir():
         if folder.name not in (current_folder.name, previous_name, manifests.MANIFESTS):
-            if is_version_in_use(folder):
+            if is_folder_locked(folder):
                 continue
             files.remove(folder)
             manifests.remove_manifest(folder)
