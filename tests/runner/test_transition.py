@@ -1,6 +1,7 @@
 """Hosts join and leave: the way there, what is refused, and an apply that is cut off anywhere."""
 
 import asyncio
+import json
 from dataclasses import replace
 from pathlib import Path
 
@@ -18,7 +19,7 @@ from holdfast.model.spec import Host, Spec
 from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.membership import list_forget_commands, non_interrupting_parts
 from holdfast.runner.plan import Change, parse_saved_plan
-from holdfast.runner.transition import read_layout
+from holdfast.runner.transition import read_layout, write_layout
 from tests.support.fake_cluster import Lab
 from tests.support.fake_machine import Machine
 from tests.support.toy_engines import STORE, TOYS, spec
@@ -184,6 +185,19 @@ def test_a_cluster_is_removed_clients_first_and_the_leader_last(tmp_path: Path) 
     stopped = [each.removeprefix("stopping ") for each in lab.told if each.startswith("stopping")]
     assert stopped == ["web@c", "store@b", "store@c", "store@a, which has the newest data"]
     assert (stores(lab), read_layout(tmp_path / ".holdfast")) == ("", None)
+
+
+def test_a_layout_may_lack_only_the_key_that_version_1_0_did_not_write(tmp_path: Path) -> None:
+    layout, path = layout_of(design("abc", DATABASE)), tmp_path / "layout.json"
+    write_layout(tmp_path, layout)
+    data = json.loads(path.read_text())
+    del data["survivor"]
+    path.write_text(json.dumps(data))
+    assert read_layout(tmp_path) == layout
+    for missing_key in data:
+        path.write_text(json.dumps({key: value for key, value in data.items() if key != missing_key}))
+        with pytest.raises(RunError, match="cannot be read"):
+            read_layout(tmp_path)
 
 
 def test_the_last_watchers_lift_their_fences_against_the_host_that_has_left() -> None:

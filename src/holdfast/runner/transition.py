@@ -47,11 +47,24 @@ PushState = Callable[[RunContext], Awaitable[None]]
 def read_layout(folder: Path, name: str = LAYOUT) -> Layout | None:
     """Return the layout in an operator's folder; None until the first apply has finished. Raises RunError."""
     try:
-        return records.parse(Layout, (folder / name).read_text())
+        return _parse_layout((folder / name).read_text())
     except FileNotFoundError:
         return None
     except (OSError, ValueError) as error:
         raise RunError(f"{folder / name} cannot be read ({error}): fetch it again with holdfast join") from error
+
+
+def _parse_layout(text: str) -> Layout:
+    """Return the layout in a JSON text. Raises ValueError if it is malformed or incomplete.
+
+    A missing key must not take its default, which could make an unsettled member count as a full copy of the data.
+    The exception is ``survivor``, which Holdfast 1.0.0 did not write.
+    """
+    data = json.loads(text)
+    layout = records.load(Layout, data)
+    if missing_keys := records.dump(layout).keys() - data.keys() - {"survivor"}:
+        raise ValueError(f"it lacks {', '.join(sorted(missing_keys))}")
+    return layout
 
 
 def write_layout(folder: Path, layout: Layout) -> None:
