@@ -110,7 +110,7 @@ def test_the_firewall_reports_its_markers() -> None:
 @pytest.mark.usefixtures("active_units")
 def test_unarchived_wal_counts_only_on_a_leader_at_the_site_in_charge(tmp_path: Path) -> None:
     for name in ("data/postmaster.pid", "data/pg_wal/archive_status/1.ready", "given", "missed"):
-        files.replace(tmp_path / name, "1000")
+        files.replace(tmp_path / name, "")
         os.utime(tmp_path / name, (1000, 1000))
     paths = {"data_folder": f"{tmp_path}/data", "given_file": f"{tmp_path}/given"}
     databases = {"shop": paths | {"missed_files": {"b": f"{tmp_path}/missed", "c": f"{tmp_path}/none"}}}

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from holdfast.host.collectors import Data, read_host_state, read_mtimes, read_text
+from holdfast.host.collectors import Data, read_host_state, read_mtimes
 
 
 def collect(databases: Mapping[str, Mapping[str, Any]], standby_file: str, state: Mapping[str, Any]) -> Data:
@@ -27,6 +27,7 @@ def _examine(data_folder: str, given_file: str, missed_files: Mapping[str, str])
     # Only a leader archives WAL. Segments that wait on a replica date from when it was the leader.
     if Path(data_folder, "postmaster.pid").exists() and not Path(data_folder, "standby.signal").exists():
         patterns["waits"] = f"{data_folder}/pg_wal/archive_status/*.ready"
-        misses = {location: float(text) for location, path in missed_files.items() if (text := read_text(path))}
+        # A marker's content is not read, because a marker that was created on a full disk is empty.
+        misses = {location: mtime for location, path in missed_files.items() for mtime in read_mtimes(path).values()}
     times = {key: min(mtimes.values()) for key, pattern in patterns.items() if (mtimes := read_mtimes(pattern))}
     return times | {"misses": misses}
