@@ -51,3 +51,14 @@ def test_a_probe_that_survives_its_kill_blocks_no_other(monkeypatch: pytest.Monk
     kill_tree(*survivors)
     assert (answers["hung"], answers["k"]["stdout"]) == (TIMED_OUT, "here\n")
     assert time.monotonic() - started_s < 30
+
+
+def test_the_next_run_reaps_a_killed_probe(monkeypatch: pytest.MonkeyPatch) -> None:
+    kill_tree, pids = commands.kill_tree, list[int]()
+    monkeypatch.setattr(commands, "kill_tree", pids.append)
+    run_probes([shell_entry("sleep 60", 0.1)], scale_timeout=False)
+    (pid,) = pids
+    kill_tree(pid)
+    os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+    run_probes([], scale_timeout=False)
+    assert not Path(f"/proc/{pid}").exists()

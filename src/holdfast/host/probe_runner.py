@@ -30,6 +30,8 @@ TIMED_OUT = {"exit_code": commands.TIMED_OUT}
 # shared libraries, which delays the start of every other process, however urgent: by 0.3 s with eight probes on two
 # processors.
 MAX_PARALLEL_PROBES = min(8, (os.cpu_count() or 1) + 1)
+# The children that were killed and have not been reaped yet.
+_abandoned_pids: set[int] = set()
 
 
 class ForkedCall:
@@ -73,6 +75,16 @@ class ForkedCall:
         """Kill the child and its descendants. It is not awaited: one that hangs on a dead disk survives SIGKILL."""
         commands.kill_tree(self.pid)
         os.close(self._read_fd)
+        _abandoned_pids.add(self.pid)
+
+
+def _reap_abandoned_children() -> None:
+    """Reap the killed children that have exited. The patcher may poll for hours, and zombies count as its tasks."""
+    for pid in tuple(_abandoned_pids):
+        with suppress(ChildProcessError):
+            if not os.waitpid(pid, os.WNOHANG)[0]:
+                continue
+        _abandoned_pids.remove(pid)
 
 
 def _keep_only_stdout(stdout_fd: int) -> None:
@@ -114,6 +126,7 @@ def run_probes(
 
     Raises OSError if no process can be created.
     """
+    _reap_abandoned_children()
     for probe in probes:
         # Import each module once, instead of in every child. If that fails, the child reports it.
         with suppress(Exception):
