@@ -15,7 +15,7 @@ from holdfast.components.galera.readings import read_archive
 from holdfast.components.galera.service import archive, archive_progress
 from holdfast.components.galera.service.archive import unresolved_failures
 from holdfast.components.galera.service.archive_progress import ArchiveProgress, BackupRun, RepositoryState
-from holdfast.components.galera.service.catalog import CatalogEntry
+from holdfast.components.galera.service.catalog import CatalogEntry, LocalBinlog
 from holdfast.components.galera.service.state import MemberState
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.service import backups
@@ -99,7 +99,7 @@ def mariadb(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     for module in (archive, archive_progress):
         monkeypatch.setattr(module, "FOLDER", tmp_path)
     monkeypatch.setattr(archive, "fetch_state", lambda *_: MemberState("runs", "replica", cluster="one"))
-    monkeypatch.setattr(archive, "local_binlogs", lambda: [archive.LocalBinlog("", "binlog.1", 0, 9, 0)])
+    monkeypatch.setattr(archive, "local_binlogs", lambda: [LocalBinlog("", "binlog.1", 0, 9, 0)])
     monkeypatch.setattr(archive, "upload", lambda _facts, repository, *_: facts.uploads.append(repository))
     return facts
 

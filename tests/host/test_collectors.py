@@ -30,7 +30,7 @@ def test_a_missing_server_is_an_error_and_a_silent_one_times_out(tmp_path: Path)
     assert collect(http_request("http://127.0.0.1:1/")) == {"error": "nothing listens on port 1"}
     request = http_request("http://localhost/", address=str(tmp_path / "s"))
     assert collect(request) == {"error": f"nothing listens on {tmp_path}/s"}
-    with socket.create_server(str(tmp_path / "s"), family=socket.AF_UNIX):  # type: ignore[arg-type]
+    with socket.create_server(str(tmp_path / "s"), family=socket.AF_UNIX):
         assert collect(request, 0.2) == {"exit_code": 124}
 
 

@@ -19,7 +19,9 @@ def misbehave(how: str) -> dict[str, Any]:
         os.kill(os.getpid(), signal.SIGKILL)
     if how == "refuse":
         raise ConnectionRefusedError("refused")
-    return {"large": {"text": "x" * 1_000_000}, "descriptors": {"open": os.listdir("/proc/self/fd")}}[how]  # noqa: PTH208
+    if how == "descriptors":
+        return {"open": os.listdir("/proc/self/fd")}  # noqa: PTH208
+    return {"large": {"text": "x" * 1_000_000}}[how]
 
 
 def run_misbehaving(how: str) -> Any:

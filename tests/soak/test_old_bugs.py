@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.model.programs import program_part
 from scripts.soak.plan import plan_steps, unsupported_reason
 from scripts.soak.till_source import write_code
 from tests.support.lab.old_bugs import BUGS, OldBug
@@ -47,5 +48,6 @@ def test_the_commands_of_a_soak_test_take_the_code_for_servers_from_the_copy(tmp
     (tmp_path / "cluster.yaml").write_text(bug.file.text())
     argv = [*bug.put_back(tmp_path / "faulty"), sys.executable, "-c", RENDER, str(ROOT)]
     subprocess.run(argv, cwd=tmp_path, check=True)
-    (shipped,) = (tmp_path / "out").rglob("volume.py")
-    assert bug.faulty_files()[bug.edits[0].path] in shipped.read_text()
+    parts = next((tmp_path / "out").rglob("PARTS.txt")).read_text()
+    assert "program holdfast-node, version" in parts
+    assert program_part().digest not in parts

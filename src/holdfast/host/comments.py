@@ -30,7 +30,7 @@ def strip_comment_lines(text: str) -> str:
     header = _HEADER.match(text)
     if not header:
         return text
-    lines, kept_lines = _LINE_END.split(text), []
+    lines, kept_lines = _LINE_END.split(text), list[str]()
     for index, line in enumerate(lines):
         is_comment = f"{line.strip()} ".startswith(f"{header[1]} ") and "\n" not in line
         if is_comment or not line.strip():

@@ -89,7 +89,7 @@ class Lists(SqlLoad):
         row, key, session, started_s = turn // TURNS_PER_ROW % ROWS, f"{slot.host}{turn}", slot.session, self._clock()
         used = await self._pool.use(slot, partial(_add, row, key))
         done = used.value or Result(used.outcome, reason=used.reason)
-        self.record_result(RequestKind.WRITE, str(row), intended_s, started_s, done, key, session=session)
+        self.record_result(RequestKind.WRITE, str(row), intended_s, started_s, done, key=key, session=session)
         if done.outcome is Outcome.OK:
             self.acknowledged[style_of(row)] += 1
             await self._read(host + 1, row)

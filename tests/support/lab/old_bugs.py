@@ -90,7 +90,7 @@ BUGS = (
         "unflushed-release",
         "A power cut just after a release could leave all its files empty.",
         (
-            Edit("runner/onhost/unpack.py", "    flush(new_dir)\n"),
+            Edit("runner/onhost/unpack.py", "    files.flush(new_dir)\n"),
             Edit("host/files.py", "        else:\n            _flush_disk(folder)\n"),
             Edit("runner/onhost/act.py", "files.flush(*files.SYSTEM_FOLDERS)\n    return {}", "return {}"),
             Edit("runner/onhost/act.py", "files.flush(*files.SYSTEM_FOLDERS)\n        if result.", "if result."),

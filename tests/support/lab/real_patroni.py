@@ -138,7 +138,7 @@ def serves_reads_after_catching_up() -> bool:
     for start_time, lsn in ((1, LEADER_LSN - 1), (1, LEADER_LSN), (1, LEADER_LSN - 1), (2, LEADER_LSN - 1)):
         # The row that Patroni's status query returns on a replica.
         server.query = Mock(return_value=[(start_time, 0, 0, lsn, lsn, False, None, "streaming", "", None)])
-        connection = HTTPConnection(*server.server_address, timeout=10)
+        connection = HTTPConnection(server.server_address[0], server.server_address[1], timeout=10)
         connection.request("OPTIONS", "/replica?lag=16MB&tag_readable=true")
         status_codes.append(connection.getresponse().status)
     return status_codes == [503, 200, 200, 503]
