@@ -286,7 +286,7 @@ def _scenarios_table(design: Design) -> str:
     ]
     rows = (
         f"| `{each.name}` | {each.title} | {'' if each.promise == usual else each.promise} | "
-        f"{'yes' if each.fast else ''} | {', '.join(each.codes)} |"
+        f"{'yes' if each.is_in_fast_suite else ''} | {', '.join(each.codes)} |"
         for each in scenarios(design)
     )
     return "\n".join([*head, *rows]) + "\n"

@@ -106,7 +106,7 @@ def test_a_package_from_elsewhere_is_found() -> None:
 def test_what_was_not_fetched_is_unknown_since_its_day() -> None:
     old = replace(LISTS, dates={TRACKER_FILE: NOW - timedelta(days=9)}, errors={TRACKER_FILE: "no way"})
     said = packages.summarize_checks({"a": facts(lists_s=0.0, debians=[])}, old, NOW)
-    unknown = [each.why for each in said if isinstance(each, IncompleteCheck)]
+    unknown = [each.reason for each in said if isinstance(each, IncompleteCheck)]
     assert unknown[0] == "the list of vulnerabilities: unknown since 2026-12-15 (no way)"
     assert unknown[1] == "the list of exploited vulnerabilities: unknown"
     assert [why.partition(" (")[0] for why in unknown[2:]] == [
@@ -150,10 +150,10 @@ def tried(design: Design, more: dict[str, set[tuple[str, int]]]) -> ports.PortSc
 
 
 def test_a_port_without_a_need_is_found_from_everywhere(design: Design) -> None:
-    heard = {host: facts().listening for host in "abc"}
+    heard = {host: facts().listeners for host in "abc"}
     assert ports.judge_ports(design, heard, tried(design, {})) == ()
     a, b = design.spec.host("a").address, design.spec.host("b").address
-    heard["c"] = facts(listening=[{"protocol": "tcp", "port": 9999, "program": "nc"}]).listening
+    heard["c"] = facts(listening=[{"protocol": "tcp", "port": 9999, "program": "nc"}]).listeners
     vip = str(design.spec.edge.vip)
     found = ports.judge_ports(
         design, heard, tried(design, {"": {(a, 8888), (vip, 8888)}, "c": {(b, 7777), (a, 8888)}})
@@ -210,16 +210,20 @@ def test_changes_since_the_last_audit_are_told() -> None:
     other = replace(FINDING, subject="two", hosts=("a", "b"))
     former = json.loads(json.dumps(an_audit(FINDING, other).as_json()))
     now = compare_with_previous(an_audit(replace(FINDING, hosts=("a", "c"))), former)
-    assert (now.new, now.gone) == ((replace(FINDING, hosts=("c",)),), (other,))
-    silent = compare_with_previous(replace(an_audit(), unknown=(IncompleteCheck(SERVERS, "off", ("a",)),)), former)
-    assert silent.gone == (replace(other, hosts=("b",)),), "of a server that is silent nobody can say that"
-    assert compare_with_previous(an_audit(FINDING), {}).former == ""
+    assert (now.new_findings, now.resolved_findings) == ((replace(FINDING, hosts=("c",)),), (other,))
+    silent = compare_with_previous(
+        replace(an_audit(), incomplete_checks=(IncompleteCheck(SERVERS, "off", ("a",)),)), former
+    )
+    assert silent.resolved_findings == (replace(other, hosts=("b",)),), (
+        "of a server that is silent nobody can say that"
+    )
+    assert compare_with_previous(an_audit(FINDING), {}).previous_audit_at == ""
 
 
 def test_findings_of_an_audit_that_said_holes_are_neither_new_nor_gone() -> None:
     former = an_audit(replace(FINDING, check="known holes")).as_json()
     now = compare_with_previous(an_audit(replace(FINDING, check=packages.VULNERABILITIES)), former)
-    assert (now.new, now.gone) == ((), ())
+    assert (now.new_findings, now.resolved_findings) == ((), ())
 
 
 def test_an_answer_that_is_none_is_refused() -> None:
@@ -230,7 +234,7 @@ def test_an_answer_that_is_none_is_refused() -> None:
 def test_words_of_a_server_stay_words() -> None:
     evil = "<script>alert(1)</script> | [x](javascript:1) ![i](http://x/) \x1b[31m"
     audit = an_audit(replace(FINDING, message=evil, evidence=evil))
-    audit = replace(audit, unknown=(IncompleteCheck("x", evil, ("a",)),))
+    audit = replace(audit, incomplete_checks=(IncompleteCheck("x", evil, ("a",)),))
     for made in (audit_page(audit), markdown_to_html([audit_markdown(audit)])):
         assert "<script" not in made
         assert "<a " not in made

@@ -23,7 +23,7 @@ from holdfast.runner.onhost import usage
 from holdfast.wire.http import HttpRequester, HttpResponse
 
 IDLE = HostUsage("a", processors=4, busy_share=0.2, stolen_share=0.0, cpu_wait_share=0.1, disk_wait_share=0.05)
-LATE = RateStep(400, kept=False, slow_s=2.0)
+LATE = RateStep(400, was_served=False, p95_s=2.0)
 
 
 @pytest.mark.parametrize("limit_per_s", [3, 17, 150, 420, 9000])
@@ -31,7 +31,7 @@ LATE = RateStep(400, kept=False, slow_s=2.0)
 def test_the_limit_is_found_though_single_moments_are_bad(limit_per_s: float, noise: float) -> None:
     dice, steps = random.Random(limit_per_s), list[RateStep]()
     while (rate := next_rate(steps, 20)) is not None:
-        steps.append(RateStep(rate, kept=rate <= limit_per_s and dice.random() >= noise))
+        steps.append(RateStep(rate, was_served=rate <= limit_per_s and dice.random() >= noise))
         assert len(steps) < 60
     assert limit_per_s * 0.85 <= highest_served_rate(steps) <= limit_per_s
 
@@ -39,7 +39,7 @@ def test_the_limit_is_found_though_single_moments_are_bad(limit_per_s: float, no
 def test_a_cluster_that_serves_nobody_has_no_capacity() -> None:
     steps = list[RateStep]()
     while (rate := next_rate(steps, 20)) is not None:
-        steps.append(RateStep(rate, kept=False))
+        steps.append(RateStep(rate, was_served=False))
     assert highest_served_rate(steps) == 0
 
 
@@ -49,17 +49,19 @@ def test_a_cluster_that_serves_nobody_has_no_capacity() -> None:
 )
 def test_95_of_100_visitors_must_be_served_in_time(took_s: list[float | None], kept: bool) -> None:
     visits = [Visit(10 + index / 100, each) for index, each in enumerate(took_s)]
-    assert judge_step(100, visits, begun_s=5, limit_s=0.5, generator_cpu=0.1).kept is kept
+    assert judge_step(100, visits, begun_s=5, limit_s=0.5, generator_cpu=0.1).was_served is kept
 
 
 def test_visitors_at_one_rate_count_every_failure_and_every_wait() -> None:
     visits = [Visit(0, 0.1), Visit(1, 0.1), Visit(2, 4.0), Visit(3, None, "HTTP 502"), Visit(4, None, "HTTP 502")]
-    assert tally_visits(visits, limit_s=0.5) == Tally(5, 2, {"HTTP 502": 2}, late=1, median_s=0.1, slowest_s=4.0)
+    assert tally_visits(visits, limit_s=0.5) == Tally(
+        5, 2, {"HTTP 502": 2}, late_count=1, median_s=0.1, slowest_s=4.0
+    )
 
 
 def test_the_first_seconds_do_not_count() -> None:
     visits = [*(Visit(index / 100, None) for index in range(100)), *(Visit(3, 0.1) for _ in range(100))]
-    assert judge_step(100, visits, begun_s=0, limit_s=0.5, generator_cpu=0.1).kept
+    assert judge_step(100, visits, begun_s=0, limit_s=0.5, generator_cpu=0.1).was_served
 
 
 SLOW = Activity("SELECT * FROM orders", "another session's lock", 5.0)
@@ -68,7 +70,7 @@ SLOW = Activity("SELECT * FROM orders", "another session's lock", 5.0)
 @pytest.mark.parametrize(
     ("step", "changes", "what"),
     [
-        (replace(LATE, asking=0.98), {}, "this computer, which generates the load"),
+        (replace(LATE, generator_cpu_share=0.98), {}, "this computer, which generates the load"),
         (LATE, {"disk_wait_share": 0.8}, "the disk of a"),
         (LATE, {"busy_share": 0.97, "activities": (SLOW,)}, "the processors of a"),
         (
@@ -88,7 +90,7 @@ SLOW = Activity("SELECT * FROM orders", "another session's lock", 5.0)
 )
 def test_what_is_at_its_limit_is_named(step: RateStep, changes: dict[str, object], what: str) -> None:
     found = find_bottleneck(step, [replace(IDLE, **changes), replace(IDLE, host="b")])  # type: ignore[arg-type]
-    assert found.what.startswith(what)
+    assert found.description.startswith(what)
     assert found.remedy
 
 

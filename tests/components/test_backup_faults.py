@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from holdfast.components.galera.service.catalog import choose_seed_backup
-from holdfast.components.pgbackrest.service.backups import due_kind
+from holdfast.components.pgbackrest.service.backups import choose_backup_kind
 from holdfast.host.restore_tests import FAILED_TEST
 from holdfast.model.backup_schedule import DAY_S, HOUR_S, is_due, retention_start
 from holdfast.model.member import Member
@@ -50,4 +50,4 @@ def test_a_backup_from_the_future_replaces_none_and_postpones_none() -> None:
     assert gone([made("real", 1), made("future", NOW - future)], []) == []
     assert choose_seed_backup((full(future, 5), full(NOW, 9)), {}) == full(NOW, 9)
     assert is_due(NOW, future, HOUR_S)
-    assert due_kind([{"type": "full", "timestamp": {"start": future}}], NOW, "02:30")
+    assert choose_backup_kind([{"type": "full", "timestamp": {"start": future}}], NOW, "02:30")

@@ -34,7 +34,9 @@ def test_a_snapshot_with_a_forged_time_replaces_none() -> None:
 
 
 def test_a_repository_that_was_copied_keeps_its_only_backups() -> None:
-    assert find_expired([made("only", 99 * DAY_S)], {"only": NOW - 50 * DAY_S}, NOW, KEEP_S, is_store=False) == []
+    assert (
+        find_expired([made("only", 99 * DAY_S)], {"only": NOW - 50 * DAY_S}, NOW, KEEP_S, holds_databases=False) == []
+    )
 
 
 def test_a_backup_with_far_fewer_files_is_named() -> None:

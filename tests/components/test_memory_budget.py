@@ -90,16 +90,16 @@ def test_the_lowest_limit_counts_as_the_memory(tmp_path: Path, monkeypatch: pyte
     monkeypatch.setattr(memory, "LIMIT_FILES", {cgroup: 1, lab: MIB})
     meminfo.write_text("MemTotal:       8388608 kB\nMemFree: 5 kB\n")
     cgroup.write_text("max\n")
-    assert memory.total_mb() == 8192
+    assert memory.read_total_mb() == 8192
     cgroup.write_text(f"{4 * GIB}\n")
-    assert memory.total_mb() == 4096
+    assert memory.read_total_mb() == 4096
     lab.write_text("1024\n")
-    assert memory.total_mb() == 1024
+    assert memory.read_total_mb() == 1024
 
 
 def test_a_host_without_claims_has_the_former_sizes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(memory, "CLAIMS_FILE", str(tmp_path / "missing"))
-    assert memory.share_mb("database") == 256
+    assert memory.read_share_mb("database") == 256
 
 
 def test_postgres_parameters_follow_the_buffers() -> None:
@@ -148,7 +148,7 @@ def resize_cache(monkeypatch: pytest.MonkeyPatch, peers_mb: dict[str, int], prim
         role, size_mb = ("master", primary_mb) if address == "10.5.0.2" else ("slave", 256)
         return {"role": role, "maxmemory": str(size_mb * MIB)} if address in settings else {}
 
-    monkeypatch.setattr(memory, "total_mb", lambda: 64000)
+    monkeypatch.setattr(memory, "read_total_mb", lambda: 64000)
     monkeypatch.setattr(valkey, "polls", lambda *_: (0 if first else sys.exit() for first in (True, False)))
     with suppress(SystemExit):
         valkey.resize(cast(Cache, SimpleNamespace(settings=read_cache_facts(), info=info, ask=ask)))

@@ -137,5 +137,5 @@ def test_a_cache_that_loads_is_starting() -> None:
 
 
 def test_progress_travels_between_patchers() -> None:
-    member = MemberHealth("gluster", "a", True, "starting", work=Progress(5, 3, "files"))
+    member = MemberHealth("gluster", "a", True, "starting", progress=Progress(5, 3, "files"))
     assert records.parse(MemberHealth, records.to_json(member)) == member

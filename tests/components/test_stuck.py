@@ -78,7 +78,7 @@ def test_flow_control_counts_when_it_lasts_most_of_the_time(of_ten: int, acts: b
     levels = [0.0]
     for step in range(300):
         levels.append(update_pausing(levels[-1], step % 10 < of_ten, 0.2))
-    assert (max(levels) >= stuck.PAUSING_S) is acts
+    assert (max(levels) >= stuck.STAND_ASIDE_AFTER_S) is acts
 
 
 def test_only_who_leaves_a_healthy_quorum_stands_aside() -> None:

@@ -131,8 +131,8 @@ def test_broken_outweighs_unknown_and_unknown_outweighs_kept() -> None:
 
 
 def test_what_goes_on_meanwhile_must_come_to_its_end_only_when_nothing_strikes_it() -> None:
-    alone = Scenario("x", "x", during="release")
-    disturbed = Scenario("x", "x", (PlannedFault("app-kill", "app"),), during="release")
+    alone = Scenario("x", "x", maintenance="release")
+    disturbed = Scenario("x", "x", (PlannedFault("app-kill", "app"),), maintenance="release")
     done, failed = (
         MaintenanceResult("the release took 9.0 s"),
         MaintenanceResult("the release failed after 2.0 s: no answer", has_failed=True),
@@ -185,7 +185,7 @@ def test_what_cannot_be_played_says_why() -> None:
     field = environment()
     cut = Scenario("x", "x", (PlannedFault("machine-power-off", "leader"),))
     assert "only a lab has it" in find_obstacle(cut, field)
-    assert "switchover" in find_obstacle(Scenario("x", "x", during="switchover"), field)
+    assert "switchover" in find_obstacle(Scenario("x", "x", maintenance="switchover"), field)
     assert find_obstacle(Scenario("x", "x", (PlannedFault("app-kill", "app"),)), field) == ""
 
 
@@ -194,7 +194,7 @@ def test_every_drill_of_an_example_names_faults_that_are_there(example: str) -> 
     design = open_design(Path(example))
     known = {fault.name for fault in faults_of(design)}
     assert {planned.fault for scenario in scenarios(design) for planned in scenario.faults} <= known
-    assert len([scenario for scenario in scenarios(design) if scenario.fast]) >= 12
+    assert len([scenario for scenario in scenarios(design) if scenario.is_in_fast_suite]) >= 12
 
 
 def test_a_suite_gives_each_drill_its_own_seed_again_and_again() -> None:

@@ -51,7 +51,7 @@ def pass_gate(lab: LabCluster, host: str) -> str:
     cluster, lines = open_cluster(lab.file), list[str]()
 
     async def wait() -> None:
-        async with cluster.reachable() as fleet:
+        async with cluster.require_fleet() as fleet:
             ctx = RunContext(lab.design, fleet, {}, "", Path, lambda event: lines.append(event.text), GATE_TIMEOUT_S)
             await wait_for(ctx, [Member("postgres", host)])
 

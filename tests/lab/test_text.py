@@ -62,7 +62,7 @@ def written(design: Design, file: Path, folder: Path) -> None:
     for part in parts:
         if isinstance(part, Certificate):
             signer = authority.CertifiedKey(values[f"{part.authority}.crt"], values[f"{part.authority}.key"])
-            pair = authority.issue(signer, part, authority.now())
+            pair = authority.issue_certificate(signer, part, authority.now())
             values |= {f"{part.name}.crt": pair.certificate, f"{part.name}.key": pair.key}
     for part in parts:
         if isinstance(part, File):

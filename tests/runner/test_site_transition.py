@@ -123,7 +123,11 @@ def test_history_moves_within_each_site() -> None:
 
 
 def test_a_half_added_site_is_not_just_forgotten() -> None:
-    cut = replace(layout_of(design("a", "")), standby="south", unsettled=frozenset(design("az").at("south").members))
+    cut = replace(
+        layout_of(design("a", "")),
+        standby_site="south",
+        unsettled_members=frozenset(design("az").at("south").members),
+    )
     assert not any(site_obstacles(cut, design("az"), frozenset()))
     assert "half added" in next(site_obstacles(cut, design("a", ""), frozenset()))
 
@@ -146,7 +150,7 @@ def test_a_host_that_missed_a_change_is_outdated_until_an_apply_reaches_it(tmp_p
     end = layout_of(design("az"))
     for without, outdated in (("z", "z"), ("z", "z"), ("", ""), ("z", "")):
         transition_to(design("az"), tmp_path, frozenset(without), nobody).record_layout(end)
-        assert read_layout(tmp_path) == replace(end, outdated=tuple(outdated))
+        assert read_layout(tmp_path) == replace(end, outdated_hosts=tuple(outdated))
 
 
 def test_a_host_that_leaves_along_with_the_other_site_forgets_the_term(tmp_path: Path) -> None:
@@ -158,7 +162,7 @@ def test_a_host_that_leaves_along_with_the_other_site_forgets_the_term(tmp_path:
             return super()._retire(request)
 
     first, *_ = plan_phases(layout_of(design("az")), design("by"), frozenset())
-    write_layout(tmp_path, replace(layout_of(first.after), unsettled=first.joining))
+    write_layout(tmp_path, replace(layout_of(first.after), unsettled_members=first.joining))
     removal = transition_to(design("y", SECOND), tmp_path, frozenset("ab"), nobody)
     ctx = RunContext(removal.phases[-1].before, Fleet({"z": Leaving("z").wire()}, {}), {}, "", Path, print, 1.0)
     asyncio.run(removal.release_host(ctx, "z"))
@@ -167,7 +171,11 @@ def test_a_host_that_leaves_along_with_the_other_site_forgets_the_term(tmp_path:
 
 def test_a_site_that_is_lost_during_a_change_of_hosts_can_be_removed() -> None:
     first, *_ = plan_phases(layout_of(design("az")), design("by"), frozenset())
-    now, south, lost = replace(layout_of(first.after), unsettled=first.joining), design("y", SECOND), frozenset("ab")
+    now, south, lost = (
+        replace(layout_of(first.after), unsettled_members=first.joining),
+        design("y", SECOND),
+        frozenset("ab"),
+    )
     # The second time, the removal itself was cut off.
     for _attempt in range(2):
         assert not any(site_obstacles(now, south, lost))

@@ -13,7 +13,12 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.patcher.service.gate import ClusterHealth, MemberHealth, find_excused, objections_to_leave
+from holdfast.components.patcher.service.gate import (
+    ClusterHealth,
+    MemberHealth,
+    list_excused_members,
+    objections_to_leave,
+)
 from holdfast.host import commands, health, probe_runner
 from holdfast.host.commands import Result
 from holdfast.host.errors import HostError
@@ -196,7 +201,7 @@ def test_the_patcher_takes_unknown_neither_for_idle_nor_for_back() -> None:
     own, other = MemberHealth("store", "a", True, State.UNKNOWN), MemberHealth("store", "b", True, State.DOWN)
     assert objections_to_leave(ClusterHealth("a", [own, other])) == ["store@b: down"]
     assert objections_to_leave(ClusterHealth("a", [own, replace(other, state=State.OK)])) == []
-    assert find_excused(ClusterHealth("a", [own, other]), Turn()) == ("store@b",)
+    assert list_excused_members(ClusterHealth("a", [own, other]), Turn()) == ("store@b",)
 
 
 @pytest.fixture

@@ -68,7 +68,7 @@ def test_history_goes_straight_to_its_last_hosts(old: str, new: str, dead: str, 
 def test_a_cut_transfer_never_overwrites_the_old_host(then: str, is_seeded: bool) -> None:
     cut = way("abc", "def", layers=LAYERS)[0]
     now = layout_during_transfers(cut.start, layout_of(cut.after), cut.transfers)
-    now = replace(now, unsettled=cut.joining, transfers=cut.transfers if is_seeded else ())
+    now = replace(now, unsettled_members=cut.joining, transfers=cut.transfers if is_seeded else ())
     phases = plan_phases(records.parse(Layout, records.to_json(now)), design(then, LAYERS), frozenset())
     assert transition_obstacles(phases, frozenset()) == ()
     assert phases[0].transfers == (cut.transfers if is_seeded or then == "def" else ())

@@ -217,5 +217,5 @@ def test_a_promise_to_fence_a_host_that_has_left_is_taken_back() -> None:
 def test_a_resumed_removal_does_not_set_the_host_up_again() -> None:
     layers = "database: {hosts: [a, b, c]}, backup: {to: [{hosts: [c]}]}"
     (phase,) = way("abcd", "abc", layers=layers)
-    resumed = plan_phases(replace(phase.start, unsettled=phase.leaving), phase.after, frozenset())
+    resumed = plan_phases(replace(phase.start, unsettled_members=phase.leaving), phase.after, frozenset())
     assert [(each.leaving, each.joining) for each in resumed] == [(phase.leaving, frozenset())]

@@ -16,7 +16,7 @@ def made(name: str, age_s: float, **more: object) -> Snapshot:
 
 def gone(true: list[Snapshot], forged: list[Snapshot], *, is_store: bool = False) -> list[str]:
     arrived = {each.id: each.ended_at for each in true} | {each.id: NOW for each in forged}
-    return find_expired([*true, *forged], arrived, NOW, KEEP_S, is_store=is_store)
+    return find_expired([*true, *forged], arrived, NOW, KEEP_S, holds_databases=is_store)
 
 
 def full(ended: float, after: int, history: str = "one", place: str = "b") -> CatalogEntry:

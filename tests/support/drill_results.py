@@ -75,7 +75,7 @@ def power_off() -> DrillRecord:
         title="Power off the leader",
         verdict=Verdict.KEPT,
         reason="every promise was kept",
-        begun="2026-11-21T05:11:02+00:00",
+        started_at="2026-11-21T05:11:02+00:00",
         seed=42,
         length_s=120.0,
         faults=(
@@ -111,10 +111,10 @@ def power_off() -> DrillRecord:
         ),
         points=points(1, 120.0, gap),
         phases_s={"detect": 11.7, "elect": 13.2, "promote": 16.1, "route": 19.9},
-        old_side_acked_s=0.0,
-        whole_after_s=41.2,
+        old_leader_acked_s=0.0,
+        healthy_after_s=41.2,
         diagnosis="a, which led the database, vanished without a word; b took over after its lease ran out.",
-        repeat="holdfast drill run power-off@leader --seed 42",
+        repeat_command="holdfast drill run power-off@leader --seed 42",
     )
 
 
@@ -125,7 +125,7 @@ def split() -> DrillRecord:
         title="Cut off the leader together with clients that hold open sessions",
         verdict=Verdict.BROKEN,
         reason="3 acknowledged writes were lost; two members accepted writes for 8.4 s",
-        begun="2026-11-21T05:14:40+00:00",
+        started_at="2026-11-21T05:14:40+00:00",
         seed=43,
         length_s=130.0,
         faults=(
@@ -165,11 +165,11 @@ def split() -> DrillRecord:
         ),
         points=points(2, 130.0, gap),
         phases_s={"detect": 12.2, "route": 33.6},
-        old_side_acked_s=8.4,
-        whole_after_s=61.0,
-        by_hand="holdfast reinit b",
+        old_leader_acked_s=8.4,
+        healthy_after_s=61.0,
+        manual_repair_reason="holdfast reinit b",
         diagnosis="b was cut off with its clients and went on accepting their writes after a had taken over.",
-        repeat="holdfast drill run isolate@leader+clients --seed 43",
+        repeat_command="holdfast drill run isolate@leader+clients --seed 43",
     )
 
 
@@ -179,7 +179,7 @@ def vacuous() -> DrillRecord:
         title="A slow disk under the leader",
         verdict=Verdict.UNKNOWN,
         reason="there is no evidence of the fault: no request to the disk was delayed",
-        begun="2026-11-21T05:18:12+00:00",
+        started_at="2026-11-21T05:18:12+00:00",
         seed=44,
         length_s=90.0,
         faults=(InjectedFault("slow-disk", "the disk of a is slow", "leader", ("a",), 20.0, 50.0, (), True),),
@@ -188,8 +188,8 @@ def vacuous() -> DrillRecord:
         paths=paths((20.0, 21.5), unread=True),
         moments=(Moment(20.0, "maintenance", "the disk of a is made slow", "a"),),
         points=points(3, 90.0, (20.0, 20.0)),
-        whole_after_s=0.4,
-        repeat="holdfast drill run slow-disk@leader --seed 44",
+        healthy_after_s=0.4,
+        repeat_command="holdfast drill run slow-disk@leader --seed 44",
     )
 
 
@@ -220,10 +220,10 @@ def failed_vip() -> DrillRecord:
         ),
         points=points(5, 60.0, gap),
         phases_s={},
-        old_side_acked_s=None,
-        whole_after_s=2.4,
+        old_leader_acked_s=None,
+        healthy_after_s=2.4,
         diagnosis="The entry of c died; the floating address moved to a, and c's entry was started again.",
-        repeat="holdfast drill run entry-kill@vip_holder --seed 45",
+        repeat_command="holdfast drill run entry-kill@vip_holder --seed 45",
     )
 
 
@@ -233,11 +233,17 @@ def proof() -> Proof:
     return Proof(
         cluster="shop",
         digest="9c1f0a77d2b4e6188a3c5f00e1d2c3b4a5968778695a4b3c2d1e0f9a8b7c6d5e",
-        holdfast="0.3.0",
-        engines={"postgresql": "17.6", "patroni": "4.0.7", "etcd": "3.5.16", "valkey": "8.1.1", "haproxy": "3.0.11"},
+        holdfast_version="0.3.0",
+        engine_versions={
+            "postgresql": "17.6",
+            "patroni": "4.0.7",
+            "etcd": "3.5.16",
+            "valkey": "8.1.1",
+            "haproxy": "3.0.11",
+        },
         suite="fast",
         seed=42,
-        begun="2026-11-21T05:11:02+00:00",
+        started_at="2026-11-21T05:11:02+00:00",
         length_s=612.4,
         machine="2 cores, 24 GiB, Debian 13, Linux 6.12",
         promises={"loss": "no acknowledged write", "back": "writes within 30 s"},
@@ -246,7 +252,7 @@ def proof() -> Proof:
             Unsupported("clock-jump", "the clock of {hosts} jumps", ("E7",), "machines of a lab share one clock"),
             Unsupported("delay", "every frame is delayed", ("C8",), "this kernel has no network emulator"),
         ),
-        repeat="holdfast drill prove --fast --seed 42",
+        repeat_command="holdfast drill prove --fast --seed 42",
         topology_svg=topology_svg(make()),
         limits=(
             "Reads from replicas may be stale.",
@@ -276,24 +282,24 @@ def nasty() -> Proof:
         moments=tuple(replace(each, text=NASTY, host=NASTY) for each in power_off().moments),
         points=tuple(replace(each, path=NASTY) for each in power_off().points),
         phases_s={NASTY: 1.0},
-        by_hand=NASTY,
+        manual_repair_reason=NASTY,
         diagnosis=NASTY,
-        repeat=NASTY,
-        begun=NASTY,
+        repeat_command=NASTY,
+        started_at=NASTY,
     )
     return replace(
         proof(),
         cluster=NASTY,
         digest=NASTY,
-        holdfast=NASTY,
-        engines={NASTY: NASTY},
+        holdfast_version=NASTY,
+        engine_versions={NASTY: NASTY},
         suite=NASTY,
-        begun=NASTY,
+        started_at=NASTY,
         machine=NASTY,
         promises={NASTY: NASTY},
         drills=(drill,),
         unsupported=(Unsupported(NASTY, NASTY, (NASTY,), NASTY),),
-        repeat=NASTY,
+        repeat_command=NASTY,
         topology_svg=f"<svg xmlns='http://www.w3.org/2000/svg'><text>{NASTY}</text></svg>",
         limits=(NASTY,),
     )
@@ -308,5 +314,5 @@ def many(drills: int) -> Proof:
     return replace(proof(), drills=tuple(made))
 
 
-EMPTY = replace(proof(), drills=(), unsupported=(), topology_svg="", limits=(), engines={}, promises={})
+EMPTY = replace(proof(), drills=(), unsupported=(), topology_svg="", limits=(), engine_versions={}, promises={})
 PROOFS = {"mixed": proof(), "kept": kept(), "empty": EMPTY, "nasty": nasty()}

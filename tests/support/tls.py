@@ -24,7 +24,9 @@ def accepts(folder: Path, root: CertifiedKey, chain: str) -> bool:
 def certified(folder: Path) -> Path:
     """Fill a folder with a new authority, and a certificate of it for host a."""
     root = authority.new_authority("shop", authority.now())
-    own = authority.issue(root, Certificate("a", "a", dns=("a",), addresses=("127.0.0.1",)), authority.now())
+    own = authority.issue_certificate(
+        root, Certificate("a", "a", dns=("a",), addresses=("127.0.0.1",)), authority.now()
+    )
     folder.mkdir(exist_ok=True)
     for name, text in (("ca.crt", root.certificate), ("host.crt", own.certificate), ("host.key", own.key)):
         (folder / name).write_text(text)

@@ -129,7 +129,7 @@ def test_no_report_claims_more_than_counts(name: str) -> None:
 def test_every_form_tells_the_figures_of_every_drill(form: str) -> None:
     text = every_form(proof())[form]
     for drill in proof().drills:
-        assert drill.repeat in text
+        assert drill.repeat_command in text
         assert drill.title[:40] in text
         assert drill.reason in text.replace("\\", "") or drill.reason.capitalize() in text
         assert all(format_duration(path.longest_gap_s) in text for path in drill.paths)
@@ -139,7 +139,7 @@ def test_every_form_tells_the_figures_of_every_drill(form: str) -> None:
 @pytest.mark.parametrize("form", ["html", "markdown", "junit"])
 def test_a_report_carries_what_it_was_made_with(form: str) -> None:
     text = every_form(proof())[form]
-    for words in (proof().digest, "0.3.0", "17.6", "seed", "42", proof().machine, proof().repeat):
+    for words in (proof().digest, "0.3.0", "17.6", "seed", "42", proof().machine, proof().repeat_command):
         assert words in text
     for fault in proof().unsupported:
         assert fault.reason in text
@@ -213,7 +213,7 @@ def test_a_summary_is_short(drill: DrillRecord) -> None:
     lines = printed(drill_summary_lines(drill)).splitlines()
     assert len(lines) <= 14
     assert drill.verdict.value.upper() in lines[0]
-    assert drill.repeat in lines[-1]
+    assert drill.repeat_command in lines[-1]
 
 
 def test_a_summary_of_a_drill_with_much_to_tell_is_short_too() -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.model.parts import Certificate
-from holdfast.runner.authority import CertifiedKey, issue, new_authority
+from holdfast.runner.authority import CertifiedKey, issue_certificate, new_authority
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpClient, HttpResponse
 
@@ -133,7 +133,9 @@ def test_a_ca_that_cannot_be_read_is_told_at_once(tmp_path: Path) -> None:
 
 
 def tls_server(folder: Path, authority: CertifiedKey) -> ssl.SSLContext:
-    pair = issue(authority, Certificate("edge", "edge", ("localhost",), ("127.0.0.1",)), datetime.now(UTC))
+    pair = issue_certificate(
+        authority, Certificate("edge", "edge", ("localhost",), ("127.0.0.1",)), datetime.now(UTC)
+    )
     (folder / "edge.pem").write_text(pair.certificate + pair.key)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(folder / "edge.pem")

@@ -31,13 +31,13 @@ def judge_access(host: str, facts: AuditFacts, designed_files: Mapping[str, File
     """Yield the access findings of one host. ``designed_files`` is the result of `secret_files`."""
     yield from _judge_files(host, facts, designed_files)
     yield from _judge_accounts(host, facts.accounts)
-    yield from _judge_sshd(host, facts.ssh)
+    yield from _judge_sshd(host, facts.sshd_settings)
 
 
 def _judge_files(host: str, facts: AuditFacts, designed_files: Mapping[str, File]) -> Iterator[Finding]:
-    for path, permissions in facts.secrets.items():
+    for path, permissions in facts.secret_files.items():
         part, mode = designed_files[path], permissions.mode
-        if permissions.open:
+        if permissions.is_world_readable:
             severity, summary = Severity.HIGH, "can be read by every user and service of the server"
         elif mode & ~part.mode or permissions.owner != part.owner:
             severity, summary = Severity.MEDIUM, "has wider permissions than it should"
@@ -47,7 +47,7 @@ def _judge_files(host: str, facts: AuditFacts, designed_files: Mapping[str, File
         yield make_finding(
             SECRETS, path, severity, f"{path} {summary}", evidence, "holdfast apply corrects them", host
         )
-    for path in set(facts.open_keys) - designed_files.keys():
+    for path in set(facts.readable_keys) - designed_files.keys():
         summary = f"the private key {path} can be read by every user and service of the server"
         remedy = f"chmod 600 {path}; if anyone may have read it, replace the key"
         yield make_finding(
@@ -63,7 +63,7 @@ def _judge_accounts(host: str, accounts: Iterable[Account]) -> Iterator[Finding]
             yield make_finding(
                 ACCOUNTS, user, Severity.HIGH, f"{user} is a second root account", "its UID is 0", remedy, host
             )
-        if account.no_password:
+        if account.has_empty_password:
             summary, remedy = f"{user} has an empty password", f"passwd --lock {user}"
             yield make_finding(ACCOUNTS, f"password of {user}", Severity.HIGH, summary, "/etc/shadow", remedy, host)
         for key in account.keys:
@@ -114,7 +114,7 @@ def list_logins(facts: Mapping[str, AuditFacts]) -> tuple[Login, ...]:
     for host, host_facts in sorted(facts.items()):
         for account in host_facts.accounts:
             methods = [_describe_key(key) for key in account.keys]
-            if account.password:
+            if account.has_password:
                 methods.append("a password")
             for method in dict.fromkeys(methods):
                 hosts_by_login.setdefault((account.user, method), []).append(host)
@@ -123,7 +123,7 @@ def list_logins(facts: Mapping[str, AuditFacts]) -> tuple[Login, ...]:
 
 def summarize_checks(facts: Mapping[str, AuditFacts]) -> Iterator[Check | IncompleteCheck]:
     """Yield the scope of each check, and an `IncompleteCheck` for each host where the search for keys timed out."""
-    file_count = sum(len(host_facts.secrets) for host_facts in facts.values())
+    file_count = sum(len(host_facts.secret_files) for host_facts in facts.values())
     accounts = {account.user for host_facts in facts.values() for account in host_facts.accounts}
     keys = {
         key.fingerprint for host_facts in facts.values() for account in host_facts.accounts for key in account.keys
@@ -132,5 +132,5 @@ def summarize_checks(facts: Mapping[str, AuditFacts]) -> Iterator[Check | Incomp
     yield Check(ACCOUNTS, f"users who may log in: {len(accounts)}, different keys: {len(keys)}")
     yield Check(SSH, f"the effective settings on {len(facts)} servers")
     for host, host_facts in facts.items():
-        if not host_facts.searched:
+        if not host_facts.is_key_search_complete:
             yield IncompleteCheck(SECRETS, "the search for private keys timed out", (host,))

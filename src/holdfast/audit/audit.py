@@ -35,13 +35,13 @@ async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, aut
     )
     facts, host_errors = await run_on_hosts(fleet, lambda host, wire: _fetch_facts(design, host, wire))
     listening_ports = {
-        host: {listener.port for listener in host_facts.listening if listener.protocol == "tcp"}
+        host: {listener.port for listener in host_facts.listeners if listener.protocol == "tcp"}
         for host, host_facts in facts.items()
     }
     scan, scan_errors = await ports.scan_ports(design, fleet, listening_ports)
     handshake_results = await handshake_task
     port_findings = ports.judge_ports(
-        design, {host: host_facts.listening for host, host_facts in facts.items()}, scan
+        design, {host: host_facts.listeners for host, host_facts in facts.items()}, scan
     )
     coverage: list[Check | IncompleteCheck] = [
         *_summarize_host_checks(facts, lists, now),
@@ -56,14 +56,14 @@ async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, aut
     ]
     return Audit(
         cluster=design.spec.name,
-        holdfast=__version__,
+        holdfast_version=__version__,
         digest=design.digest,
-        at=now.isoformat(timespec="seconds"),
+        audited_at=now.isoformat(timespec="seconds"),
         checks=tuple(entry for entry in coverage if isinstance(entry, Check)),
         findings=rank_findings(
             [*_judge_hosts(design, facts, lists), *port_findings, *tls.judge_handshakes(handshake_results, now)]
         ),
-        unknown=merge_incomplete_checks(incomplete_checks),
+        incomplete_checks=merge_incomplete_checks(incomplete_checks),
         logins=access.list_logins(facts),
     )
 
@@ -84,7 +84,7 @@ def _summarize_host_checks(
     for host, host_facts in facts.items():
         yield from (
             IncompleteCheck(CHECK_BY_QUERY.get(name, SERVERS), reason, (host,))
-            for name, reason in host_facts.failed.items()
+            for name, reason in host_facts.query_errors.items()
         )
 
 

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 
+from holdfast.model.stored_keys import stored_keys
+
 
 @dataclass(frozen=True, slots=True)
 class Listener:
@@ -12,13 +14,14 @@ class Listener:
     program: str
 
 
+@stored_keys(is_world_readable="open")
 @dataclass(frozen=True, slots=True)
 class FilePermissions:
     """The owner and mode of a file. ``is_world_readable`` is true if every user of the server can read it."""
 
     owner: str
     mode: int
-    open: bool
+    is_world_readable: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +34,7 @@ class AuthorizedKey:
     comment: str
 
 
+@stored_keys(has_password="password", has_empty_password="no_password")  # noqa: S106 (names of keys)
 @dataclass(frozen=True, slots=True)
 class Account:
     """A user who can log in.
@@ -41,8 +45,8 @@ class Account:
 
     user: str
     uid: int
-    password: bool
-    no_password: bool
+    has_password: bool
+    has_empty_password: bool
     keys: tuple[AuthorizedKey, ...]
 
 
@@ -56,6 +60,16 @@ class InstalledPackage:
     version: str
 
 
+@stored_keys(
+    query_errors="failed",
+    listeners="listening",
+    sshd_settings="ssh",
+    secret_files="secrets",  # noqa: S106 (the name of a key)
+    readable_keys="open_keys",
+    is_key_search_complete="searched",
+    apt_lists_updated_s="lists_s",
+    debian_packages="debians",
+)
 @dataclass(frozen=True, slots=True)
 class AuditFacts:
     """The report that `runner.onhost.audit` sends from one server.
@@ -69,15 +83,15 @@ class AuditFacts:
     - ``debian_packages``: the names of the installed packages that come from Debian.
     """
 
-    failed: dict[str, str]
-    listening: tuple[Listener, ...]
-    ssh: dict[str, str]
-    secrets: dict[str, FilePermissions]
-    open_keys: tuple[str, ...]
-    searched: bool
+    query_errors: dict[str, str]
+    listeners: tuple[Listener, ...]
+    sshd_settings: dict[str, str]
+    secret_files: dict[str, FilePermissions]
+    readable_keys: tuple[str, ...]
+    is_key_search_complete: bool
     accounts: tuple[Account, ...]
     packages: tuple[InstalledPackage, ...]
     kernel: str
-    lists_s: float
+    apt_lists_updated_s: float
     updates: tuple[str, ...]
-    debians: frozenset[str]
+    debian_packages: frozenset[str]

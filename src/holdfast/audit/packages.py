@@ -82,9 +82,9 @@ def _vulnerability_finding(
 
 def _find_third_party(host: str, facts: AuditFacts, updatable_from_debian: set[str]) -> Iterator[Finding]:
     """Yield a finding for each package that Debian has neither in the installed version nor in a newer one."""
-    if not facts.debians:
+    if not facts.debian_packages:
         return
-    debian_packages = {*facts.debians, *updatable_from_debian}
+    debian_packages = {*facts.debian_packages, *updatable_from_debian}
     for package in facts.packages:
         if package.name not in debian_packages:
             yield make_finding(
@@ -125,11 +125,13 @@ def summarize_checks(
             reason = f" ({lists.errors[name]})" if name in lists.errors else ""
             yield IncompleteCheck(VULNERABILITIES, f"{label}: {_format_unknown_since(list_date)}{reason}")
     for host, host_facts in facts.items():
-        list_date = datetime.fromtimestamp(host_facts.lists_s, UTC) if host_facts.lists_s else None
+        list_date = (
+            datetime.fromtimestamp(host_facts.apt_lists_updated_s, UTC) if host_facts.apt_lists_updated_s else None
+        )
         if _is_outdated(list_date, now - MAX_APT_AGE):
             problem = f"{_format_unknown_since(list_date)} (apt-get update on the server fetches its lists)"
             yield IncompleteCheck(UPDATES, f"available updates: {problem}", (host,))
-            if not host_facts.debians:
+            if not host_facts.debian_packages:
                 yield IncompleteCheck(THIRD_PARTY, f"origins of packages: {problem}", (host,))
 
 

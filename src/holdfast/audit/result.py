@@ -6,38 +6,50 @@ from typing import Any
 
 from holdfast.host import records
 from holdfast.model.finding import Finding, Severity, merge_hosts
+from holdfast.model.stored_keys import stored_keys
 
 SCHEMA_VERSION = 1
 # The check of whether a server responds. All other checks of that server depend on it.
 SERVERS = "servers"
 
 
+@stored_keys(reason="why")
 @dataclass(frozen=True, slots=True)
 class IncompleteCheck:
     """A check that could not be completed, and the reason. If ``hosts`` is empty, all servers are affected."""
 
     check: str
-    why: str
+    reason: str
     hosts: tuple[str, ...] = ()
 
 
+@stored_keys(scope="looked_at")
 @dataclass(frozen=True, slots=True)
 class Check:
     """One check of an audit. ``scope`` describes what the check examined."""
 
     name: str
-    looked_at: str
+    scope: str
 
 
+@stored_keys(method="by")
 @dataclass(frozen=True, slots=True)
 class Login:
     """A way to log in to ``hosts`` as ``user``. ``method`` describes the key, or is "a password"."""
 
     user: str
-    by: str
+    method: str
     hosts: tuple[str, ...]
 
 
+@stored_keys(
+    holdfast_version="holdfast",
+    audited_at="at",
+    incomplete_checks="unknown",
+    previous_audit_at="former",
+    new_findings="new",
+    resolved_findings="gone",
+)
 @dataclass(frozen=True, slots=True)
 class Audit:
     """A complete audit.
@@ -50,20 +62,20 @@ class Audit:
     """
 
     cluster: str
-    holdfast: str
+    holdfast_version: str
     digest: str
-    at: str
+    audited_at: str
     checks: tuple[Check, ...]
     findings: tuple[Finding, ...]
-    unknown: tuple[IncompleteCheck, ...]
+    incomplete_checks: tuple[IncompleteCheck, ...]
     logins: tuple[Login, ...]
-    former: str = ""
-    new: tuple[Finding, ...] = ()
-    gone: tuple[Finding, ...] = ()
+    previous_audit_at: str = ""
+    new_findings: tuple[Finding, ...] = ()
+    resolved_findings: tuple[Finding, ...] = ()
 
     def as_json(self) -> dict[str, Any]:
         """Return the audit as plain data."""
-        finding_lists = {"findings": self.findings, "new": self.new, "gone": self.gone}
+        finding_lists = {"findings": self.findings, "new": self.new_findings, "gone": self.resolved_findings}
         findings = {key: [_finding_json(finding) for finding in entries] for key, entries in finding_lists.items()}
         return {"schema_version": SCHEMA_VERSION, **records.dump(self), **findings}
 
@@ -105,7 +117,7 @@ def compare_with_previous(audit: Audit, previous: Mapping[str, Any]) -> Audit:
     previous_findings = [_parse_finding(finding) for finding in previous["findings"]]
     previous_keys, current_keys = set(_finding_keys(previous_findings)), set(_finding_keys(audit.findings))
     # A finding that could not be checked this time may still exist.
-    unchecked_pairs = {(entry.check, host) for entry in audit.unknown for host in entry.hosts or ("",)}
+    unchecked_pairs = {(entry.check, host) for entry in audit.incomplete_checks for host in entry.hosts or ("",)}
 
     def is_resolved(finding: Finding, host: str) -> bool:
         was_checked = unchecked_pairs.isdisjoint({(finding.check, ""), (finding.check, host), (SERVERS, host)})
@@ -116,7 +128,9 @@ def compare_with_previous(audit: Audit, previous: Mapping[str, Any]) -> Audit:
 
     new_findings = _select_hosts(audit.findings, is_new)
     resolved_findings = _select_hosts(previous_findings, is_resolved)
-    return replace(audit, former=previous["at"], new=new_findings, gone=resolved_findings)
+    return replace(
+        audit, previous_audit_at=previous["at"], new_findings=new_findings, resolved_findings=resolved_findings
+    )
 
 
 def _finding_keys(findings: Iterable[Finding]) -> Iterable[tuple[str, str, str]]:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from holdfast.capacity.ramp import RateStep
 from holdfast.capacity.usage import HostUsage, sum_activities
 from holdfast.model.activity import Activity
+from holdfast.model.stored_keys import stored_keys
 
 # A resource counts as saturated if it is busy, or waited for, for at least this share of the time.
 GENERATOR_LIMIT, DISK_WAIT_LIMIT, CPU_BUSY_LIMIT, CPU_WAIT_LIMIT = 0.9, 0.5, 0.85, 0.8
@@ -16,11 +17,12 @@ SINGLE_PROCESS_LIMIT = 0.9
 MIN_SESSIONS, MIN_SESSION_SHARE = 2.0, 0.5
 
 
+@stored_keys(description="what")
 @dataclass(frozen=True, slots=True)
 class Bottleneck:
     """The resource that limits a cluster: its description, the evidence, and a remedy."""
 
-    what: str
+    description: str
     evidence: tuple[str, ...] = ()
     remedy: str = ""
 
@@ -39,10 +41,10 @@ _UNKNOWN = Bottleneck(
 
 
 def _find_causes(step: RateStep, usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
-    if step.asking >= GENERATOR_LIMIT:
+    if step.generator_cpu_share >= GENERATOR_LIMIT:
         yield Bottleneck(
             "this computer, which generates the load: the cluster can do more",
-            (f"generating the load takes {step.asking:.0%} of a processor here",),
+            (f"generating the load takes {step.generator_cpu_share:.0%} of a processor here",),
             "start holdfast drill load from a faster computer",
         )
     yield from _disk_bottlenecks(usages)

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from holdfast.drills.statistics import percentile
+from holdfast.model.stored_keys import stored_keys
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,6 +21,7 @@ class Visit:
     reason: str = ""
 
 
+@stored_keys(request_count="requests", failed_count="failed", late_count="late")
 @dataclass(frozen=True, slots=True)
 class Tally:
     """A summary of the requests that were sent at one rate.
@@ -31,10 +33,10 @@ class Tally:
     - ``median_s``, ``slowest_s``: the median and the highest latency of the successful requests.
     """
 
-    requests: int
-    failed: int
+    request_count: int
+    failed_count: int
     reasons: dict[str, int]
-    late: int
+    late_count: int
     median_s: float
     slowest_s: float
 

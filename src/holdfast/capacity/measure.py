@@ -18,6 +18,7 @@ from holdfast.drills.faults.injector import Injector
 from holdfast.model.activity import Activity
 from holdfast.model.fault import Injection
 from holdfast.model.parts import Unit
+from holdfast.model.stored_keys import stored_keys
 from holdfast.runner import agent
 from holdfast.wire.base import Wire
 
@@ -32,6 +33,7 @@ SAMPLE_S, SAMPLE_TIMEOUT_S = 1.0, 20.0
 StatusReader = Callable[[], Awaitable[Status]]
 
 
+@stored_keys(stopped_host="without", rate_per_s="per_s", bottleneck="limit")
 @dataclass(frozen=True, slots=True)
 class Capacity:
     """The result of one capacity test.
@@ -42,10 +44,10 @@ class Capacity:
     - ``request_ms``: the processor time of one request, summed over all hosts.
     """
 
-    without: str
-    per_s: float
+    stopped_host: str
+    rate_per_s: float
     steps: tuple[RateStep, ...]
-    limit: Bottleneck
+    bottleneck: Bottleneck
     request_ms: float
 
 
@@ -81,9 +83,9 @@ class CapacityTest:
             step, usages = await self._run_step(rate, stopped_host)
             steps.append(step)
             self._environment.say(_format_step(step))
-            if step.kept and rate == highest_served_rate(steps):
+            if step.was_served and rate == highest_served_rate(steps):
                 request_ms = sum(usage.used_processors for usage in usages) / rate * 1000
-            if not step.kept and (lowest_overload is None or rate <= lowest_overload[0].rate_per_s):
+            if not step.was_served and (lowest_overload is None or rate <= lowest_overload[0].rate_per_s):
                 lowest_overload = step, usages
         if lowest_overload is None:
             raise LoadError("internal error: the search ended without overloading the cluster")
@@ -157,6 +159,8 @@ def stop_services_injection(design: Design, host: str) -> Injection:
 
 
 def _format_step(step: RateStep) -> str:
-    latency = f"95% answered within {step.slow_s * 1000:.0f} ms" if step.slow_s else "no answer"
-    failures = f", {step.failed} failed" if step.failed else ""
-    return f"{step.rate_per_s:7.0f} requests a second: {latency}{failures}{'' if step.kept else '  (overloaded)'}"
+    latency = f"95% answered within {step.p95_s * 1000:.0f} ms" if step.p95_s else "no answer"
+    failures = f", {step.failed_count} failed" if step.failed_count else ""
+    return (
+        f"{step.rate_per_s:7.0f} requests a second: {latency}{failures}{'' if step.was_served else '  (overloaded)'}"
+    )

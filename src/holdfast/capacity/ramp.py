@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import ClassVar
 
+from holdfast.model.stored_keys import stored_keys
+
 # The rate grows by GROWTH_FACTOR until a step fails. The search ends when the lowest rate that failed is at most
 # PRECISION times the highest rate that was served.
 GROWTH_FACTOR, PRECISION = 1.6, 1.1
@@ -14,6 +16,7 @@ MAX_FAILURES = 3
 LOWEST_PER_S = 1.0
 
 
+@stored_keys(was_served="kept", p95_s="slow_s", failed_count="failed", generator_cpu_share="asking")
 @dataclass(frozen=True, slots=True)
 class RateStep:
     """The result of holding one request rate for some seconds.
@@ -27,15 +30,15 @@ class RateStep:
     JSON_KIND: ClassVar[str] = "step"
 
     rate_per_s: float
-    kept: bool
-    slow_s: float = 0.0
-    failed: int = 0
-    asking: float = 0.0
+    was_served: bool
+    p95_s: float = 0.0
+    failed_count: int = 0
+    generator_cpu_share: float = 0.0
 
 
 def highest_served_rate(steps: Sequence[RateStep]) -> float:
     """Return the highest rate that was served in time; 0 when none was."""
-    return max((step.rate_per_s for step in steps if step.kept), default=0.0)
+    return max((step.rate_per_s for step in steps if step.was_served), default=0.0)
 
 
 def next_rate(steps: Sequence[RateStep], first_per_s: float) -> float | None:
@@ -43,7 +46,7 @@ def next_rate(steps: Sequence[RateStep], first_per_s: float) -> float | None:
     if not steps:
         return first_per_s
     served_rate = highest_served_rate(steps)
-    failures = Counter(step.rate_per_s for step in steps if not step.kept and step.rate_per_s > served_rate)
+    failures = Counter(step.rate_per_s for step in steps if not step.was_served and step.rate_per_s > served_rate)
     if not failures:
         return served_rate * GROWTH_FACTOR
     failed_rate = min(failures)

@@ -34,4 +34,4 @@ def check_security(
 def _exit_code(result: Audit) -> Exit:
     if any(finding.severity > Severity.LOW for finding in result.findings):
         return Exit.DEGRADED
-    return Exit.UNKNOWN if result.unknown else Exit.OK
+    return Exit.UNKNOWN if result.incomplete_checks else Exit.OK

@@ -74,7 +74,7 @@ def drill_prove(
     """Run the standard suite of drills and write the report: Markdown, one HTML page, JUnit, JSON."""
     design = open_design(file)
     selected = tuple(find_scenario(design, name) for name in only or ()) or tuple(
-        scenario for scenario in scenarios(design) if full or scenario.fast
+        scenario for scenario in scenarios(design) if full or scenario.is_in_fast_suite
     )
     environment = environment_of(file, design)
     confirm_by_name(environment, yes)

@@ -34,7 +34,9 @@ def interview(earlier_answers: dict[str, str], prices: Prices) -> Answers:
             continue
         index, answers = index + 1, new_answers
         meaning = answers if key == "database" and answers.databases else format_answer(answers, key)
-        unused_note = "".join(f"\n  Not used: {phrase}" for unused_key, phrase in answers.unused if unused_key == key)
+        unused_note = "".join(
+            f"\n  Not used: {phrase}" for unused_key, phrase in answers.unused_parts if unused_key == key
+        )
         say(f"  {'Understood' if key in answers.texts else 'Assumed'}: {meaning}{unused_note}")
         if any(deal_breaker.key == key for deal_breaker in deal_breakers(answers, prices)):
             break

@@ -42,7 +42,7 @@ def show_history(
 
 
 async def _pull_runs(cluster: Cluster) -> None:
-    async with cluster.connected() as fleet:
+    async with cluster.open_fleet() as fleet:
         try:
             await state.pull_runs(fleet, cluster.vault.recovery_key, cluster.vault.path.parent)
         except RunError as error:

@@ -8,11 +8,18 @@ from holdfast.model.history import Transfer
 from holdfast.model.member import Member
 from holdfast.model.spec import Host
 from holdfast.model.storage import offsite_folder_of
+from holdfast.model.stored_keys import stored_keys
 
 # For each layer or component, the names of its hosts or off-site storages.
 Locations = Mapping[str, tuple[str, ...]]
 
 
+@stored_keys(
+    unsettled_members="unsettled",
+    standby_site="standby",
+    outdated_hosts="outdated",
+    highest_folder_number="last_folder",
+)
 @dataclass(frozen=True, slots=True)
 class Layout:
     """The hosts of a cluster, and what runs on them. This is the content of ``layout.json``.
@@ -36,16 +43,16 @@ class Layout:
     members: Locations
     copies: Locations
     archives: Locations
-    unsettled: frozenset[Member] = frozenset()
+    unsettled_members: frozenset[Member] = frozenset()
     wireguard: bool = False
     transfers: tuple[Transfer, ...] = ()
     site_number: int = 1
-    standby: str = ""
+    standby_site: str = ""
     standby_archives: Locations = field(default_factory=dict)
     removed_site: str = ""
-    outdated: tuple[str, ...] = ()
+    outdated_hosts: tuple[str, ...] = ()
     standby_number: int = 0
-    last_folder: int = 0
+    highest_folder_number: int = 0
     survivor: str = ""
 
     @property
@@ -57,7 +64,7 @@ class Layout:
         """Return the layout of one site as a cluster of its own, or the whole layout if ``site`` is empty."""
         if not site:
             return self
-        other_hosts, is_standby = {host.name for host in self.hosts if host.site != site}, site == self.standby
+        other_hosts, is_standby = {host.name for host in self.hosts if host.site != site}, site == self.standby_site
 
         def restrict(locations: Locations) -> Locations:
             site_locations = {
@@ -71,7 +78,7 @@ class Layout:
             restrict(self.members),
             restrict(self.copies),
             self.standby_archives if is_standby else self.archives,
-            self.unsettled,
+            self.unsettled_members,
             self.wireguard,
             tuple(transfer for transfer in self.transfers if transfer.target not in other_hosts),
             (self.standby_number or self.site_number + 1) if is_standby else self.site_number,
@@ -80,11 +87,13 @@ class Layout:
     @property
     def host_names(self) -> set[str]:
         """The names of its hosts, and of those that an unfinished apply has just removed."""
-        return {host.name for host in self.hosts} | {member.host for member in self.unsettled}
+        return {host.name for host in self.hosts} | {member.host for member in self.unsettled_members}
 
     def settled_copies(self, component: str) -> tuple[str, ...]:
         """Return the hosts that are known to have all data of a component."""
-        return tuple(host for host in self.copies.get(component, ()) if Member(component, host) not in self.unsettled)
+        return tuple(
+            host for host in self.copies.get(component, ()) if Member(component, host) not in self.unsettled_members
+        )
 
     def members_missing_from(self, other: "Layout") -> frozenset[Member]:
         """Return the members that the other layout lacks, and those that lose their copy of the data in it."""
@@ -111,9 +120,11 @@ def layout_of(design: Design) -> Layout:
         return replace(layout, archives=_archive_locations(design))
     first, second = (_archive_locations(design.at(site.name)) for site in spec.sites)
     layout = replace(
-        layout, standby_number=spec.standby_number, last_folder=spec.standby_number if offsite_folder_of(spec) else 0
+        layout,
+        standby_number=spec.standby_number,
+        highest_folder_number=spec.standby_number if offsite_folder_of(spec) else 0,
     )
-    return replace(layout, archives=first, standby=spec.sites[1].name, standby_archives=second)
+    return replace(layout, archives=first, standby_site=spec.sites[1].name, standby_archives=second)
 
 
 def _archive_locations(design: Design) -> Locations:

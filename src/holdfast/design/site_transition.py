@@ -17,10 +17,10 @@ def site_obstacles(current: Layout, target: Design, excluded_hosts: frozenset[st
     """Yield the reasons why the current sites cannot become those of ``target``, each with a safe alternative."""
     if current.sites and not target.spec.sites:
         yield from _removal_obstacles(current, target, excluded_hosts)
-    elif current.standby and not target.spec.sites:
+    elif current.standby_site and not target.spec.sites:
         yield (
-            f"site {current.standby} is half added. Apply the file that has it, with --without for hosts that are "
-            "gone. Then remove it"
+            f"site {current.standby_site} is half added. Apply the file that has it, with --without for hosts that "
+            "are gone. Then remove it"
         )
     elif current.removed_site:
         yield f"site {current.removed_site} has already been removed. Apply the file without it first"
@@ -30,14 +30,15 @@ def site_obstacles(current: Layout, target: Design, excluded_hosts: frozenset[st
         yield from _renaming_obstacles(current, layout_of(target))
     elif target.spec.sites:
         first, second = (target.at(site.name) for site in target.spec.sites)
-        if current.transfers or not current.unsettled.issubset(second.members):
+        if current.transfers or not current.unsettled_members.issubset(second.members):
             yield _UNFINISHED
         elif not has_same_placement(current, layout_of(first)):
             yield "adding a site needs its own apply: make it the standby, and change other hosts separately"
-        elif target.spec.standby_number <= current.last_folder:
+        elif target.spec.standby_number <= current.highest_folder_number:
             yield (
-                f"a removed site had number {current.last_folder}: the new one would write to its off-site "
-                f"backups, and expire them. Write `standby_number: {current.last_folder + 1}` at the top of the file"
+                f"a removed site had number {current.highest_folder_number}: the new one would write to its off-site "
+                f"backups, and expire them. Write `standby_number: {current.highest_folder_number + 1}` at the "
+                "top of the file"
             )
 
 
@@ -48,7 +49,7 @@ def reused_number_obstacles(old_layout: Layout, target: Design, layout_file: str
     """
     spec = target.spec
     numbers_in_use = {old_layout.site_number, old_layout.standby_number}
-    removed_numbers = set(range(1, old_layout.last_folder + 1)) - numbers_in_use
+    removed_numbers = set(range(1, old_layout.highest_folder_number + 1)) - numbers_in_use
     if not offsite_folder_of(spec):
         return
     if spec.site_number in removed_numbers:
@@ -60,7 +61,7 @@ def reused_number_obstacles(old_layout: Layout, target: Design, layout_file: str
     if spec.sites and spec.standby_number in removed_numbers:
         yield (
             f"a removed site had number {spec.standby_number}: the standby would write to its off-site backups. "
-            f"Write `standby_number: {old_layout.standby_number or old_layout.last_folder + 1}` "
+            f"Write `standby_number: {old_layout.standby_number or old_layout.highest_folder_number + 1}` "
             "at the top of the file"
         )
 
@@ -73,13 +74,13 @@ def _keep_number_message(site: Layout, key: str = "site_number") -> str:
 
 
 def _renaming_obstacles(current: Layout, target_layout: Layout) -> Iterator[str]:
-    if (current.sites, current.standby) != (target_layout.sites, target_layout.standby):
+    if (current.sites, current.standby_site) != (target_layout.sites, target_layout.standby_site):
         yield (
-            f"the sites are {' and '.join(sorted(current.sites))}, and {current.standby} keeps `standby: true` "
+            f"the sites are {' and '.join(sorted(current.sites))}, and {current.standby_site} keeps `standby: true` "
             "whichever is in charge. To replace a site, remove it with one apply and add the new one with the next"
         )
         return
-    if (standby := current.at(current.standby)).site_number != target_layout.standby_number:
+    if (standby := current.at(current.standby_site)).site_number != target_layout.standby_number:
         yield _keep_number_message(standby, "standby_number")
     sites = {host.name: host.site for host in current.hosts}
     for host in target_layout.hosts:
@@ -100,7 +101,7 @@ def _removal_obstacles(current: Layout, target: Design, excluded_hosts: frozense
     remaining_layout, target_layout = current.at(*remaining), layout_of(target)
     # If the loss of a site has interrupted a change of hosts, that change can only finish together with the removal
     # of the site. Only then may a removal also move members.
-    may_move_members = current.unsettled or current.transfers or current.removed_site
+    may_move_members = current.unsettled_members or current.transfers or current.removed_site
     if remaining_layout.site_number != target_layout.site_number:
         yield _keep_number_message(remaining_layout)
     elif not may_move_members or target_layout.layers.keys() - remaining_layout.layers.keys():
@@ -125,8 +126,10 @@ def remaining_site_layout(removal: Phase) -> Layout:
     """Return the layout of the site that remains after a removal, as a cluster without sites."""
     remaining = removal.start.at(removal.before.spec.sites[0].name)
     released_names = {host.name for host in removal.released}
-    unsettled = frozenset(member for member in remaining.unsettled if member.host not in released_names)
-    return replace(remaining, hosts=tuple(replace(host, site="") for host in remaining.hosts), unsettled=unsettled)
+    unsettled = frozenset(member for member in remaining.unsettled_members if member.host not in released_names)
+    return replace(
+        remaining, hosts=tuple(replace(host, site="") for host in remaining.hosts), unsettled_members=unsettled
+    )
 
 
 def layout_during_removal(removal: Phase, layout: Layout) -> Layout:
@@ -136,7 +139,7 @@ def layout_during_removal(removal: Phase, layout: Layout) -> Layout:
     removed_layers = removal.start.at(removed_site).layers
     layers = {name: layer_hosts + removed_layers.get(name, ()) for name, layer_hosts in layout.layers.items()}
     return replace(
-        layout, hosts=hosts + removal.released, layers=layers, standby=removed_site, removed_site=removed_site
+        layout, hosts=hosts + removal.released, layers=layers, standby_site=removed_site, removed_site=removed_site
     )
 
 

@@ -60,8 +60,11 @@ def layer_of(design: Design, component: str) -> str:
 
 def layout_during_transfers(start: Layout, end: Layout, transfers: tuple[Transfer, ...]) -> Layout:
     """Return the layout ``end`` as it applies until the transfers complete, with the history still where it was."""
-    if end.standby:
-        with_transfers, sites = replace(end, transfers=transfers), (*(end.sites - {end.standby}), end.standby)
+    if end.standby_site:
+        with_transfers, sites = (
+            replace(end, transfers=transfers),
+            (*(end.sites - {end.standby_site}), end.standby_site),
+        )
         first, second = (
             layout_during_transfers(start.at(site), end.at(site), with_transfers.at(site).transfers) for site in sites
         )

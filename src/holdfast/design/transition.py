@@ -82,7 +82,7 @@ def plan_phases(current: Layout, target: Design, excluded_hosts: frozenset[str])
     ``excluded_hosts`` are left out on purpose. Those of them that ``target`` also lacks are considered dead.
     """
     final = layout_of(target)
-    if not current.unsettled and not current.transfers and has_same_placement(current, final):
+    if not current.unsettled_members and not current.transfers and has_same_placement(current, final):
         return ()
     leaving_early = {
         host.name for host in (*displaced_hosts(current, target), *dead_hosts(current, target, excluded_hosts))
@@ -102,7 +102,7 @@ def plan_phases(current: Layout, target: Design, excluded_hosts: frozenset[str])
     # The file's options may name any of its hosts, so every intermediate design includes them all.
     before = _intermediate_design(target, (target_hosts | current_hosts).values(), desired | old_hosts)
     hosts = {name: tuple(sorted({*desired[name], *retained_hosts.get(name, ())})) for name in desired}
-    if hosts == desired | old_hosts and not leaving_early and not current.unsettled and not transfers:
+    if hosts == desired | old_hosts and not leaving_early and not current.unsettled_members and not transfers:
         hosts = _shrink(hosts, desired, current_hosts | target_hosts)
     phases = []
     while hosts != desired or transfers:
@@ -183,7 +183,7 @@ def _former_hosts(
         host
         for name, hosts in current.members.items()
         for host in hosts
-        if Member(name, host) not in current.unsettled
+        if Member(name, host) not in current.unsettled_members
     }
     for name, layer in _layers(target).items():
         component = member_name_of(layer)
@@ -192,7 +192,7 @@ def _former_hosts(
             retained_hosts[name] = tuple(
                 host
                 for host in hosts
-                if host in settled_hosts - leaving_early and Member(component, host) not in current.unsettled
+                if host in settled_hosts - leaving_early and Member(component, host) not in current.unsettled_members
             )
     return old_hosts, retained_hosts
 
@@ -226,7 +226,9 @@ def _make_phase(start: Layout, before: Design, after: Design) -> Phase:
     returning_members = {member for host in released for member in after.members_on(host.name)}
     leaving = (start.members_missing_from(end) | departing_members).intersection(before.members)
     joining = (
-        end.members_missing_from(start) | returning_members | (start.unsettled - leaving).intersection(after.members)
+        end.members_missing_from(start)
+        | returning_members
+        | (start.unsettled_members - leaving).intersection(after.members)
     )
     return Phase(start, before, after, leaving, released, joining)
 

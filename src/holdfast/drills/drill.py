@@ -77,8 +77,8 @@ class _Drill:
             clock=self.clock,
         )
         self.injector = Injector(connect, clock=self.clock)
-        operation = environment.maintenance.get(scenario.during)
-        self.maintenance = MaintenanceRun(scenario.during, operation, self.monitor.extend_pause)
+        operation = environment.maintenance.get(scenario.maintenance)
+        self.maintenance = MaintenanceRun(scenario.maintenance, operation, self.monitor.extend_pause)
         self.choose = random.Random(seed).choice  # noqa: S311
         self.faults: list[InjectedFault] = []
         self.diagnoses: list[str] = []
@@ -96,7 +96,7 @@ class _Drill:
     def loads(self) -> Loads:
         """The clients. Created lazily, because they depend on which site is in charge."""
         environment, scenario = self.environment, self.scenario
-        design = environment.design if scenario.both_sites else environment.design.at(self.site)
+        design = environment.design if scenario.uses_both_sites else environment.design.at(self.site)
         return Loads(
             design,
             environment.secrets,
@@ -114,7 +114,7 @@ class _Drill:
         """Return whether the cluster is healthy enough. Only a drill of both sites depends on the standby site."""
         return (
             status.health == HEALTHY
-            if self.scenario.both_sites
+            if self.scenario.uses_both_sites
             else status.is_good_enough_after(self.clock() - since_s)
         )
 
@@ -176,17 +176,19 @@ class _Drill:
                 task.cancel()
         # Use the time at which the last fault was undone, because collecting its evidence may have taken longer.
         last_undone_s = max((fault.to_s for fault in self.faults), default=self.clock())
-        self.healed_s = self.clock() if self.scenario.during else last_undone_s
+        self.healed_s = self.clock() if self.scenario.maintenance else last_undone_s
 
     async def _inject_planned(self, number: int, planned_fault: PlannedFault, status: Status | None) -> None:
         """Wait until a fault is due, inject it, and undo it when its time is over."""
         begun_s = self.fault_s
-        if self.scenario.during and not self.scenario.loses_site:
+        if self.scenario.maintenance and not self.scenario.loses_site:
             await self.maintenance.under_way.wait()
             begun_s = self.clock()
         await self._sleep_until(begun_s + planned_fault.at_s)
         if not self.stop_event.is_set():
-            target_status = self.monitor.status if planned_fault.at_s > 0 and not self.scenario.same_hosts else status
+            target_status = (
+                self.monitor.status if planned_fault.at_s > 0 and not self.scenario.keeps_targets else status
+            )
             self.faults.append(await self._run_fault(number, planned_fault, target_status))
 
     async def _run_fault(self, number: int, planned_fault: PlannedFault, status: Status | None) -> InjectedFault:
@@ -321,8 +323,8 @@ class _Drill:
         )
 
     async def _undo_maintenance(self) -> None:
-        if self.scenario.during:
-            self.environment.show_status(f"undoing the {self.scenario.during}")
+        if self.scenario.maintenance:
+            self.environment.show_status(f"undoing the {self.scenario.maintenance}")
         await self.maintenance.undo(MAINTENANCE_TIMEOUT_S)
         if self.maintenance.result.undo_error:
             self.say(self.maintenance.result.undo_error)

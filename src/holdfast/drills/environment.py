@@ -47,6 +47,6 @@ def find_obstacle(scenario: Scenario, environment: Environment) -> str:
         for need in fault.needs:
             if environment.hypervisor and (reason := environment.hypervisor.unavailable_reason(need)):
                 return reason
-    if scenario.during and scenario.during not in environment.maintenance:
-        return f"this environment cannot run a {scenario.during} during a drill"
+    if scenario.maintenance and scenario.maintenance not in environment.maintenance:
+        return f"this environment cannot run a {scenario.maintenance} during a drill"
     return ""

@@ -42,17 +42,21 @@ H = TypeVar("H")
 
 def build_record(drill: DrillRun, design: Design, start_time: str, repeat_command: str) -> DrillRecord:
     """Return the record of a drill. ``start_time`` is the wall-clock time of its start, in ISO 8601."""
-    paths = drill.loads.statistics(drill.fault_s if drill.faults or drill.scenario.during else None)
+    paths = drill.loads.statistics(drill.fault_s if drill.faults or drill.scenario.maintenance else None)
     checks = all_checks(drill)
     safety, reason = judge_safety(drill, checks)
     targets = (
-        design.spec.site_promises if drill.scenario.during in (SITE_SWITCH, SITE_FAILOVER) else design.spec.promises
+        design.spec.site_promises
+        if drill.scenario.maintenance in (SITE_SWITCH, SITE_FAILOVER)
+        else design.spec.promises
     )
-    pause_s, promised_s = drill.scenario.pause_s, targets.rto_s
+    pause_s, promised_s = drill.scenario.max_pause_s, targets.rto_s
     rto_s = min(pause_s or promised_s, promised_s)
     slack_factor = BUSY_COMPUTER_FACTOR if rto_s < promised_s else 1.0
     promises = (
-        *judge_recovery_time(paths, rto_s, drill.healed_s if drill.scenario.gives_up else None, slack_factor),
+        *judge_recovery_time(
+            paths, rto_s, drill.healed_s if drill.scenario.must_refuse_writes else None, slack_factor
+        ),
         *(judge_failed_requests(drill.loads.histories) if pause_s else ()),
         *judge_writes_stop(drill, paths),
         *(
@@ -62,7 +66,7 @@ def build_record(drill: DrillRun, design: Design, start_time: str, repeat_comman
         ),
         *judge_single_leader(drill),
         *report_vip_overlaps(drill.observations.overlaps, paths, drill.loads.histories),
-        *(judge_no_failover(_sql_writes(drill), drill.fault_s) if drill.scenario.stays else ()),
+        *(judge_no_failover(_sql_writes(drill), drill.fault_s) if drill.scenario.must_keep_leader else ()),
         *judge_maintenance(drill.scenario, drill.maintenance),
         *judge_completion(drill.stop_reason),
     )
@@ -73,7 +77,7 @@ def build_record(drill: DrillRun, design: Design, start_time: str, repeat_comman
         title=drill.scenario.title,
         verdict=verdict,
         reason=reason if verdict is safety else describe_first_unkept((*promises, recovery)),
-        begun=start_time,
+        started_at=start_time,
         seed=drill.seed,
         length_s=drill.length_s,
         faults=drill.faults,
@@ -83,13 +87,15 @@ def build_record(drill: DrillRun, design: Design, start_time: str, repeat_comman
         moments=collect_moments(drill),
         points=latency_points(drill),
         # A planned switch of sites has no election. Any phases in the journals would be those of switching back.
-        phases_s={} if drill.scenario.both_sites and not drill.site_lost_s else dict(drill.observations.phases_s),
-        old_side_acked_s=measure_old_leader_acks_s(drill),
-        whole_after_s=drill.recovery_s,
-        by_hand=drill.maintenance.undo_error
+        phases_s={}
+        if drill.scenario.uses_both_sites and not drill.site_lost_s
+        else dict(drill.observations.phases_s),
+        old_leader_acked_s=measure_old_leader_acks_s(drill),
+        healthy_after_s=drill.recovery_s,
+        manual_repair_reason=drill.maintenance.undo_error
         or ("" if drill.recovery_s is not None else "it did not recover in time without help"),
         diagnosis="; ".join(drill.diagnoses),
-        repeat=repeat_command,
+        repeat_command=repeat_command,
     )
 
 
@@ -210,7 +216,7 @@ def _judge_outage(path: PathStatistics, label: str, outage_s: float, rto_s: floa
 
 def judge_writes_stop(drill: DrillRun, paths: Sequence[PathStatistics]) -> tuple[Promise, ...]:
     """Judge whether writes had stopped before the first fault was undone, if the drill demands that they stop."""
-    if not drill.scenario.gives_up or not (write_paths := _served_paths(paths, WRITE_PATHS)):
+    if not drill.scenario.must_refuse_writes or not (write_paths := _served_paths(paths, WRITE_PATHS)):
         return ()
     write_path, undone_s = write_paths[0], min((fault.to_s for fault in drill.faults), default=drill.healed_s)
     has_stopped = write_path.gap_from_s < undone_s < _gap_end_s(write_path)
@@ -299,7 +305,7 @@ def judge_maintenance(scenario: Scenario, maintenance: MaintenanceResult) -> tup
     Without a fault it must complete. Under a fault it may fail, but if it fails before its first change, the drill
     has tested nothing.
     """
-    name, promises = scenario.during, []
+    name, promises = scenario.maintenance, []
     if scenario.loses_site or (name and not scenario.faults):
         verdict = Verdict.BROKEN if maintenance.has_failed else Verdict.KEPT
         promises.append(Promise(f"the {name} completes", "done", maintenance.text, verdict))

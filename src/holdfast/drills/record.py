@@ -4,6 +4,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from holdfast.model.stored_keys import stored_keys
+
 
 class Verdict(StrEnum):
     """Whether a promise held in a drill. ``unknown``: there is too little evidence to decide."""
@@ -22,6 +24,7 @@ def worst(verdicts: Iterable[Verdict]) -> Verdict:
     return next((verdict for verdict in WORST_FIRST if verdict in present), Verdict.UNKNOWN)
 
 
+@stored_keys(undone_by_timer="by_switch")
 @dataclass(frozen=True, slots=True)
 class InjectedFault:
     """One fault as it was injected; times are seconds of the drill's clock.
@@ -39,7 +42,7 @@ class InjectedFault:
     from_s: float
     to_s: float
     evidence: tuple[str, ...]
-    by_switch: bool = False
+    undone_by_timer: bool = False
 
     @property
     def is_confirmed(self) -> bool:
@@ -124,6 +127,13 @@ class LatencyPoint:
     outcome: str
 
 
+@stored_keys(
+    started_at="begun",
+    old_leader_acked_s="old_side_acked_s",
+    healthy_after_s="whole_after_s",
+    manual_repair_reason="by_hand",
+    repeat_command="repeat",
+)
 @dataclass(frozen=True, slots=True)
 class DrillRecord:
     """The complete record of one drill.
@@ -141,7 +151,7 @@ class DrillRecord:
     title: str
     verdict: Verdict
     reason: str
-    begun: str
+    started_at: str
     seed: int
     length_s: float
     faults: tuple[InjectedFault, ...]
@@ -151,11 +161,11 @@ class DrillRecord:
     moments: tuple[Moment, ...]
     points: tuple[LatencyPoint, ...] = ()
     phases_s: Mapping[str, float] = field(default_factory=dict)
-    old_side_acked_s: float | None = None
-    whole_after_s: float | None = None
-    by_hand: str = ""
+    old_leader_acked_s: float | None = None
+    healthy_after_s: float | None = None
+    manual_repair_reason: str = ""
     diagnosis: str = ""
-    repeat: str = ""
+    repeat_command: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,6 +178,7 @@ class Unsupported:
     reason: str
 
 
+@stored_keys(started_at="begun", holdfast_version="holdfast", engine_versions="engines", repeat_command="repeat")
 @dataclass(frozen=True, slots=True)
 class Proof:
     """A complete run of ``holdfast drill prove``: the tested cluster, the software versions, and all drills.
@@ -183,16 +194,16 @@ class Proof:
 
     cluster: str
     digest: str
-    holdfast: str
-    engines: Mapping[str, str]
+    holdfast_version: str
+    engine_versions: Mapping[str, str]
     suite: str
     seed: int
-    begun: str
+    started_at: str
     length_s: float
     machine: str
     promises: Mapping[str, str]
     drills: tuple[DrillRecord, ...]
     unsupported: tuple[Unsupported, ...]
-    repeat: str
+    repeat_command: str
     topology_svg: str = ""
     limits: tuple[str, ...] = ()

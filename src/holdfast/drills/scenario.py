@@ -3,6 +3,8 @@
 import random
 from dataclasses import dataclass
 
+from holdfast.model.stored_keys import stored_keys
+
 # The kinds of maintenance that can run during a drill.
 SWITCHOVER = "switchover"
 RELEASE = "release"
@@ -27,6 +29,15 @@ class PlannedFault:
     hold_s: float | None = None
 
 
+@stored_keys(
+    maintenance="during",
+    is_in_fast_suite="fast",
+    must_refuse_writes="gives_up",
+    must_keep_leader="stays",
+    max_pause_s="pause_s",
+    uses_both_sites="both_sites",
+    keeps_targets="same_hosts",
+)
 @dataclass(frozen=True, slots=True)
 class Scenario:
     """The definition of a drill: its faults, and optional maintenance that runs at the same time.
@@ -54,20 +65,20 @@ class Scenario:
     faults: tuple[PlannedFault, ...] = ()
     codes: tuple[str, ...] = ()
     promise: str = "writes are back within the promised time, and nothing acknowledged is lost"
-    during: str = ""
+    maintenance: str = ""
     settle_s: float = 60.0
-    fast: bool = False
-    gives_up: bool = False
-    stays: bool = False
-    pause_s: float = 0.0
-    both_sites: bool = False
-    same_hosts: bool = False
+    is_in_fast_suite: bool = False
+    must_refuse_writes: bool = False
+    must_keep_leader: bool = False
+    max_pause_s: float = 0.0
+    uses_both_sites: bool = False
+    keeps_targets: bool = False
     changes_files: bool = False
 
     @property
     def loses_site(self) -> bool:
         """Whether the operator responds to the fault by abandoning the site, together with its last writes."""
-        return self.during == SITE_FAILOVER
+        return self.maintenance == SITE_FAILOVER
 
 
 def derive_drill_seed(seed: int, name: str) -> int:

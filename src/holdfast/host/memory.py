@@ -20,7 +20,7 @@ LIMIT_FILES = {
 FALLBACK_MB = 256
 
 
-def total_mb() -> int:
+def read_total_mb() -> int:
     """Return the memory that this host may use, in MiB. Raises OSError."""
     sizes_bytes = [int(re.findall(r"MemTotal:\s*(\d+)", MEMINFO.read_text())[0]) * 1024]
     for path, unit_bytes in LIMIT_FILES.items():
@@ -30,19 +30,19 @@ def total_mb() -> int:
     return min(sizes_bytes) // 2**20
 
 
-def shares_mb() -> dict[str, int]:
+def read_shares_mb() -> dict[str, int]:
     """Return the share of each layer on this host, in MiB. Raises OSError."""
-    return divide_memory(total_mb(), records.read_or(dict[str, Claim], Path(CLAIMS_FILE), {}))
+    return divide_memory(read_total_mb(), records.read_or(dict[str, Claim], Path(CLAIMS_FILE), {}))
 
 
-def share_mb(layer: str) -> int:
+def read_share_mb(layer: str) -> int:
     """Return the share of one layer, in MiB. Raises OSError."""
-    return shares_mb().get(layer, FALLBACK_MB)
+    return read_shares_mb().get(layer, FALLBACK_MB)
 
 
 def main(layer: str) -> None:
     """Print the share of ``layer`` in MiB."""
-    print(share_mb(layer))
+    print(read_share_mb(layer))
 
 
 if __name__ == "__main__":

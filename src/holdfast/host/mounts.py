@@ -6,7 +6,7 @@ from pathlib import Path
 DISK_FILE_SYSTEMS = ("ext4", "ext3", "xfs", "btrfs", "f2fs", "zfs")
 
 
-def file_systems(mounts_text: str) -> dict[str, str]:
+def parse_file_systems(mounts_text: str) -> dict[str, str]:
     """Return the file system type of each mount point.
 
     A bind mount is omitted if it comes from the same device as the file system that contains its mount point.
@@ -21,9 +21,9 @@ def file_systems(mounts_text: str) -> dict[str, str]:
     return types
 
 
-def mount_points(mounts_text: str) -> dict[str, str]:
+def parse_mount_points(mounts_text: str) -> dict[str, str]:
     """Return the file system type of each mount point, except for bind mounts that only add ``nosymfollow``."""
-    real_mounts, lines = file_systems(mounts_text), (line.split() for line in mounts_text.splitlines())
+    real_mounts, lines = parse_file_systems(mounts_text), (line.split() for line in mounts_text.splitlines())
     return {
         mount_point: fs_type
         for _, mount_point, fs_type, options, *_ in lines

@@ -61,16 +61,16 @@ class BackupListing:
     database: str
     location: str
     backups: tuple[Backup, ...] = ()
-    newest: datetime | None = None
+    restorable_until: datetime | None = None
     gaps: tuple[tuple[datetime, datetime], ...] = ()
     tested_at: datetime | None = None
     problem: str = ""
     ends_at_gap: bool = False
-    number: int = 0
+    repository_number: int = 0
     newest_backup_problem: str = ""
 
     @property
-    def oldest(self) -> datetime | None:
+    def restorable_from(self) -> datetime | None:
         """The earliest recovery target: the end of the oldest backup."""
         return self.backups[0].ended if self.backups else None
 
@@ -88,8 +88,8 @@ class BackupListing:
         return {
             "database": self.database,
             "place": self.location,
-            "restorable_from": _format_time(self.oldest),
-            "restorable_to": _format_time(self.newest),
+            "restorable_from": _format_time(self.restorable_from),
+            "restorable_to": _format_time(self.restorable_until),
             "gaps": [{"from": _format_time(begin), "to": _format_time(end)} for begin, end in self.gaps],
             "proven": _format_time(self.tested_at),
             "problem": self.unrestorable_reason or self.newest_backup_problem,
@@ -184,4 +184,8 @@ def merge_inventories(inventories: tuple[tuple[BackupListing, ...], ...]) -> tup
 
 
 def _merge_rank(listing: BackupListing) -> tuple[bool, bool, float]:
-    return not listing.backups, not listing.problem, listing.newest.timestamp() if listing.newest else float("inf")
+    return (
+        not listing.backups,
+        not listing.problem,
+        listing.restorable_until.timestamp() if listing.restorable_until else float("inf"),
+    )

@@ -13,4 +13,4 @@ class Event:
 
     text: str
     facts: Mapping[str, str | float] = field(default_factory=dict)
-    waiting: bool = False
+    is_progress: bool = False

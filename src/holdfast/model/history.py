@@ -23,10 +23,10 @@ class History:
     folder: str
     user: str
     files: tuple[str, ...]
-    immutable: tuple[str, ...] = ()
+    immutable_files: tuple[str, ...] = ()
     keys: tuple[str, ...] = ()
     lock: str = ""
-    backfill: tuple[str, ...] = ()
+    backfill_argv: tuple[str, ...] = ()
     unit: str = ""
 
 

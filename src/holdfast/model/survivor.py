@@ -17,8 +17,8 @@ class Survival:
     - ``detach_argv``: runs while all members are stopped, and prepares the data for starting as a group of one.
     """
 
-    assess: tuple[str, ...]
-    detach: tuple[str, ...]
+    assess_argv: tuple[str, ...]
+    detach_argv: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)

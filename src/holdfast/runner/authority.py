@@ -130,7 +130,7 @@ def can_renew(issuer: CertifiedKey, requested: Certificate, authority: Certified
     )
 
 
-def issue(authority: CertifiedKey, requested: Certificate, now: datetime) -> CertifiedKey:
+def issue_certificate(authority: CertifiedKey, requested: Certificate, now: datetime) -> CertifiedKey:
     """Return a certificate for server and client use, signed by the authority itself."""
     key = ec.generate_private_key(ec.SECP256R1())
     uses = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])

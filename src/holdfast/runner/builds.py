@@ -79,7 +79,7 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
                     files[name].write(base64.b64decode(event["data"]))
                 elif event["event"] in ("note", "progress"):
                     text, is_progress = redact_secrets(event["text"], secret_names), event["event"] == "progress"
-                    report(Event(f"{host}: {text[:150] if is_progress else text}", waiting=is_progress))
+                    report(Event(f"{host}: {text[:150] if is_progress else text}", is_progress=is_progress))
         except HelperError as error:
             raise RunError(f"{host}: {redact_secrets(str(error), secret_names)}\nnothing was changed") from None
         for output_name, file in files.items():

@@ -14,7 +14,7 @@ async def try_canaries(cluster: Cluster) -> list[Canary]:
     key_folders = cluster.design.hook_results_by_host(lambda engine: engine.backups.storage_keys)
     if not key_folders or not offsite_folder_of(cluster.design.spec):
         return []
-    async with cluster.reachable() as fleet:
+    async with cluster.require_fleet() as fleet:
         if not (host := min(key_folders.keys() & fleet.wires.keys(), default="")):
             return []
         site = cluster.design.spec.at(cluster.design.spec.host(host).site)

@@ -36,7 +36,7 @@ from holdfast.runner import (
 from holdfast.runner.builds import BuildInputs
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.fleet import Connect, Fleet, connected, inspect_hosts, list_backups, observe, survey
+from holdfast.runner.fleet import Connect, Fleet, connect_fleet, inspect_hosts, list_backups, observe, survey
 from holdfast.runner.gate import observe_roles
 from holdfast.runner.key_pairs import fetch_public_keys
 from holdfast.runner.lock import locked
@@ -89,12 +89,12 @@ class Cluster:
         Raises UnreachableError if no host answers, and RunError if a host was set up with another vault.
         """
         refuse_layout(self.vault.path.parent, self.design)
-        async with self.connected() as fleet:
+        async with self.open_fleet() as fleet:
             return await self._plan_on(fleet)
 
     async def build(self, layer: str, recipe: Recipe, release: str, source: Tree) -> None:
         """Build a release on a host of the application; see `builds.build`. Raises RunError, UnreachableError."""
-        async with self.reachable() as fleet:
+        async with self.require_fleet() as fleet:
             app_hosts = [host for host in self.design.spec.layers[layer].hosts if host in fleet.wires]
             # Always choose the same host, which still has its previous build.
             host = max(app_hosts or fleet.wires)
@@ -109,14 +109,14 @@ class Cluster:
         # Rendering the console's picture and runbook is slow. A status does not need their contents, because it finds
         # drift by the digests in the servers' ledgers.
         values = replace(self, render_local_values=lambda: {PICTURE: "", RUNBOOK: ""})._values
-        async with self.connected() as fleet:
+        async with self.open_fleet() as fleet:
             readings = await survey(self.design, fleet)
             return derive_status(self.design, await with_root_causes(self.design, fleet, values, readings, thorough))
 
     async def pull_state(self, key: str) -> state.JoinResult:
         """Fetch the newest state from the servers, or else from off-site storage. Raises RunError."""
         copies, folder = self.design.state_copies(), self.vault.path.parent
-        async with self.reachable() as fleet:
+        async with self.require_fleet() as fleet:
             try:
                 return await state.pull(fleet, key, folder)
             except state.NoStateError:
@@ -132,7 +132,7 @@ class Cluster:
 
         Raises UnreachableError when no host answers.
         """
-        async with self.reachable() as fleet:
+        async with self.require_fleet() as fleet:
             return dict.fromkeys(members, NOT_ASKED) | await observe(self.design, fleet, frozenset(members))
 
     async def backups(self, thorough: bool = False, folder: str = "") -> tuple[BackupListing, ...]:
@@ -140,23 +140,23 @@ class Cluster:
 
         ``thorough`` also tests log archiving. ``folder`` selects another site's folder in the off-site storage.
         """
-        async with self.reachable() as fleet:
+        async with self.require_fleet() as fleet:
             return await list_backups(self.design, fleet, thorough, folder)
 
     async def logs(self, query: LogQuery) -> tuple[LogLine, ...]:
         """Return the log lines that match a query, oldest first. Raises RunError, UnreachableError."""
-        async with self.reachable() as fleet:
+        async with self.require_fleet() as fleet:
             return await logs.search(self.design, fleet, query, self.on_event)
 
     async def follow_logs(self, query: LogQuery) -> AsyncGenerator[LogLine]:
         """Yield the log lines that match a query, then new ones as they arrive. Raises RunError, UnreachableError."""
-        async with self.reachable() as fleet:
+        async with self.require_fleet() as fleet:
             async for line in logs.follow(self.design, fleet, query, self.on_event):
                 yield line
 
     async def fetch_migration_times(self, component: str) -> Mapping[str, datetime]:
         """Return, by release, when an application's data was migrated for that release; empty if unknown."""
-        async with self.connected() as fleet:
+        async with self.open_fleet() as fleet:
             return await post_restore.fetch_migration_times(self.design, fleet, component) or {}
 
     async def alerts(self) -> tuple[ActiveAlert, ...]:
@@ -184,7 +184,7 @@ class Cluster:
         """Run a command on the hosts that send alerts until it succeeds; return the attempts, the last one first."""
         attempts = []
         commands_by_host = self.design.hook_results_by_host(lambda engine: engine.monitoring.alert_commands)
-        async with self.reachable() as fleet:
+        async with self.require_fleet() as fleet:
             for host, commands in commands_by_host.items():
                 if host in fleet.wires and (argv := command(commands)):
                     output = await fleet.wires[host].run(argv, timeout_s=ALERT_TIMEOUT_S)
@@ -204,7 +204,7 @@ class Cluster:
         members = sorted(
             self.design.members_of(component), key=lambda member: readings[member].role not in engine.leading.roles
         )
-        async with self.connected() as fleet:
+        async with self.open_fleet() as fleet:
             for member in members:
                 if engine.recovery is None or member.host not in fleet.wires:
                     continue
@@ -301,7 +301,7 @@ class Cluster:
             run.append_event(event)
             self.on_event(event)
 
-        async with self.connected() as fleet, locked(fleet, command) as running_tasks:
+        async with self.open_fleet() as fleet, locked(fleet, command) as running_tasks:
             if fleet.unreachable:
                 raise UnreachableError(
                     "; ".join(fleet.unreachable.values()) + "; nothing was changed (see --without)"
@@ -329,17 +329,17 @@ class Cluster:
     @asynccontextmanager
     async def hold_lock(self, command: str) -> AsyncIterator[Fleet]:
         """Yield the fleet under the lock, so that nobody else changes the cluster. Raises LockedError."""
-        async with self.connected() as fleet, locked(fleet, command):
+        async with self.open_fleet() as fleet, locked(fleet, command):
             yield fleet
 
-    def connected(self) -> AbstractAsyncContextManager[Fleet]:
+    def open_fleet(self) -> AbstractAsyncContextManager[Fleet]:
         """Connect to the hosts for the duration of a block; some or all may be unreachable."""
-        return connected(self.design, self.connect, self.excluded_hosts)
+        return connect_fleet(self.design, self.connect, self.excluded_hosts)
 
     @asynccontextmanager
-    async def reachable(self) -> AsyncIterator[Fleet]:
+    async def require_fleet(self) -> AsyncIterator[Fleet]:
         """Like `open_fleet`, but raises UnreachableError when no host answers."""
-        async with self.connected() as fleet:
+        async with self.open_fleet() as fleet:
             fleet.require_any()
             yield fleet
 

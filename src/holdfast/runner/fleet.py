@@ -56,7 +56,7 @@ class Fleet:
 
 
 @asynccontextmanager
-async def connected(
+async def connect_fleet(
     design: Design, connect: Connect, excluded_hosts: frozenset[str] = frozenset()
 ) -> AsyncIterator[Fleet]:
     """Connect in parallel to all hosts of a design except those in ``excluded_hosts``; disconnect after the block."""

@@ -104,7 +104,7 @@ async def wait_for(
             raise GateError(await _explain_timeout(ctx, pending, gate_clock.timeout_message))
         summary = _describe_pending(pending)
         text = f"waiting for {summary}  {gate_clock.describe(progress_by_member)}"
-        ctx.on_event(Event(text, waiting=summary == last_summary))
+        ctx.on_event(Event(text, is_progress=summary == last_summary))
         last_summary = summary
         polls_fast = time.monotonic() - started_s < FAST_POLLING_S and not members_receiving_copy(pending)
         await asyncio.sleep(FIRST_PAUSE_S if polls_fast else PAUSE_S)
@@ -157,7 +157,7 @@ async def wait_until_idle(ctx: RunContext, member: Member) -> None:
             return
         summary = f"waiting for {', '.join(running_jobs)} to finish on {member.host}"
         text = f"{summary}  {elapsed_s:.0f} s / {max(running_jobs.values()):.0f} s"
-        ctx.on_event(Event(text, waiting=summary == last_summary))
+        ctx.on_event(Event(text, is_progress=summary == last_summary))
         last_summary = summary
         await asyncio.sleep(PAUSE_S)
 

@@ -171,7 +171,7 @@ async def _reconnect(host: str, connect: Connect, report: Callable[[Event], None
     is_repeat = False
     while (elapsed_s := time.monotonic() - since_s) < REBOOT_TIMEOUT_S:
         text = f"waiting for {host} to answer again  {elapsed_s:.0f} s / {REBOOT_TIMEOUT_S:.0f} s"
-        report(Event(text, waiting=is_repeat))
+        report(Event(text, is_progress=is_repeat))
         is_repeat = True
         await asyncio.sleep(PAUSE_S)
         with suppress(WireError):

@@ -58,7 +58,9 @@ async def _run_task(ctx: RunContext, host: str, description: str, argv: tuple[st
                 is_working = meter.record_sample(Progress(event.get("disk_bytes")), time.monotonic())
                 rate = f"  ({pace} on disk)" if is_working and (pace := meter.format_pace()) else ""
                 ctx.on_event(
-                    Event(f"{host}: {without_secrets(ctx, event['text'])}{rate}", waiting=event["replaces_progress"])
+                    Event(
+                        f"{host}: {without_secrets(ctx, event['text'])}{rate}", is_progress=event["replaces_progress"]
+                    )
                 )
             answer = event.get("answer", answer)
     except HelperError as error:

@@ -33,7 +33,7 @@ async def send_pieces(
         await send_for_unpacking(wire, file, path=path, piece=piece)
         sent_bytes += file.stat().st_size
         message = f"{host}: sent part {number} of {len(to_send)} of the release, {sent_bytes / 1e6:.0f} MB so far"
-        on_event(Event(message, waiting=True))
+        on_event(Event(message, is_progress=True))
 
 
 async def send_for_unpacking(wire: Wire, file: Path, **request: str) -> None:

@@ -11,7 +11,7 @@ from holdfast.model.probes import Reading, State
 from holdfast.model.site_state import Term
 from holdfast.model.task import Task
 from holdfast.runner.errors import RunError
-from holdfast.runner.fleet import Connect, Fleet, connected, observe, run_on_hosts
+from holdfast.runner.fleet import Connect, Fleet, connect_fleet, observe, run_on_hosts
 from holdfast.runner.operation import Operation
 from holdfast.wire.base import Wire
 
@@ -109,7 +109,7 @@ async def start_backups(site: Design, connect: Connect, excluded_hosts: frozense
         ]
         return not any(result.exit_code for result in results)
 
-    async with connected(site, connect, excluded_hosts) as fleet:
+    async with connect_fleet(site, connect, excluded_hosts) as fleet:
         started, _ = await run_on_hosts(fleet, start)
     return sorted({member.host for member in starts if not started.get(member.host)})
 

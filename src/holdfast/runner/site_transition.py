@@ -77,15 +77,15 @@ class TwoSiteTransition(Transition):
         """
         if moves := await Transition.check_and_describe(self, fleet, host_states):
             return moves
-        is_current = self.excluded_hosts.issuperset(self.current_layout.outdated)
+        is_current = self.excluded_hosts.issuperset(self.current_layout.outdated_hosts)
         return () if is_current else ("record the layout of each site",)
 
     def record_layout(self, layout: Layout) -> None:
         """Record the layout, noting the excluded hosts that have missed a change of hosts."""
         outdated_hosts = self.excluded_hosts.intersection(
-            layout.host_names if self.phases else self.current_layout.outdated
+            layout.host_names if self.phases else self.current_layout.outdated_hosts
         )
-        write_layout(self.folder, replace(layout, outdated=tuple(sorted(outdated_hosts))))
+        write_layout(self.folder, replace(layout, outdated_hosts=tuple(sorted(outdated_hosts))))
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,12 +105,13 @@ class SiteAddition(Transition):
     ) -> None:
         """Make the changes of a plan. Raises RunError."""
         first_site, second_site = (ctx.design.at(site.name) for site in ctx.design.spec.sites)
-        if not self.current_layout.unsettled:
+        if not self.current_layout.unsettled_members:
             # A restore may have brought back an earlier standby site's settings, so remove them first.
             await _forget_sites(ctx, first_site, set(ctx.design.spec.layers).difference(self.current_layout.layers))
             standby = ctx.design.spec.sites[1].name
             write_layout(
-                self.folder, replace(self.current_layout, unsettled=frozenset(second_site.members), standby=standby)
+                self.folder,
+                replace(self.current_layout, unsettled_members=frozenset(second_site.members), standby_site=standby),
             )
             await push_state(ctx)
         await Transition.carry_out(self, ctx, plan, command, values, push_state)
@@ -139,7 +140,7 @@ class SiteRemoval(Transition):
                 live_keepers = frozenset(
                     member for member in find_term_keepers(phase.before) if member.host not in self.excluded_hosts
                 )
-                readings = await observe(phase.before, whole_fleet, live_keepers - phase.start.unsettled)
+                readings = await observe(phase.before, whole_fleet, live_keepers - phase.start.unsettled_members)
                 refuse_unsafe_change(list_removal_obstacles(phase.before, phase.released[0].site, readings))
                 refuse_unsafe_change(await find_stranded_mail(phase.before, phase.after, whole_fleet))
         return (

@@ -69,7 +69,7 @@ def refuse_missing_copies(design: Design, phase: Phase) -> None:
     for member, survival in collect_survival_commands(phase.after).items():
         # A member that offers no service in the current design only votes, and has no data.
         serves = member in design.declarations and design.declarations[member].offers
-        if survival.assess and not (serves and member.host in phase.start.settled_copies(member.component)):
+        if survival.assess_argv and not (serves and member.host in phase.start.settled_copies(member.component)):
             raise RunError(
                 f"{member.host} has no complete copy of layer {phase.after.contexts[member].layer.name}; nothing was "
                 "changed. Bring back a host that has one, or restore the backups (docs/how-to/backups.md)"
@@ -101,7 +101,9 @@ async def assess_losses(cluster: Cluster, phase: Phase) -> list[str]:
                 raise RunError(f"{survivor} cannot continue with layer {layer}: {reason}; nothing was changed")
             return [f"{layer}: {line}" for line in remote_tasks.without_secrets(ctx, output.stdout).splitlines()]
 
-        commands = {member: survival.assess for member, survival in collect_survival_commands(phase.after).items()}
+        commands = {
+            member: survival.assess_argv for member, survival in collect_survival_commands(phase.after).items()
+        }
         reports = await asyncio.gather(*(assess_member(member, argv) for member, argv in commands.items() if argv))
     return [line for lines in reports for line in lines]
 
@@ -185,7 +187,7 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
                 description = f"detaching {member.name} from the lost hosts"
                 task = Task(
                     member,
-                    survival.detach,
+                    survival.detach_argv,
                     description,
                     "",
                     "",
@@ -196,6 +198,6 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
                 await remote_tasks.carry_out(ctx, task)
             # Record the new off-site folder, so that a cluster rebuilt later does not start from the outdated one.
             last_folder = design.spec.site_number if offsite_folder_of(design.spec) else 0
-            write_layout(cluster.vault.path.parent, replace(layout_of(design), last_folder=last_folder))
+            write_layout(cluster.vault.path.parent, replace(layout_of(design), highest_folder_number=last_folder))
             run.end("done")
             await cluster.save_state(ctx, command)

@@ -100,7 +100,7 @@ def warn_of_dead_targets(ctx: RunContext, start_layout: Layout, transfers: Seque
 
 
 def _warn_of_gap(ctx: RunContext, history: History, keeper: str, dead_host: str) -> None:
-    if history.immutable:
+    if history.immutable_files:
         ctx.report(f"{history.folder} on {keeper} lacks the newest files from {dead_host}. {GAP_ADVICE}")
 
 
@@ -137,7 +137,7 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
             if await mirror(ctx, source, target):
                 pairs.append((source, target))
     # Histories that cannot catch up later are copied last.
-    for source, target in sorted(pairs, key=lambda pair: not pair[0].history.immutable):
+    for source, target in sorted(pairs, key=lambda pair: not pair[0].history.immutable_files):
         ctx.report(f"copying new files in {source.history.folder} on {source.host}, once maintenance has ended")
         async with source.locked():
             await _mirror_until_stable(ctx, source, target)
@@ -178,12 +178,12 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
                 # Another old keeper cannot help: its files are encrypted with other keys.
                 if is_forward:
                     _warn_of_gap(ctx, history, transfer.target, dead_host=transfer.source)
-                if is_forward and history.backfill and other_keepers.isdisjoint(ctx.fleet.wires):
+                if is_forward and history.backfill_argv and other_keepers.isdisjoint(ctx.fleet.wires):
                     ctx.report(f"{transfer.component} on {transfer.target} has only the data that hosts can resend")
                 continue
             source = HistoryStore(transfer.source, ctx.fleet.wires[transfer.source], history)
             old_store, new_store = (source, target) if is_forward else (target, source)
-            if await old_store.list_files(history.immutable):
+            if await old_store.list_files(history.immutable_files):
                 ctx.report(
                     f"{history.folder} on {new_store.host} catches up with {old_store.host}, "
                     "once maintenance has ended"
@@ -191,10 +191,10 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
                 async with old_store.locked(), new_store.locked():
                     for name in await copy_missing_files(ctx, old_store, new_store):
                         ctx.report(f"{name} on {new_store.host} has other keys and cannot catch up. {GAP_ADVICE}")
-            if is_forward and history.backfill:
+            if is_forward and history.backfill_argv:
                 ctx.report(f"{transfer.component} on {old_store.host} sends its history to {new_store.host}")
                 async with new_store.locked():
-                    result = await old_store.wire.run(history.backfill, timeout_s=DATA_TIMEOUT_S)
+                    result = await old_store.wire.run(history.backfill_argv, timeout_s=DATA_TIMEOUT_S)
                 if result.exit_code and other_keepers.isdisjoint(ctx.fleet.wires):
                     raise RunError(f"{old_store.host}: {result.stderr.strip()}")
                 if result.exit_code:
@@ -214,8 +214,8 @@ async def copy_missing_files(ctx: RunContext, source: HistoryStore, target: Hist
     skipped_folders = tuple(
         f"{PurePosixPath(name).parent}/" for name in source_keys if target_keys.get(name) != source_keys[name]
     )
-    source_files = await source.list_files(history.immutable)
-    target_files = await target.list_files(history.immutable)
+    source_files = await source.list_files(history.immutable_files)
+    target_files = await target.list_files(history.immutable_files)
     missing = {
         name: metadata
         for name, metadata in source_files.items()
@@ -240,7 +240,7 @@ async def _copy(
                 if sent_bytes - reported_bytes >= REPORT_EVERY_BYTES:
                     reported_bytes = sent_bytes
                     message = f"{target.host} has {sent_bytes / 1e9:.1f} of {size_bytes / 1e9:.1f} GB"
-                    ctx.on_event(Event(message, waiting=True))
+                    ctx.on_event(Event(message, is_progress=True))
         except Exception as error:
             # If raised here, the error would be lost and the target would wait for more data.
             failures.append(error)

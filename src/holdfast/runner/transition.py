@@ -74,7 +74,9 @@ def write_layout(folder: Path, layout: Layout) -> None:
     """
     stored_layout = read_layout(folder)
     if previous_layout := stored_layout or read_layout(folder, FORMER_LAYOUT):
-        layout = replace(layout, last_folder=max(layout.last_folder, previous_layout.last_folder))
+        layout = replace(
+            layout, highest_folder_number=max(layout.highest_folder_number, previous_layout.highest_folder_number)
+        )
     if stored_layout:
         # Forget the SSH keys of hosts that have left: they come back reinstalled, or another machine gets the
         # address.
@@ -148,7 +150,7 @@ class Transition:
 
     async def _find_unhealthy_members(self, fleet: Fleet) -> list[str]:
         first_phase = self.phases[0]
-        if first_phase.start.unsettled:
+        if first_phase.start.unsettled_members:
             # An interrupted apply may have left a member unhealthy, and only continuing repairs it. The health gates
             # still protect each step.
             return []
@@ -187,12 +189,13 @@ class Transition:
         backed_up = {
             inventory.database
             for inventory in inventories
-            if repositories.get(inventory.number, inventory.location) in surviving_repositories and inventory.backups
+            if repositories.get(inventory.repository_number, inventory.location) in surviving_repositories
+            and inventory.backups
         }
         # A database is missing from the inventories if its listing failed. After an interrupted apply that is
         # expected, because a half-changed member cannot list its backups.
         unlisted_names = []
-        if not first_phase.start.unsettled:
+        if not first_phase.start.unsettled_members:
             unlisted_names = find_unlisted_backups(first_phase.before, self.excluded_hosts, inventories)
         return [
             f"no remaining repository has a backup of {name}. Run holdfast backup run with the previous file first"
@@ -268,7 +271,7 @@ class Transition:
     async def _shrink(self, old_ctx: RunContext, phase: Phase, target_ctx: RunContext, push_state: PushState) -> None:
         if not phase.leaving and not phase.released:
             return
-        self.record_layout(replace(phase.start, unsettled=phase.start.unsettled | phase.leaving))
+        self.record_layout(replace(phase.start, unsettled_members=phase.start.unsettled_members | phase.leaving))
         await push_state(target_ctx)
         for (site,) in phases_by_site((phase,)).values():
             await membership.leave(
@@ -284,10 +287,10 @@ class Transition:
 
     async def _grow(self, ctx: RunContext, phase: Phase, push_state: PushState) -> None:
         final_layout = layout_of(phase.after)
-        departed_members = (phase.leaving | phase.start.unsettled).difference(phase.after.members)
+        departed_members = (phase.leaving | phase.start.unsettled_members).difference(phase.after.members)
         interim_layout = replace(
             layout_during_transfers(phase.start, final_layout, phase.transfers),
-            unsettled=phase.joining | departed_members,
+            unsettled_members=phase.joining | departed_members,
         )
         lost_transfers = []
         for (site,) in phases_by_site((phase,)).values():
@@ -319,7 +322,7 @@ class Transition:
             )
             for (site,) in phases_by_site((phase,)).values():
                 await transfers.catch_up(replace(ctx, design=site.after), site.transfers)
-            self.record_layout(replace(final_layout, unsettled=departed_members))
+            self.record_layout(replace(final_layout, unsettled_members=departed_members))
             await push_state(ctx)
         await converge.apply(ctx, await _replan(ctx))
         self.record_layout(final_layout)

@@ -35,7 +35,7 @@ from holdfast.runner.authority import (
     can_renew,
     constrain_authority,
     cross_sign,
-    issue,
+    issue_certificate,
     new_authority,
     new_issuer,
     new_successor_authority,
@@ -160,7 +160,7 @@ class Vault:
             authority = authorities[certificate.authority]
             values[f"{certificate.issuer}.pem"] = self._issuer(certificate, authority, now).pem
             values |= {name: value_mark(name) for name in (f"{certificate.name}.crt", f"{certificate.name}.key")}
-            values[f"{certificate.name}.pem"] = issue(authority, certificate, now).pem
+            values[f"{certificate.name}.pem"] = issue_certificate(authority, certificate, now).pem
             if certificate.for_browsers and self.phase is Phase.SWITCH:
                 values[f"{certificate.name}.pem"] += cross_sign(
                     authority, old_authorities[certificate.authority], now

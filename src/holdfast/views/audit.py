@@ -35,34 +35,39 @@ def headline(audit: Audit) -> str:
     counts = Counter(finding.severity for finding in audit.findings)
     breakdown = ", ".join(f"{counts[severity]} {severity.label}" for severity in sorted(counts, reverse=True))
     summary = f"{counted(len(audit.findings), 'finding')} ({breakdown})" if audit.findings else "nothing was found"
-    return f"{summary}; {counted(len(audit.unknown), 'thing')} could not be checked" if audit.unknown else summary
+    return (
+        f"{summary}; {counted(len(audit.incomplete_checks), 'thing')} could not be checked"
+        if audit.incomplete_checks
+        else summary
+    )
 
 
 def audit_lines(audit: Audit) -> RenderableType:
     """Render an audit for the terminal, with the most severe findings first."""
-    marker = UNKNOWN_SYMBOL if audit.unknown else CLEAN_SYMBOL
+    marker = UNKNOWN_SYMBOL if audit.incomplete_checks else CLEAN_SYMBOL
     if audit.findings:
         marker = SEVERITIES[audit.findings[0].severity]
-    new_findings = set(audit.new)
+    new_findings = set(audit.new_findings)
     lines = [make_line((f"{marker.symbol} {audit.cluster}", marker.style), f": {headline(audit)}"), BLANK]
     for finding in audit.findings:
         label = f"{finding.severity.label} new" if finding in new_findings else finding.severity.label
         lines += finding_lines(finding, label)
-    for failed_check in audit.unknown:
+    for failed_check in audit.incomplete_checks:
         prefix = f"{format_list(failed_check.hosts)}: " if failed_check.hosts else ""
         lines.append(
-            make_line((UNKNOWN_SYMBOL.symbol, UNKNOWN_SYMBOL.style), f" {prefix}{clean(failed_check.why)}", hang=2)
+            make_line((UNKNOWN_SYMBOL.symbol, UNKNOWN_SYMBOL.style), f" {prefix}{clean(failed_check.reason)}", hang=2)
         )
-    if audit.former:
-        changes = f"since the audit of {format_minute(audit.former)}: {len(audit.new)} new, {len(audit.gone)} gone"
+    if audit.previous_audit_at:
+        counts = f"{len(audit.new_findings)} new, {len(audit.resolved_findings)} gone"
+        changes = f"since the audit of {format_minute(audit.previous_audit_at)}: {counts}"
         lines += [BLANK, make_line(changes)]
         lines += [
             make_line(("gone: ", "green"), f"{format_list(finding.hosts)}: {clean(finding.message)}", indent=2)
-            for finding in audit.gone
+            for finding in audit.resolved_findings
         ]
     lines += [
         BLANK,
-        *(make_line((f"{check.name}: ", "dim"), (clean(check.looked_at), "dim")) for check in audit.checks),
+        *(make_line((f"{check.name}: ", "dim"), (clean(check.scope), "dim")) for check in audit.checks),
     ]
     return Page(tuple(lines))
 
@@ -80,7 +85,7 @@ def audit_markdown(audit: Audit) -> str:
 def audit_page(audit: Audit) -> str:
     """Return the report as a self-contained HTML page."""
     worst_verdict = _SEVERITY_VERDICTS[audit.findings[0].severity.label] if audit.findings else Verdict.KEPT
-    verdict = Verdict.UNKNOWN if audit.unknown and worst_verdict is Verdict.KEPT else worst_verdict
+    verdict = Verdict.UNKNOWN if audit.incomplete_checks and worst_verdict is Verdict.KEPT else worst_verdict
     title, outcome, *other_blocks = _report_blocks(audit)
     return html_document(
         f"{audit.cluster}: {headline(audit)}",
@@ -89,27 +94,29 @@ def audit_page(audit: Audit) -> str:
 
 
 def _report_blocks(audit: Audit) -> Iterator[str]:
-    yield f"# {escape_markdown(audit.cluster)}: security audit of {format_minute(audit.at)} UTC"
+    yield f"# {escape_markdown(audit.cluster)}: security audit of {format_minute(audit.audited_at)} UTC"
     yield f"**{capitalize_first(headline(audit))}.**"
-    yield f"Made by Holdfast {audit.holdfast}, against the design {audit.digest[:12]}."
+    yield f"Made by Holdfast {audit.holdfast_version}, against the design {audit.digest[:12]}."
     yield "## Findings"
     finding_rows = (
         (finding.severity.label, format_hosts(finding.hosts), finding.message, finding.evidence, finding.remedy)
         for finding in audit.findings
     )
     yield table(("severity", "where", "what", "evidence", "what to do"), finding_rows) or "None."
-    if audit.former:
-        changes = [("new", finding) for finding in audit.new] + [("gone", finding) for finding in audit.gone]
+    if audit.previous_audit_at:
+        changes = [("new", finding) for finding in audit.new_findings] + [
+            ("gone", finding) for finding in audit.resolved_findings
+        ]
         lines = (f"{change}: {finding.message} ({format_hosts(finding.hosts)})" for change, finding in changes)
-        yield f"## What changed since {format_minute(audit.former)} UTC"
+        yield f"## What changed since {format_minute(audit.previous_audit_at)} UTC"
         yield bullets(map(escape_markdown, lines)) or "Nothing."
     yield "## What could not be checked"
-    incomplete_rows = ((check.check, format_hosts(check.hosts), check.why) for check in audit.unknown)
+    incomplete_rows = ((check.check, format_hosts(check.hosts), check.reason) for check in audit.incomplete_checks)
     yield table(("what", "where", "why"), incomplete_rows) or "Nothing: all checks ran."
     yield "## What was checked"
-    yield table(("what", "how much"), ((check.name, check.looked_at) for check in audit.checks))
+    yield table(("what", "how much"), ((check.name, check.scope) for check in audit.checks))
     yield "## Who may log in"
-    login_rows = ((login.user, login.by, format_hosts(login.hosts)) for login in audit.logins)
+    login_rows = ((login.user, login.method, format_hosts(login.hosts)) for login in audit.logins)
     yield table(("user", "by", "where"), login_rows) or "Nobody."
     yield "## What the severities mean"
     yield table(("severity", "meaning"), SEVERITY_MEANINGS)

@@ -62,8 +62,8 @@ def _repository_row(repo: BackupListing) -> list[Text]:
     counts = Counter(backup.kind for backup in repo.backups)
     return [
         Text(repo.location, "bold"),
-        Text(_format_time(repo.oldest)),
-        Text(_format_time(repo.newest)),
+        Text(_format_time(repo.restorable_from)),
+        Text(_format_time(repo.restorable_until)),
         Text(", ".join(f"{count} {kind}" for kind, count in counts.items()) or "none"),
         Text(format_decimal_size(sum(backup.stored_bytes for backup in repo.backups))),
         Text(_format_time(repo.tested_at, "never"), "" if repo.tested_at else "yellow"),

@@ -18,35 +18,43 @@ def capacity_lines(capacities: Iterable[Capacity], workload: str, limit_s: float
 
 def tally_lines(tally: Tally, workload: str, limit_s: float) -> Page:
     """Render the failures and latencies of a fixed-rate test. The other arguments are as in `capacity_lines`."""
-    late_text = f"{tally.late:,} other requests took longer than {limit_s * 1000:g} ms"
+    late_text = f"{tally.late_count:,} other requests took longer than {limit_s * 1000:g} ms"
     latency_text = (
         f"half were answered within {tally.median_s * 1000:.0f} ms, the slowest after {tally.slowest_s:.1f} s"
     )
     return Page(
         (
-            make_line((f"{tally.failed:,} of {tally.requests:,} requests failed", "bold"), f" ({workload})"),
+            make_line(
+                (f"{tally.failed_count:,} of {tally.request_count:,} requests failed", "bold"), f" ({workload})"
+            ),
             *(make_line(f"{count:,}: {reason}", indent=4, hang=2) for reason, count in tally.reasons.items()),
-            *(make_line(detail, indent=2) for detail in (late_text, latency_text) if tally.failed < tally.requests),
+            *(
+                make_line(detail, indent=2)
+                for detail in (late_text, latency_text)
+                if tally.failed_count < tally.request_count
+            ),
         )
     )
 
 
 def _result_lines(capacities: tuple[Capacity, ...], conditions: str) -> Iterator[Line]:
     baseline, *degraded_capacities = capacities
-    yield make_line((f"{baseline.per_s:.0f} requests a second", "bold"), f" are served in time ({conditions})")
+    yield make_line((f"{baseline.rate_per_s:.0f} requests a second", "bold"), f" are served in time ({conditions})")
     yield make_line(f"each request takes {baseline.request_ms:.1f} ms of processor time on all servers", indent=2)
     yield from _bottleneck_lines(baseline)
     for capacity in degraded_capacities:
         yield BLANK
-        share = f" ({capacity.per_s / baseline.per_s:.0%} of the full capacity)" if baseline.per_s else ""
-        summary = f"without host {capacity.without}: {capacity.per_s:.0f} requests a second"
+        share = (
+            f" ({capacity.rate_per_s / baseline.rate_per_s:.0%} of the full capacity)" if baseline.rate_per_s else ""
+        )
+        summary = f"without host {capacity.stopped_host}: {capacity.rate_per_s:.0f} requests a second"
         yield make_line((summary, "bold"), share)
         yield from _bottleneck_lines(capacity)
 
 
 def _bottleneck_lines(capacity: Capacity) -> Iterator[Line]:
-    yield make_line("bottleneck: ", (capacity.limit.what, "yellow"), indent=2, hang=2)
-    for evidence in capacity.limit.evidence:
+    yield make_line("bottleneck: ", (capacity.bottleneck.description, "yellow"), indent=2, hang=2)
+    for evidence in capacity.bottleneck.evidence:
         yield make_line(evidence, indent=4, hang=2)
-    if capacity.limit.remedy:
-        yield make_line(f"→ {capacity.limit.remedy}", indent=4, hang=2)
+    if capacity.bottleneck.remedy:
+        yield make_line(f"→ {capacity.bottleneck.remedy}", indent=4, hang=2)

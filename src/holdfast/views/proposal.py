@@ -124,7 +124,7 @@ def _describe_fire_recovery(answers: Answers) -> Iterator[str]:
 
 def _list_conditions(answers: Answers, cluster: Alternative) -> Iterator[str]:
     """Yield a clause for each condition that the plan relies on but Holdfast does not provide."""
-    yield from (text for _, text in answers.unused if text.startswith(CONDITION_PREFIX))
+    yield from (text for _, text in answers.unused_parts if text.startswith(CONDITION_PREFIX))
     if answers.existing and not answers.existing_size:
         yield f"{CONDITION_PREFIX}your servers are large enough"
     if DNS_FAILOVER in dict(cluster.costs):
@@ -174,6 +174,6 @@ def describe_answers(proposal: Proposal) -> Iterator[str]:
         if assumed_answers := [f"{key}: {value}" for key, value in assumptions(answers)]:
             yield f"Assumed: {'; '.join(assumed_answers)}."
     if unused_phrases := [
-        f'"{text}" ({key})' for key, text in answers.unused if not text.startswith(CONDITION_PREFIX)
+        f'"{text}" ({key})' for key, text in answers.unused_parts if not text.startswith(CONDITION_PREFIX)
     ]:
         yield f"Not used: {'; '.join(unused_phrases)}."

@@ -47,10 +47,10 @@ def print_event(event: Event) -> None:
     An event that only reports a wait replaces the previous line on a terminal, and is omitted without a terminal.
     """
     if not stderr_console.is_terminal:
-        if not event.waiting:
+        if not event.is_progress:
             say(event.text)
         return
-    erase_sequence = "\x1b[1A\x1b[2K" if event.waiting else ""
+    erase_sequence = "\x1b[1A\x1b[2K" if event.is_progress else ""
     sys.stderr.write(erase_sequence + strip_control_chars(event.text)[: stderr_console.width - 1] + "\n")
 
 

@@ -97,7 +97,7 @@ async def _run_drills(
     The report is rewritten after each drill, in case the suite is aborted.
     """
     begun_s = time.monotonic()
-    proof = replace(proof, engines=await engine_versions(environment))
+    proof = replace(proof, engine_versions=await engine_versions(environment))
     for scenario, seed in scenarios_with_seeds:
         started_at = _now()
         environment.say(f"drill {scenario.name}: {scenario.title}")
@@ -144,11 +144,11 @@ def _make_empty_proof(environment: Environment, suite: str, seed: int, repeat_co
     return Proof(
         cluster=design.spec.name,
         digest=design.digest,
-        holdfast=__version__,
-        engines={},
+        holdfast_version=__version__,
+        engine_versions={},
         suite=suite,
         seed=seed,
-        begun=_now(),
+        started_at=_now(),
         length_s=0.0,
         machine=f"{location}; the clients ran on {platform.machine()}, Linux {platform.release()}",
         promises={
@@ -158,7 +158,7 @@ def _make_empty_proof(environment: Environment, suite: str, seed: int, repeat_co
         },
         drills=(),
         unsupported=(),
-        repeat=repeat_command,
+        repeat_command=repeat_command,
         topology_svg=topology_svg(design),
         limits=LIMITS,
     )

@@ -73,7 +73,7 @@ async def _download(cluster: Cluster, commands: Mapping[str, Sequence[str]], tar
 
     ``commands`` has the command for each candidate host. Raises RunError, WireError.
     """
-    async with cluster.reachable() as fleet:
+    async with cluster.require_fleet() as fleet:
         host = next((name for name in commands if name in fleet.wires), "")
         if not host:
             raise RunError(f"no host can provide {target.name} now: holdfast status says why")

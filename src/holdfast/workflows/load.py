@@ -101,7 +101,10 @@ async def _hold_rate(visitors: Visitors, rate_per_s: float, duration_s: float) -
         return await visitors.run_fixed_rate(rate_per_s, duration_s)
     except asyncio.CancelledError:
         tally = visitors.current_tally()
-        say(f"until now {tally.failed:,} of {tally.requests:,} requests failed, and {tally.late:,} more were late")
+        say(
+            f"until now {tally.failed_count:,} of {tally.request_count:,} requests failed, "
+            f"and {tally.late_count:,} more were late"
+        )
         raise
 
 
@@ -111,7 +114,7 @@ async def _measure(file: Path, environment: Environment, visitors: Visitors, wit
         capacities = [await test.find_capacity()]
         if with_failures:
             for host in environment.design.spec.hosts:
-                capacities.append(await test.find_capacity_without(host.name, max(1.0, capacities[0].per_s / 2)))
+                capacities.append(await test.find_capacity_without(host.name, max(1.0, capacities[0].rate_per_s / 2)))
         return capacities
 
 

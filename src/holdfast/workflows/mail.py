@@ -57,7 +57,7 @@ def ask_relays(cluster: Cluster, query: Callable[[Relays], Awaitable[T]], only_h
     hosts = tuple(host for host in relay_hosts(cluster.design) if not only_hosts or host in only_hosts)
 
     async def ask() -> T:
-        async with cluster.reachable() as fleet:
+        async with cluster.require_fleet() as fleet:
             relays = Relays(hosts, fleet)
             if relays.unreachable_hosts == list(hosts):
                 raise RunError(f"no host with a mail relay answers: {join_names(relays.unreachable_hosts)}")

@@ -125,7 +125,7 @@ async def _plan_patches(
 
     await _follow_running_patches(cluster, patch_order.roll_back)
     say("asking the hosts about their packages")
-    async with cluster.connected() as fleet:
+    async with cluster.open_fleet() as fleet:
         if fleet.unreachable:
             raise UnreachableError("\n".join([*fleet.unreachable.values(), _ALL_HOSTS_NEEDED]))
         updates_by_host, failures = await run_on_hosts(fleet, query_host)
@@ -149,7 +149,7 @@ async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
         cluster.on_event(replace(event, text=redact_secrets(event.text, secret_names)))
 
     # Do not take the cluster's lock here, because a scheduled patch run would wait for it.
-    async with cluster.connected() as fleet:
+    async with cluster.open_fleet() as fleet:
         hosts = await patching.find_patching_hosts(fleet)
         if hosts:
             say(f"patching is under way on {', '.join(hosts)}: following it first")

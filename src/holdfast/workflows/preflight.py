@@ -43,5 +43,5 @@ async def examine_servers(cluster: Cluster) -> Preflight:
     """Run the preflight on the hosts that are not set up yet."""
     is_first_apply = read_layout(cluster.vault.path.parent) is None and not cluster.excluded_hosts
     real_addresses = addresses_outside_lab(cluster.file, cluster.design.spec)
-    async with cluster.connected() as fleet:
+    async with cluster.open_fleet() as fleet:
         return await examine(cluster.design, fleet, cluster.vault.id, is_first_apply, real_addresses)

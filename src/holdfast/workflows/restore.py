@@ -143,7 +143,7 @@ def _find_repositories(
         moment, folder_repos, f"\nthat is in the folder {folder}: check what you gave to --from"
     )
     # Unlike this site's repositories, those in another site's folder do not reach up to the present.
-    newest = max(repo.newest for repo in folder_repos if repo.newest)
+    newest = max(repo.restorable_until for repo in folder_repos if repo.restorable_until)
     if moment != LATEST and datetime.fromisoformat(moment) > newest:
         raise RunError(
             f"the backups in {folder} end at {format_local_and_utc(newest)}: choose an earlier time, or --latest"
@@ -219,7 +219,7 @@ def refuse_target_outside_backups(target: str, repositories: list[BackupListing]
     """Raise RunError if none of the repositories has a backup, or if ``target`` is before the oldest backup."""
     if not repositories:
         raise RunError(NO_BACKUPS)
-    oldest_times = [repo.oldest for repo in repositories if repo.oldest]
+    oldest_times = [repo.restorable_from for repo in repositories if repo.restorable_from]
     if not oldest_times:
         raise RunError("\n".join(f"{repo.location} has no backup: {repo.problem}" for repo in repositories) + hint)
     if target not in (LATEST, UNDO, BEFORE_DROP) and datetime.fromisoformat(target) < min(oldest_times):
@@ -242,7 +242,7 @@ def restore_warnings(target_time: datetime | None, repositories: list[BackupList
     gaps = [
         _find_gap_start(target_time, repo)
         for repo in repositories
-        if repo.oldest and (target_time is None or repo.oldest <= target_time)
+        if repo.restorable_from and (target_time is None or repo.restorable_from <= target_time)
     ]
     if gaps and all(gaps):
         last_gap_start = format_local_and_utc(max(filter(None, gaps)))
@@ -255,8 +255,12 @@ def restore_warnings(target_time: datetime | None, repositories: list[BackupList
 
 def _find_gap_start(target_time: datetime | None, repository: BackupListing) -> datetime | None:
     """Return the start of the repository's gap that contains ``target_time``, or None if no gap does."""
-    if repository.ends_at_gap and repository.newest and (target_time is None or target_time > repository.newest):
-        return repository.newest
+    if (
+        repository.ends_at_gap
+        and repository.restorable_until
+        and (target_time is None or target_time > repository.restorable_until)
+    ):
+        return repository.restorable_until
     return next((begin for begin, end in repository.gaps if target_time and begin < target_time < end), None)
 
 

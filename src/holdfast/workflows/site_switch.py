@@ -27,7 +27,7 @@ def switch_site(cluster: Cluster, new_site: str, other_site_lost: bool, yes: boo
     layout = read_layout(cluster.vault.path.parent)
     if layout and layout.removed_site:
         raise RunError(f"site {layout.removed_site} was removed: take it out of {file}, and finish holdfast apply")
-    if layout and (layout.unsettled or layout.outdated) and not other_site_lost:
+    if layout and (layout.unsettled_members or layout.outdated_hosts) and not other_site_lost:
         # In a planned switch, the new site waits for the last commits of the members in its configuration. If that
         # configuration is outdated, the site would miss a new member, or wait forever for one that has left.
         raise RunError(

@@ -254,7 +254,7 @@ async def _promote_changes(
 
 
 async def _drop_mail(cluster: Cluster, staging_layer: str) -> None:
-    async with cluster.reachable() as fleet:
+    async with cluster.require_fleet() as fleet:
         relays = Relays(relay_hosts(cluster.design), fleet)
         mails = [(host, mail) for host, mail in await relays.list_queued() if mail.application == staging_layer]
         await relays.run_on_mails("drop", mails)

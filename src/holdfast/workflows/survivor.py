@@ -73,7 +73,9 @@ def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: b
     """Confirm the possible losses (unless an earlier run did), record the decision, and rewrite the cluster file."""
     file, spec = cluster.file, cluster.design.spec
     old_text = cluster_text(file)
-    new_text = rewrite_for_survivor(old_text, spec, survivor, max(layout.site_number, layout.last_folder) + 1)
+    new_text = rewrite_for_survivor(
+        old_text, spec, survivor, max(layout.site_number, layout.highest_folder_number) + 1
+    )
     survivor_spec = parse(new_text, f"{file} (rewritten for {survivor} alone)", lambda *_: "0" * 64)
     phase = make_departure_phase(
         layout, make_design(replace(survivor_spec, sources=spec.sources, secret_variables=spec.secret_variables))

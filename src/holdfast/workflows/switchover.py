@@ -41,7 +41,7 @@ async def plan_switchover(cluster: Cluster, members: tuple[Member, ...], target_
     readings = await cluster.observe(members)
     if not members_in_roles(readings, design.components[component].leading.roles):
         resumed_operation = Operation(switchover_command(design.contexts[members[0]].layer.name, target_host), ())
-        async with cluster.connected() as fleet, locked(fleet, resumed_operation.command) as running_tasks:
+        async with cluster.open_fleet() as fleet, locked(fleet, resumed_operation.command) as running_tasks:
             is_running = bool(running_tasks)
         if is_running:
             await cluster.carry_out(resumed_operation)

@@ -22,7 +22,7 @@ from holdfast.model.logs import LogQuery
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, Once, Unit, fill_values
 from holdfast.model.probes import Output
-from holdfast.runner.authority import issue, new_authority
+from holdfast.runner.authority import issue_certificate, new_authority
 from holdfast.runner.journals import FIELDS, search_journal
 from holdfast.runner.log_excerpts import JournalLine, failure_line
 from holdfast.runner.vault import Vault
@@ -155,7 +155,7 @@ def test_a_login_travels_encrypted_and_to_no_stranger(protocol: str, trusted: bo
     ours, theirs = (new_authority(name, now, "") for name in ("ours", "theirs"))
     (tmp_path / "ca").write_text(ours.certificate)
     wanted = Certificate("host", "a", addresses=(relay.LOOPBACK,))
-    (tmp_path / "pem").write_text(issue(ours if trusted else theirs, wanted, now).pem)
+    (tmp_path / "pem").write_text(issue_certificate(ours if trusted else theirs, wanted, now).pem)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "pem")
 

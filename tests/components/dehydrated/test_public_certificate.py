@@ -64,7 +64,7 @@ def issued(*names: str, age_days: float = 0, lifetime_days: float = 45) -> Issue
 
 
 def identity(folder: Path, signer: pki.CertifiedKey, address: str) -> Path:
-    made = pki.issue(signer, Certificate("acme", "host", ("host",), (address,)), pki.now())
+    made = pki.issue_certificate(signer, Certificate("acme", "host", ("host",), (address,)), pki.now())
     folder.mkdir(parents=True)
     for name, text in (("ca.crt", signer.certificate), ("host.crt", made.certificate), ("host.key", made.key)):
         (folder / name).write_text(text)

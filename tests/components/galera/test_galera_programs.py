@@ -90,7 +90,7 @@ def killed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Why servers were killed. Every round asks the peers, and the data are in the test's folder."""
     found: list[str] = []
     monkeypatch.setattr(status, "kill_server", lambda pid, why: found.append(f"{pid}: {why}"))
-    monkeypatch.setattr(status, "ALONE_S", -1.0)
+    monkeypatch.setattr(status, "QUORUM_WAIT_S", -1.0)
     monkeypatch.setattr(status, "DATA", tmp_path)
     monkeypatch.setattr(guard, "PID_FILE", tmp_path / "PID_FILE")
     for name in ("SST_RECEIVED_FILE", "ARCHIVED_BINLOG_FILE"):

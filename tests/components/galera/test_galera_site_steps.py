@@ -49,7 +49,7 @@ def test_a_member_that_lost_its_term_is_fenced_first_even_without_a_quorum(
     own: facts.GaleraFacts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     knows(monkeypatch, Term(2, "south"))
-    monkeypatch.setattr(site, "ALL_ROUTERS_S", 0)
+    monkeypatch.setattr(site, "ROUTER_NOTICE_S", 0)
     member, session = in_north(own)
     session.script["JSON_ARRAY("] = SqlError(1047, "WSREP has not yet prepared node for application use")
     with pytest.raises(SqlError):

@@ -110,7 +110,7 @@ def test_a_broken_host_may_leave_but_not_one_that_stands_in_for_another() -> Non
 def test_a_turn_ends_when_the_host_counts_again() -> None:
     assert not gate.objections_to_finish(WELL, Turn(standby_counts={"sql": 2}))
     assert gate.objections_to_finish(WELL, Turn(standby_counts={"sql": 3})) == ["sql has 2 of 3 standbys"]
-    rollback = Turn(ignored_members=gate.find_excused(down("a", "b"), Turn()))
+    rollback = Turn(ignored_members=gate.list_excused_members(down("a", "b"), Turn()))
     assert gate.objections_to_finish(down("a", "b"), rollback) == ["sql@a: down"]
 
 
@@ -122,7 +122,7 @@ def wiki(states: str) -> ClusterHealth:
 def begun(view: ClusterHealth) -> Turn:
     return Turn(
         updates=(TLS,),
-        ignored_members=gate.find_excused(view, Turn()),
+        ignored_members=gate.list_excused_members(view, Turn()),
         unhealthy_applications=view.unhealthy_applications,
     )
 
@@ -135,7 +135,7 @@ def test_an_application_that_was_sick_blocks_nothing(states: str) -> None:
         + gate.objections_to_leave(view)
         + gate.objections_to_finish(view, turn)
     )
-    assert gate.find_excused(view, turn, is_rollback=True) == turn.ignored_members
+    assert gate.list_excused_members(view, turn, is_rollback=True) == turn.ignored_members
     assert gate.with_suspects(view.members, turn) == view.members
 
 
@@ -148,10 +148,10 @@ def test_only_the_operator_excuses_what_an_update_broke(before: str) -> None:
     turn, view = replace(begun(wiki(before)), phase=Phase.FAILED), wiki("down ok ok")
     assert (
         "--despite wiki"
-        in gate.objections_to_finish(view, replace(turn, ignored_members=gate.find_excused(view, turn)))[0]
+        in gate.objections_to_finish(view, replace(turn, ignored_members=gate.list_excused_members(view, turn)))[0]
     )
     assert not gate.objections_to_finish(
-        view, replace(turn, ignored_members=gate.find_excused(view, turn, ignored_apps=["wiki"]))
+        view, replace(turn, ignored_members=gate.list_excused_members(view, turn, ignored_apps=["wiki"]))
     )
 
 

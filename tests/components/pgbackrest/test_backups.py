@@ -11,7 +11,7 @@ import pytest
 from holdfast.components.pgbackrest.inventory import read_inventory
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.service import listing, restore_test, restoring
-from holdfast.components.pgbackrest.service.backups import INVALID_BACKUP, count_invalid_wal, due_kind
+from holdfast.components.pgbackrest.service.backups import INVALID_BACKUP, choose_backup_kind, count_invalid_wal
 from holdfast.components.pgbackrest.service.engine import extract_error
 from holdfast.components.pgbackrest.service.listing import unrestorable_periods
 from holdfast.components.pgbackrest.service.restore_test import restored_until
@@ -144,11 +144,11 @@ def made(kind: str, day: int, hour: int, minute: int) -> dict[str, Any]:
     ids=["none", "yesterday", "today", "by hand today", "full a week ago", "full six days ago"],
 )
 def test_a_backup_is_due_once_a_day_and_a_full_one_once_a_week(backups: list[dict[str, Any]], kind: str) -> None:
-    assert due_kind(backups, NOW.timestamp(), "02:30") == kind
+    assert choose_backup_kind(backups, NOW.timestamp(), "02:30") == kind
 
 
 def test_before_its_time_todays_backup_is_not_due() -> None:
-    assert due_kind([made("full", 17, 14, 0)], NOW.timestamp(), "14:00") == ""
+    assert choose_backup_kind([made("full", 17, 14, 0)], NOW.timestamp(), "14:00") == ""
 
 
 def test_who_reaches_a_repository_knows_more_and_the_earlier_moment_is_certain() -> None:
@@ -173,7 +173,9 @@ def test_a_database_at_rest_is_as_new_as_its_backup() -> None:
 
 
 def test_each_host_knows_its_own_proofs_and_the_newest_counts() -> None:
-    old, new = (BackupListing("database", "c", newest=NOW, tested_at=NOW.replace(day=each)) for each in (3, 17))
+    old, new = (
+        BackupListing("database", "c", restorable_until=NOW, tested_at=NOW.replace(day=each)) for each in (3, 17)
+    )
     assert merge_inventories(((old,), (new,)))[0].tested_at == new.tested_at
 
 
@@ -237,7 +239,7 @@ def test_no_range_ends_before_it_begins() -> None:
     told = {"stanza": "shop", "repository": 1, "backups": [made], "error": "", "newest": 46.0}
     for open_gap in (missing, [(43.0, 0.0)]):
         (found,) = read_inventory(Output(0, json.dumps([told | {"gaps": open_gap}])), {1: "b"})
-        assert found.newest == found.oldest == datetime.fromtimestamp(45, UTC)
+        assert found.restorable_until == found.restorable_from == datetime.fromtimestamp(45, UTC)
 
 
 def test_a_damaged_backup_is_named() -> None:

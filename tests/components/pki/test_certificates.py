@@ -10,7 +10,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
-from holdfast.components.pki.build import CERTIFICATES
+from holdfast.components.pki.build import CERTIFICATES_DIR
 from holdfast.components.pki.service import renew
 from holdfast.host import certificates as stored
 from holdfast.host.errors import HostError
@@ -20,7 +20,7 @@ from holdfast.runner import authority
 from holdfast.runner.authority import (
     CertifiedKey,
     constrain_authority,
-    issue,
+    issue_certificate,
     new_authority,
     new_issuer,
     now,
@@ -44,7 +44,7 @@ def loaded(pem: str) -> x509.Certificate:
 
 def test_a_certificate_is_for_server_and_client_and_names_its_host(tmp_path: Path) -> None:
     root = new_authority("toy", now())
-    pair = issue(root, WANTED, now())
+    pair = issue_certificate(root, WANTED, now())
     found = loaded(pair.certificate).extensions
     names = found.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["a", "localhost"]
@@ -69,14 +69,14 @@ def test_a_certificate_is_for_server_and_client_and_names_its_host(tmp_path: Pat
 def test_a_host_can_sign_for_itself_only(names: Certificate, good: bool, tmp_path: Path) -> None:
     root = new_authority("toy", now())
     issuer = new_issuer(root, WANTED, now())
-    assert accepts(tmp_path, root, issue(issuer, names, now()).certificate + issuer.certificate) is good
+    assert accepts(tmp_path, root, issue_certificate(issuer, names, now()).certificate + issuer.certificate) is good
 
 
 def test_a_host_cannot_make_another_authority(tmp_path: Path) -> None:
     root = new_authority("toy", now())
     issuer = new_issuer(root, WANTED, now())
     for second, names in ((new_issuer(issuer, OTHER, now()), WANTED), (new_issuer(issuer, WANTED, now()), OTHER)):
-        leaf = issue(second, names, now())
+        leaf = issue_certificate(second, names, now())
         assert not accepts(tmp_path, root, leaf.certificate + second.certificate + issuer.certificate)
 
 
@@ -85,8 +85,12 @@ def test_what_people_import_is_good_for_the_names_in_use_only(tmp_path: Path) ->
     shown = CertifiedKey(constrain_authority(root, (WANTED,), "", now()), root.key)
     strange = Certificate("x", "bank.example", ("bank.example",), ("10.0.0.9",))
     issuer = new_issuer(root, WANTED, now())
-    renewed = issue(issuer, WANTED, now()).certificate + issuer.certificate
-    chains = issue(root, WANTED, now()).certificate, renewed, issue(root, strange, now()).certificate
+    renewed = issue_certificate(issuer, WANTED, now()).certificate + issuer.certificate
+    chains = (
+        issue_certificate(root, WANTED, now()).certificate,
+        renewed,
+        issue_certificate(root, strange, now()).certificate,
+    )
     assert [accepts(tmp_path, shown, chain) for chain in chains] == [True, True, False]
     # It stays as it was imported, until a name comes or goes.
     assert constrain_authority(root, (WANTED,), shown.certificate, now()) == shown.certificate
@@ -128,7 +132,7 @@ class Host:
 
     def values(self, made: datetime) -> dict[str, str]:
         marks = {f"pki/host/a.{kind}": value_mark(f"pki/host/a.{kind}") for kind in ("crt", "key")}
-        fresh = issue(self.root, WANTED, made)
+        fresh = issue_certificate(self.root, WANTED, made)
         return marks | {"pki/host/a.pem": fresh.pem, f"{WANTED.issuer}.pem": self.issuer.pem}
 
     def apply(self, made: datetime | None = None) -> None:
@@ -178,7 +182,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
 
 
 def test_the_design_and_the_server_mean_the_same_folder() -> None:
-    assert str(stored.FOLDER) == CERTIFICATES
+    assert str(stored.FOLDER) == CERTIFICATES_DIR
 
 
 def test_an_apply_brings_a_certificate_and_then_leaves_it_alone(host: Host) -> None:
@@ -226,7 +230,7 @@ def test_an_apply_renews_what_the_host_could_not(host: Host) -> None:
 def test_each_certificate_is_judged_by_its_own_end(host: Host, tmp_path: Path, damaged: bool) -> None:
     parts = []
     for name, age_days in (("good", 1), ("due", 61), ("ended", 91)):
-        pem = issue(host.root, WANTED, now() - timedelta(days=age_days))
+        pem = issue_certificate(host.root, WANTED, now() - timedelta(days=age_days))
         own, issuer = stored.certificate_paths(name)
         own.parent.mkdir(parents=True, exist_ok=True)
         own.write_text("junk" if damaged and name == "ended" else pem.key + pem.certificate)

@@ -94,7 +94,7 @@ def test_what_can_be_restored_never_ends_before_it_begins() -> None:
     saved = {"id": "1", "application": "app", "host": "a", "data_bytes": 1, "stored_bytes": 1}
     place = {"place": "b", "error": "", "proven": 0, "backups": [saved | {"begun": 100.0, "ended": 101.0}]}
     (found,) = read_inventory(Output(0, json.dumps([place])))
-    assert found.oldest == found.newest
+    assert found.restorable_from == found.restorable_until
 
 
 def test_an_empty_repository_falls_short() -> None:

@@ -106,8 +106,8 @@ def test_backups_go_on_into_a_repository_that_went_back_in_time(uploads: Path, p
 def test_no_stream_expires_while_the_last_restore_test_has_failed(
     place: settings.Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    store = replace(place, is_store=True)
-    monkeypatch.setattr(repository, "STORE_KEY", repository.KEY)
+    store = replace(place, holds_databases=True)
+    monkeypatch.setattr(repository, "DATABASE_KEY", repository.KEY)
     records.write(settings.SETTINGS, replace(settings.read_settings(), database_repositories=(store,)))
     for _ in range(3):
         streams.upload("b", "galera", streams.FULL, "all", (), ("echo",))

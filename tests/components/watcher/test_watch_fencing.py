@@ -82,7 +82,7 @@ def voter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Voter:
 
 
 def saved() -> Fence | None:
-    found = fencing.load()
+    found = fencing.load_fence()
     return found[0] if found else None
 
 
@@ -141,13 +141,13 @@ def test_a_removal_that_timed_out_may_have_worked_so_the_fence_is_set_again(vote
 @pytest.mark.parametrize(("target", "fences"), [("a", True), ("removed", False)])
 def test_a_fence_outlives_a_reboot_unless_its_host_has_left(voter: Voter, target: str, fences: bool) -> None:
     fencing.FENCE_FILE.write_text(f'{{"target": "{target}", "under": 40, "asked": 7, "since": 1.5}}')
-    voter.watcher.restore()
+    voter.watcher.restore_fence()
     assert (voter.fences, fencing.FENCE_FILE.exists()) == (fences, fences)
 
 
 def test_a_promise_brings_back_a_fence_whose_file_is_damaged(voter: Voter) -> None:
     fencing.FENCE_FILE.write_text('{"target": "a"')
-    voter.watcher.restore()
+    voter.watcher.restore_fence()
     voter.snapshot = replace(DOUBTED, doubts={}, promises={"b": WatcherKey("a", 40, 61)})
     assert (voter.watcher._step(Observations()).action, voter.fences) == ("fence", True)
 

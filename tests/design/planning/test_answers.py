@@ -227,7 +227,7 @@ def test_a_file_in_another_encoding_is_refused(tmp_path: Path, content: bytes) -
 
 @pytest.mark.parametrize(("text", "words"), UNUSED.items())
 def test_words_that_are_not_used_are_kept(text: str, words: str) -> None:
-    assert [each for _, each in read_answers(text, "a.yaml").unused] == [words]
+    assert [each for _, each in read_answers(text, "a.yaml").unused_parts] == [words]
 
 
 @pytest.mark.parametrize("key", [key for key, each in QUESTIONS.items() if each.menu])
@@ -291,13 +291,13 @@ def test_a_price_table_of_version_0_2_gets_the_usual_prices_for_what_it_lacks() 
 
 def test_a_queue_or_a_cache_counts_wherever_it_is_named() -> None:
     answers = interpret_answers({"software": "Rails with Sidekiq", "database": "Postgres and Redis"})
-    assert (format_answer(answers, "extras"), answers.unused) == ("mail, queue, cache", ())
+    assert (format_answer(answers, "extras"), answers.unused_parts) == ("mail, queue, cache", ())
 
 
 @pytest.mark.parametrize("traffic", ["80 req/s at peak", "20 requests a second peak", "peak 80 req/s"])
 def test_traffic_at_the_peak_gets_no_assumed_peak_on_top(traffic: str) -> None:
     given = {"traffic": traffic}
-    assert (interpret_answers(given).peak, interpret_answers(given).unused) == (1, ())
+    assert (interpret_answers(given).peak, interpret_answers(given).unused_parts) == (1, ())
     assert [interpret_answers(given | each).peak for each in ({"peak": "2x"}, {"traffic": "80 req/s off peak"})] == [
         2,
         3,
@@ -313,7 +313,7 @@ def test_a_database_goes_to_the_application_that_it_names() -> None:
 
 def test_no_room_is_planned_for_staging_that_cannot_work() -> None:
     answers = interpret_answers({"extras": "staging, mail", "second_place": "standby"})
-    assert (format_answer(answers, "extras"), answers.unused[0][0]) == ("mail", "extras")
+    assert (format_answer(answers, "extras"), answers.unused_parts[0][0]) == ("mail", "extras")
 
 
 def test_growth_may_be_called_more() -> None:

@@ -27,8 +27,8 @@ def test_drills_strike_faults_that_are_there(layout: str) -> None:
     made, names = scenarios(design(layout)), faults(layout)
     assert len({scenario.name for scenario in made}) == len(made)
     for scenario in made:
-        assert scenario.faults or scenario.during
-        assert scenario.during in ("", SWITCHOVER, RELEASE, BAD_RELEASE, APPLY)
+        assert scenario.faults or scenario.maintenance
+        assert scenario.maintenance in ("", SWITCHOVER, RELEASE, BAD_RELEASE, APPLY)
         assert scenario.title
         assert "{" not in scenario.title
         for planned in scenario.faults:
@@ -37,7 +37,7 @@ def test_drills_strike_faults_that_are_there(layout: str) -> None:
 
 
 def test_the_fast_suite_is_what_fits_ten_minutes() -> None:
-    fast = {scenario.name for scenario in scenarios(design("three")) if scenario.fast}
+    fast = {scenario.name for scenario in scenarios(design("three")) if scenario.is_in_fast_suite}
     assert 12 <= len(fast) <= 16
     assert {"leader-crash", "leader-power-off", "leader-isolated-with-clients", "dcs-quorum-lost"} <= fast
 

@@ -20,7 +20,7 @@ from holdfast.components.base.service.reserve import (
     reserve_paths,
     reserve_size_mib,
 )
-from holdfast.host.mounts import mount_points
+from holdfast.host.mounts import parse_mount_points
 from holdfast.model.probes import Answer, State
 from holdfast.runner.onhost import act
 from holdfast.runner.onhost.entry import main
@@ -40,9 +40,9 @@ def test_each_disk_with_data_has_a_reserve() -> None:
 
 
 def test_a_folder_that_is_only_mounted_against_links_is_no_disk_for_a_preflight() -> None:
-    assert "/var/lib/mysql" not in mount_points(MOUNTS)
-    assert "/var/lib/mysql" in mount_points(MOUNTS + "/dev/sde1 /var/lib/mysql xfs rw,nosymfollow 0 0")
-    assert "/etc/hosts" in mount_points(MOUNTS + "overlay /etc/hosts overlay ro 0 0")
+    assert "/var/lib/mysql" not in parse_mount_points(MOUNTS)
+    assert "/var/lib/mysql" in parse_mount_points(MOUNTS + "/dev/sde1 /var/lib/mysql xfs rw,nosymfollow 0 0")
+    assert "/etc/hosts" in parse_mount_points(MOUNTS + "overlay /etc/hosts overlay ro 0 0")
 
 
 @pytest.mark.parametrize(

@@ -28,7 +28,7 @@ def let_time_pass(cluster: LabCluster, left: timedelta) -> None:
             if isinstance(part, Certificate):
                 signer = authority.CertifiedKey(values[f"{part.authority}.crt"], values[f"{part.authority}.key"])
                 path = f"/var/lib/holdfast/certificates/{part.name}.pem"
-                cluster.inside(member.host, "tee", path, stdin=authority.issue(signer, part, issued).pem)
+                cluster.inside(member.host, "tee", path, stdin=authority.issue_certificate(signer, part, issued).pem)
     on_all(cluster, "python3", "-B", "-W", "ignore", "-c", USE)
 
 

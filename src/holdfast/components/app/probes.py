@@ -9,8 +9,8 @@ from holdfast.components.app.workers import (
     guard_program,
     guard_settings_path,
     guard_unit_name,
+    list_single_workers_and_jobs,
     per_host_workers,
-    single_programs,
 )
 from holdfast.model.component import Context
 from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, command, http_request
@@ -47,6 +47,6 @@ def _worker_probes(layer: Layer) -> Iterator[Probe]:
     if units := tuple(per_host_workers(layer)):
         argv = ("systemctl", "show", "--property=Id,ActiveState,SubState,NRestarts,ExecMainStatus", *units)
         yield Probe("workers", command(*argv), read_worker_states, units=units)
-    if any(single_programs(layer)):
+    if any(list_single_workers_and_jobs(layer)):
         argv = (guard_program(layer), guard_settings_path(layer), "status")
         yield Probe("single", command(*argv), read_single_workers, units=(guard_unit_name(layer),))

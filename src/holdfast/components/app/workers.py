@@ -27,7 +27,7 @@ RESTART_S = 120
 RESTART_DELAY_MAX = "1min"
 
 
-def single_programs(layer: Layer) -> tuple[dict[str, Worker], dict[str, Job]]:
+def list_single_workers_and_jobs(layer: Layer) -> tuple[dict[str, Worker], dict[str, Job]]:
     """Return the workers and the jobs that run on one host at a time."""
     options = AppOptions.of(layer)
     return {name: worker for name, worker in options.workers.items() if worker.single}, options.schedule
@@ -56,7 +56,7 @@ def guard_unit_name(layer: Layer) -> str:
     return f"{app_name(layer)}-single.service"
 
 
-def target_name(layer: Layer) -> str:
+def single_target_name(layer: Layer) -> str:
     """Return the name of the target that groups the single workers and jobs."""
     return guard_unit_name(layer).replace(".service", ".target")
 
@@ -80,7 +80,7 @@ def restart_timeout_s(layer: Layer) -> float:
 
 def worker_parts(context: Context) -> Iterator[Part]:
     """Yield the units of workers and jobs. Single workers and jobs are started by the guard."""
-    layer, (single_workers, jobs) = context.layer, single_programs(context.layer)
+    layer, (single_workers, jobs) = context.layer, list_single_workers_and_jobs(context.layer)
     for name, worker in per_host_workers(layer).items():
         title = f"A worker of {app_name(layer)} (by Holdfast)"
         overrides: dict[str, object] = {"title": title, "owner": app_unit(layer), "pause_max": RESTART_DELAY_MAX}
@@ -89,7 +89,7 @@ def worker_parts(context: Context) -> Iterator[Part]:
         yield systemd_unit(name, text)
         yield ports_drop_in(context, name)
         yield Unit(name, timeout_s=restart_timeout_s(layer))
-    owner = target_name(layer)
+    owner = single_target_name(layer)
     for kind, programs in (("worker", single_workers), ("job", jobs)):
         for short_name, definition in programs.items():
             name = service_name(layer, kind, short_name)
@@ -114,7 +114,7 @@ def worker_parts(context: Context) -> Iterator[Part]:
 
 def guard_parts(context: Context) -> Iterator[Part]:
     """Yield the guard, its target, and the timers of the jobs."""
-    layer, (workers, jobs) = context.layer, single_programs(context.layer)
+    layer, (workers, jobs) = context.layer, list_single_workers_and_jobs(context.layer)
     if not workers and not jobs:
         return
     guard_unit, folder = guard_unit_name(layer), guard_settings_path(layer).rpartition("/")[0]
@@ -131,7 +131,7 @@ def guard_parts(context: Context) -> Iterator[Part]:
         "host": context.host.name,
         "tls": tls_dir,
         "endpoints": [f"{broker.host.address}:{broker.offer.port}" for broker in _brokers_local_first(context)],
-        "target": target_name(layer),
+        "target": single_target_name(layer),
         "units": [*units, *(service_name(layer, "job", name) for name in jobs)],
         "jobs": {name: _job_settings(layer, name, job) for name, job in jobs.items()},
     }
@@ -140,12 +140,12 @@ def guard_parts(context: Context) -> Iterator[Part]:
     )
     target_units = [*units, *timers.values()]
     texts = {
-        target_name(layer): render(
+        single_target_name(layer): render(
             __package__, "single.target.j2", name=app_name(layer), guard=guard_unit, units=target_units
         )
     }
     texts |= {
-        timers[name]: render(__package__, "job.timer.j2", name=name, at=job.at, target=target_name(layer))
+        timers[name]: render(__package__, "job.timer.j2", name=name, at=job.at, target=single_target_name(layer))
         for name, job in jobs.items()
     }
     command = f"{guard_program(layer)} {guard_settings_path(layer)}"

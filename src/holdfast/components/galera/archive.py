@@ -98,7 +98,7 @@ def _parse_backups(database: str, listing: dict[str, Any]) -> BackupListing:
         database,
         listing["place"],
         full_backups,
-        newest=from_unix_time(listing["newest"]) if full_backups else None,
+        restorable_until=from_unix_time(listing["newest"]) if full_backups else None,
         gaps=tuple((from_unix_time(begin), from_unix_time(end)) for begin, end in listing["gaps"]),
         tested_at=from_unix_time(listing["proven"]) if listing["proven"] else None,
         problem=listing["problem"],

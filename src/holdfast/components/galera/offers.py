@@ -12,7 +12,7 @@ from holdfast.model.sql import HttpCheck, SqlLogin, SqlTerms
 from holdfast.model.templates import render
 
 
-def environment(login: SqlLogin) -> Mapping[str, str]:
+def database_variables(login: SqlLogin) -> Mapping[str, str]:
     """Return an application's environment variables for its database: as URLs, and as separate values for PHP."""
     return {
         "DATABASE_URL": _format_url(login, login.leader_port),
@@ -30,7 +30,7 @@ def build_sql_terms(options: GaleraOptions) -> SqlTerms:
     """Return the terms for clients and their routers."""
     all_write = options.writers == "all"
     return SqlTerms(
-        environment=environment,
+        environment=database_variables,
         leader=HttpCheck(STATUS_PORT, "/serves" if all_write else "/writer"),
         replica=HttpCheck(STATUS_PORT, "/replica"),
         account=ACCOUNT,

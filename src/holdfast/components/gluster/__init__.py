@@ -2,7 +2,7 @@
 
 from holdfast.components.gluster.build import VOLUMES, build, data_folders, declare, expel, place, rebuild, survive
 from holdfast.components.gluster.faults import faults
-from holdfast.components.gluster.probes import irreplaceable, probes
+from holdfast.components.gluster.probes import explain_irreplaceable, probes
 from holdfast.components.gluster.spec import FolderOptions, check, outage, weaknesses
 from holdfast.model.contract import Component, Drills, Leading, Membership, Rules
 
@@ -27,6 +27,6 @@ component = Component(
         expel=expel,
         rebuild=rebuild,
     ),
-    leading=Leading(irreplaceable_reason=irreplaceable),
+    leading=Leading(irreplaceable_reason=explain_irreplaceable),
     drills=Drills(faults=faults),
 )

@@ -19,7 +19,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     return (Probe("folder", command(PROGRAM, "status"), reader, units, timeout_s=6.0),)
 
 
-def irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
+def explain_irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
     """Return the reason why a member cannot be replaced, or "" if it can.
 
     While another member is unhealthy, this member's brick may be the only one that has all files. A member that is

@@ -298,7 +298,7 @@ def history(context: Context) -> History | None:
             "state/*",
             "restore-tests/*/*",
         ),
-        immutable=wal_patterns,
+        immutable_files=wal_patterns,
         keys=("archive/*/archive.info",),
         lock=f"{SPOOL}/upkeep.lock",
     )

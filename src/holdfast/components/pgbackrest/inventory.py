@@ -33,7 +33,7 @@ def read_inventory(output: Output, locations: Mapping[int, str]) -> tuple[Backup
     # Until an edit of the cluster file is applied, servers may report repositories that it no longer has.
     entries = ((entry["repository"], entry) for entry in json.loads(output.stdout))
     return tuple(
-        replace(_parse_backups(entry, locations.get(number, f"repo{number}")), number=number)
+        replace(_parse_backups(entry, locations.get(number, f"repo{number}")), repository_number=number)
         for number, entry in entries
     )
 
@@ -52,7 +52,7 @@ def _parse_backups(entry: dict[str, Any], location: str) -> BackupListing:
         database=entry["stanza"],
         location=location,
         backups=backups,
-        newest=restorable_until,
+        restorable_until=restorable_until,
         gaps=gaps,
         tested_at=tested_at,
         problem=entry["error"],

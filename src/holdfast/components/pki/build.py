@@ -6,11 +6,11 @@ from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.spec import Host
 from holdfast.model.templates import render
 
-AUTHORITY = "/etc/holdfast/ca.crt"
+CA_FILE = "/etc/holdfast/ca.crt"
 # The file with the CAs of all certificates that the host renews.
-AUTHORITIES = "/etc/holdfast/authorities.crt"
-CERTIFICATES = "/var/lib/holdfast/certificates"
-RENEW = f"{LIBRARY}/pki-renew"
+ALL_CAS_FILE = "/etc/holdfast/authorities.crt"
+CERTIFICATES_DIR = "/var/lib/holdfast/certificates"
+RENEW_PROGRAM = f"{LIBRARY}/pki-renew"
 SERVICE, TIMER = "holdfast-certificates.service", "holdfast-certificates.timer"
 
 
@@ -24,10 +24,10 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("openssl"),
         Package("python3"),
         *host_certificates,
-        File(AUTHORITY, value_mark("pki/ca.crt")),
-        File(AUTHORITIES, "".join(value_mark(f"{entry.authority}.crt") for entry in host_certificates)),
-        launcher_file(RENEW, "pki renew"),
-        File(f"/etc/systemd/system/{SERVICE}", render(__package__, "renew.service.j2", program=RENEW)),
+        File(CA_FILE, value_mark("pki/ca.crt")),
+        File(ALL_CAS_FILE, "".join(value_mark(f"{entry.authority}.crt") for entry in host_certificates)),
+        launcher_file(RENEW_PROGRAM, "pki renew"),
+        File(f"/etc/systemd/system/{SERVICE}", render(__package__, "renew.service.j2", program=RENEW_PROGRAM)),
         *running_unit(TIMER, render(__package__, "renew.timer.j2", service=SERVICE)),
     )
 

@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from holdfast.components.pki.build import AUTHORITY, CERTIFICATES, SERVICE, host_certificate
+from holdfast.components.pki.build import CA_FILE, CERTIFICATES_DIR, SERVICE, host_certificate
 from holdfast.components.pki.readings import read_certificates
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe, own_collector
@@ -13,10 +13,11 @@ def probes(context: Context) -> tuple[Probe, ...]:
     # The probe does not check the copies that other components hold. An apply renews those later, after a health gate
     # that waits for this probe, so an expired copy would block its own renewal.
     own_file, *purpose_files = (
-        f"{CERTIFICATES}/{host_certificate(context.host, purpose).name}.pem" for purpose in ("", *context.identities)
+        f"{CERTIFICATES_DIR}/{host_certificate(context.host, purpose).name}.pem"
+        for purpose in ("", *context.identities)
     )
     collector = own_collector(
-        __package__, required=(own_file, AUTHORITY), optional=purpose_files, failure_file=f"{CERTIFICATES}/failure"
+        __package__, required=(own_file, CA_FILE), optional=purpose_files, failure_file=f"{CERTIFICATES_DIR}/failure"
     )
-    reader = partial(read_certificates, authority=AUTHORITY, folder=CERTIFICATES, unit=SERVICE)
+    reader = partial(read_certificates, authority=CA_FILE, folder=CERTIFICATES_DIR, unit=SERVICE)
     return (Probe("certificates", collector, reader, units=(SERVICE,)),)

@@ -16,7 +16,7 @@ DATA_ROOT = "/var/lib/postgresql"
 # The launchers of the programs that all databases of a host share, and of the program that runs restored copies.
 TOOL_LAUNCHER, COPY_LAUNCHER = f"{LIBRARY}/postgres-tool", f"{LIBRARY}/postgres-copy"
 # Where Python finds ``sitecustomize``, which it loads before Patroni.
-PATCHES = f"{LIBRARY}/patroni"
+PATCHES_DIR = f"{LIBRARY}/patroni"
 # A cluster with a custom name listens on one of these pairs of ports, derived from its name.
 FIRST_PORT, PORT_PAIRS = 5500, 200
 # A command prefix that runs the command as the server's user.

@@ -1,16 +1,16 @@
 """Prometheus: metrics of every host and engine, and alerting."""
 
 from holdfast.components.prometheus.alert_commands import alert_commands
-from holdfast.components.prometheus.build import build, data, declare, history
+from holdfast.components.prometheus.build import build, data_folders, declare, history
 from holdfast.components.prometheus.members import build_probing_parts, drain_host
 from holdfast.components.prometheus.probes import probes
 from holdfast.components.prometheus.spec import (
     MetricsOptions,
     check,
     check_file_contents,
-    files,
     place,
     server_hosts,
+    user_files,
     weaknesses,
 )
 from holdfast.components.prometheus.symptoms import SYMPTOMS
@@ -32,11 +32,11 @@ component = Component(
     rules=Rules(
         check=check,
         weaknesses=weaknesses,
-        files=files,
+        files=user_files,
         check_files=check_file_contents,
         dropped_in_lab=("alerts", "heartbeat"),
     ),
-    membership=Membership(data_folders=data, archives=server_hosts, history=history),
+    membership=Membership(data_folders=data_folders, archives=server_hosts, history=history),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),
     monitoring=Monitoring(monitor_neighbours=build_probing_parts, alert_commands=alert_commands),
 )

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from holdfast.components.prometheus import routes, rules
 from holdfast.components.prometheus.alerts import CHARTS, HOST_ALERTS, LIMITS, MONITORING_ALERTS
-from holdfast.components.prometheus.spec import MetricsOptions, files, server_hosts, service_files
+from holdfast.components.prometheus.spec import MetricsOptions, mail_service_secrets, server_hosts, user_files
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.damaged_data import quarantine_setting
 from holdfast.model.history import History
@@ -128,11 +128,11 @@ def _server(context: Context) -> Iterable[Part]:
 def _alertmanager(context: Context) -> Iterable[Part]:
     config, template_path, layer = f"{FOLDER}/alertmanager.yml", f"{FOLDER}/words.tmpl", context.layer
     yield Package("prometheus-alertmanager")
-    for option, path in files(layer).items():
+    for option, path in user_files(layer).items():
         name = f"{layer.name}/{option.replace('.', '-')}"
         yield Secret(name, file=path)
         yield _secret_file(f"{FOLDER}/{option}", name)
-    for option, secret in service_files(context.spec, layer).items():
+    for option, secret in mail_service_secrets(context.spec, layer).items():
         yield secret
         yield _secret_file(f"{FOLDER}/service.{option}", secret.name)
     console_url = page_url(context.spec, MetricsOptions.of(layer))
@@ -167,7 +167,7 @@ def _alertmanager(context: Context) -> Iterable[Part]:
     yield Unit(ALERTMANAGER_UNIT, verify=("amtool", "check-config", config))
 
 
-def data(context: Context) -> tuple[str, ...]:
+def data_folders(context: Context) -> tuple[str, ...]:
     """Return the data folder of the metrics, if this host stores them."""
     return (TSDB,) if context.host.name in server_hosts(context.spec, context.layer) else ()
 

@@ -64,7 +64,7 @@ class MetricsOptions(MonitoringOptions):
         return bool(self.heartbeat)
 
 
-def files(layer: Layer) -> Mapping[str, str]:
+def user_files(layer: Layer) -> Mapping[str, str]:
     """Return the user's files with URLs and passwords, keyed by their option, such as ``alerts.0.slack``."""
     options = MetricsOptions.of(layer)
     paths = {"heartbeat": options.heartbeat}
@@ -74,7 +74,7 @@ def files(layer: Layer) -> Mapping[str, str]:
     return {option: path for option, path in paths.items() if path}
 
 
-def service_files(spec: Spec, layer: Layer) -> Mapping[str, Secret]:
+def mail_service_secrets(spec: Spec, layer: Layer) -> Mapping[str, Secret]:
     """Return the secret files of the cluster's mail service, keyed by the name of their option.
 
     The result is empty unless a receiver sends mail through that service.

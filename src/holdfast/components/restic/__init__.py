@@ -1,6 +1,6 @@
 """restic: backups of applications' files, stored on the same hosts and storages as the backups of databases."""
 
-from holdfast.components.restic.build import FOLDER, build, data, declare, history
+from holdfast.components.restic.build import FOLDER, build, data_folders, declare, history
 from holdfast.components.restic.faults import faults
 from holdfast.components.restic.inventory import inventory
 from holdfast.components.restic.probes import probes
@@ -18,7 +18,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(data_folders=data, history=history),
+    membership=Membership(data_folders=data_folders, history=history),
     backups=BackupTasks(
         inventory=inventory,
         back_up=back_up,

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from holdfast.components.restic.spec import (
     has_database,
-    has_store_access,
+    has_database_backup_access,
     has_untrusted_writers,
     layers_with_files,
     maintained_repositories,
@@ -29,7 +29,7 @@ from holdfast.model.terms import KeptFilesTerms, SavedFilesTerms, SharedFolderTe
 
 FOLDER = "/etc/restic"
 PROGRAM = f"{LIBRARY}/restic-files"
-KEY, STORE_KEY = "backup/files", "backup/databases"
+KEY, DATABASE_KEY = "backup/files", "backup/databases"
 RESTORE_STATUS_FOLDER = "/var/lib/restic/known"
 UNITS = "/etc/systemd/system"
 SOCKET, SERVER, TLS_PROXY, REPOSITORY = "door.socket", "server.service", "door.service", "repository.service"
@@ -67,7 +67,7 @@ DATABASES = Endpoint("databases", "/var/lib/restic/databases", 8435, "saved-data
 
 def endpoints(spec: Spec, layer: Layer, host: str) -> tuple[Endpoint, ...]:
     """Return the endpoints for the kinds of backup that a host makes or stores."""
-    return (FILES, DATABASES) if has_store_access(spec, layer, host) else (FILES,)
+    return (FILES, DATABASES) if has_database_backup_access(spec, layer, host) else (FILES,)
 
 
 def _has_repository(spec: Spec, layer: Layer, host: str) -> bool:
@@ -135,8 +135,8 @@ def _repository_parts(context: Context, host_endpoints: tuple[Endpoint, ...]) ->
 
 
 def _store_key_parts() -> Iterable[Part]:
-    yield Secret(STORE_KEY, length=48, no_rotation_reason=KEY_NOT_ROTATED_REASON)
-    yield File(f"{FOLDER}/{DATABASES.name}.key", value_mark(STORE_KEY), mode=0o600, sensitive=True)
+    yield Secret(DATABASE_KEY, length=48, no_rotation_reason=KEY_NOT_ROTATED_REASON)
+    yield File(f"{FOLDER}/{DATABASES.name}.key", value_mark(DATABASE_KEY), mode=0o600, sensitive=True)
 
 
 def _signing_key_parts(context: Context) -> Iterable[Part]:
@@ -275,7 +275,7 @@ def _timer_parts(timer: str, *services: str) -> Iterable[Part]:
     yield from running_unit(timer, render(__package__, f"{timer}.j2"))
 
 
-def data(context: Context) -> tuple[str, ...]:
+def data_folders(context: Context) -> tuple[str, ...]:
     """Return the folders of this host's repositories, if any."""
     spec, layer, host = context.spec, context.layer, context.host.name
     return tuple(endpoint.folder for endpoint in endpoints(spec, layer, host) if _has_repository(spec, layer, host))
@@ -284,7 +284,7 @@ def data(context: Context) -> tuple[str, ...]:
 def history(context: Context) -> History:
     """Return the files to copy from old repositories to new ones, including the spare copies of their keys."""
     root, hash_pattern = "/var/lib/restic", "?" * 64
-    folder_names = [folder.removeprefix(f"{root}/") for folder in data(context)]
+    folder_names = [folder.removeprefix(f"{root}/") for folder in data_folders(context)]
     structure_patterns = (f"{name}/{part}" for name in folder_names for part in ("*", "keys/*"))
     content_patterns = tuple(
         f"{name}/{part}/{hash_pattern}" for name in folder_names for part in ("data/*", "index", "snapshots")

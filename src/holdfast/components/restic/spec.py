@@ -39,7 +39,7 @@ def storage_maintainers(spec: Spec) -> tuple[str, ...]:
     return tuple(host for host in source_hosts_of(spec) if has_database(spec, host)) or source_hosts_of(spec)
 
 
-def has_store_access(spec: Spec, layer: Layer, host: str) -> bool:
+def has_database_backup_access(spec: Spec, layer: Layer, host: str) -> bool:
     """Return whether a host makes or maintains database backups. A host with only files gets no key to them."""
     any_database = any(has_database(spec, candidate.name) for candidate in spec.hosts)
     return has_database(spec, host) or (

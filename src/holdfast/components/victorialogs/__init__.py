@@ -3,7 +3,7 @@
 from holdfast.components.victorialogs.build import ARCHIVE, PARTITIONS, build, declare, history
 from holdfast.components.victorialogs.probes import probes
 from holdfast.components.victorialogs.search import log_search
-from holdfast.components.victorialogs.spec import LogsOptions, servers, weaknesses
+from holdfast.components.victorialogs.spec import LogsOptions, server_hosts, weaknesses
 from holdfast.model.contract import Component, Membership, Monitoring, Rules
 
 component = Component(
@@ -13,12 +13,14 @@ component = Component(
     default=True,
     vital=False,
     options=LogsOptions,
-    place=servers,
+    place=server_hosts,
     two_sites=True,
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(data_folders=lambda _context: (PARTITIONS, ARCHIVE), archives=servers, history=history),
+    membership=Membership(
+        data_folders=lambda _context: (PARTITIONS, ARCHIVE), archives=server_hosts, history=history
+    ),
     rules=Rules(weaknesses=weaknesses),
     monitoring=Monitoring(log_search=log_search),
 )

@@ -120,4 +120,4 @@ def history(context: Context) -> History:
     environment = ("env", f"--chdir={LIBRARY}", f"PYTHONPATH={CURRENT_VERSION}")
     python = (*environment, "python3", "-Bs", "-c", program_source(__package__, "upkeep"))
     backfill = ("runuser", "-u", NAME, "--", "flock", ARCHIVE, *python, FOLDER, f"{context.host.name}:{PORT}")
-    return History(ARCHIVE, NAME, ("[0-9]*", "[0-9]*/*.gz"), lock=ARCHIVE, backfill=backfill)
+    return History(ARCHIVE, NAME, ("[0-9]*", "[0-9]*/*.gz"), lock=ARCHIVE, backfill_argv=backfill)

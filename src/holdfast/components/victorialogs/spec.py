@@ -46,14 +46,14 @@ class LogsOptions(Options):
         return spec.choose_pair(hosts) if hosts else ()
 
 
-def servers(spec: Spec, layer: Layer) -> tuple[str, ...]:
+def server_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the two hosts that each store all log lines."""
     return spec.choose_pair(layer.hosts) if layer.hosts else ()
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Yield findings about log lines that may be lost early: a single server, or too small a quota."""
-    if len(servers(spec, layer)) == 1 and len(spec.hosts) > 1:
+    if len(server_hosts(spec, layer)) == 1 and len(spec.hosts) > 1:
         description = f"all log lines are lost with host {layer.hosts[0]}"
         yield Finding(description, f"layers.{layer.name}.hosts", "name two hosts", severity=Severity.LOW)
     options = LogsOptions.of(layer)

@@ -171,7 +171,7 @@ class Answers:
     name: str
     notes: str
     texts: Mapping[str, str]
-    unused: tuple[tuple[str, str], ...] = ()
+    unused_parts: tuple[tuple[str, str], ...] = ()
 
     def __str__(self) -> str:
         names = ((str(app).replace("other", "unnamed software"), app.database) for app in self.apps)

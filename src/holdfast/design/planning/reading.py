@@ -143,12 +143,12 @@ def interpret_answers(texts: Mapping[str, str]) -> Answers:
         extra for key in ("software", "database") for extra in _implied_extras(normalize_answer(texts.get(key, "")))
     ]
     values["extras"] = tuple(dict.fromkeys([selection.choice for selection in values["extras"]] + implied_extras))
-    return _reconcile(Answers(**values, apps=apps, texts=texts, unused=tuple(unused)))
+    return _reconcile(Answers(**values, apps=apps, texts=texts, unused_parts=tuple(unused)))
 
 
 def _reconcile(answers: Answers) -> Answers:
     """Mark as unused the answers that other answers make pointless or impossible."""
-    apps, texts, unused = answers.apps, answers.texts, list(answers.unused)
+    apps, texts, unused = answers.apps, answers.texts, list(answers.unused_parts)
     if answers.peak_traffic and answers.peak == 1:
         unused.append(("peak", f"{answers.peak_traffic}, which is no more than the usual traffic"))
         answers = replace(answers, peak_traffic=None)
@@ -163,7 +163,7 @@ def _reconcile(answers: Answers) -> Answers:
     if not answers.databases:
         unused += [(key, texts[key]) for key in ("data", "data_growth") if key in texts]
         answers = replace(answers, data_gb=0.0, data_growth_gb=0.0)
-    return replace(answers, unused=tuple(unused))
+    return replace(answers, unused_parts=tuple(unused))
 
 
 def _build_apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> Iterator[App]:

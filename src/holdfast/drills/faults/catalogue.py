@@ -66,7 +66,7 @@ def scenarios(design: Design) -> tuple[Scenario, ...]:
 
 def _bind_scenario(template: Scenario, design: Design, faults: Mapping[str, Fault]) -> Scenario | None:
     """Resolve a scenario's faults and targets for a design; return None if the design lacks something it needs."""
-    if template.both_sites and not design.spec.sites:
+    if template.uses_both_sites and not design.spec.sites:
         return None
     bound_faults = []
     for planned_fault in template.faults:
@@ -76,7 +76,7 @@ def _bind_scenario(template: Scenario, design: Design, faults: Mapping[str, Faul
         ):
             return None
         bound_faults.append(PlannedFault(name, target, planned_fault.at_s, planned_fault.hold_s))
-    is_applicable = template.faults or template.both_sites or design.spec.hosts_of("database")
+    is_applicable = template.faults or template.uses_both_sites or design.spec.hosts_of("database")
     return replace(template, faults=tuple(bound_faults)) if is_applicable else None
 
 
@@ -107,7 +107,7 @@ def _find_vip_component(design: Design) -> str:
 def _single_fault_scenario(fault: Fault) -> Scenario:
     planned_fault = PlannedFault(fault.name, fault.target)
     title = fault.title.format(hosts=describe_target(fault.target))
-    return Scenario(fault.name, title, (planned_fault,), fault.codes, fault.promise, fast=fault.fast)
+    return Scenario(fault.name, title, (planned_fault,), fault.codes, fault.promise, is_in_fast_suite=fault.fast)
 
 
 def describe_target(target: str) -> str:

@@ -19,7 +19,11 @@ _UNDER_WAY_S = 2.0
 # code of a known disaster (``#A1``).
 SCENARIOS = (
     Scenario(
-        "leader-crash", "kill the leader's database", (PlannedFault("#A1", "leader"),), codes=("A1",), fast=True
+        "leader-crash",
+        "kill the leader's database",
+        (PlannedFault("#A1", "leader"),),
+        codes=("A1",),
+        is_in_fast_suite=True,
     ),
     Scenario(
         "router-dead",
@@ -41,7 +45,7 @@ SCENARIOS = (
         (PlannedFault("cache:kill", "cache_primary"),),
         codes=("A9",),
         promise="the cache takes writes again; shoppers notice nothing",
-        fast=True,
+        is_in_fast_suite=True,
     ),
     Scenario(
         "cache-primary-down",
@@ -68,7 +72,7 @@ SCENARIOS = (
         "cut the leader's power",
         (PlannedFault("machine-power-off", "leader"),),
         codes=("B1",),
-        fast=True,
+        is_in_fast_suite=True,
     ),
     Scenario(
         "leader-freeze",
@@ -76,7 +80,7 @@ SCENARIOS = (
         (PlannedFault("machine-freeze", "leader", hold_s=35.0),),
         codes=("B2",),
         promise="the old leader accepts nothing after it wakes; nothing acknowledged is lost",
-        fast=True,
+        is_in_fast_suite=True,
     ),
     Scenario(
         "snapshot-revert",
@@ -84,7 +88,7 @@ SCENARIOS = (
         (PlannedFault("machine-snapshot", "leader"), PlannedFault("machine-revert", "leader", 80.0)),
         promise="the host serves nothing stale, and is healed from the others; nothing acknowledged is lost",
         settle_s=180.0,
-        same_hosts=True,
+        keeps_targets=True,
         changes_files=True,
     ),
     Scenario(
@@ -107,14 +111,14 @@ SCENARIOS = (
         (PlannedFault("group-cut", "leader_side"),),
         codes=("C2",),
         promise="no write acknowledged on either side is lost",
-        fast=True,
+        is_in_fast_suite=True,
     ),
     Scenario(
         "leader-deaf",
         "let the leader send and not receive",
         (PlannedFault("machine-cut-in", "leader"),),
         codes=("C3",),
-        fast=True,
+        is_in_fast_suite=True,
     ),
     Scenario(
         "leader-mute",
@@ -127,7 +131,7 @@ SCENARIOS = (
         "cut the link between the leader and one synchronous standby",
         (PlannedFault("pair-cut", "leader+sync_standby"),),
         codes=("C4",),
-        fast=True,
+        is_in_fast_suite=True,
     ),
     Scenario(
         "leader-without-dcs",
@@ -151,7 +155,7 @@ SCENARIOS = (
         "starve the leader's host of processor time, then delay its frames by 200 ms",
         (PlannedFault("machine-cpu", "leader", hold_s=15.0), PlannedFault("machine-delay-200", "leader", 20.0, 15.0)),
         promise="a slow leader causes no failover",
-        stays=True,
+        must_keep_leader=True,
     ),
     Scenario(
         "both-leaders-power-off",
@@ -171,7 +175,7 @@ SCENARIOS = (
         (PlannedFault("machine-disk-full", "leader"),),
         codes=("D1",),
         promise="another member takes the writes; this one rejoins when it has free space",
-        fast=True,
+        is_in_fast_suite=True,
     ),
     Scenario(
         "replica-disk-full",
@@ -179,8 +183,8 @@ SCENARIOS = (
         (PlannedFault("machine-disk-full", "sync_standby"),),
         codes=("D1",),
         promise="the others continue without it; it rejoins when it has free space",
-        fast=True,
-        stays=True,
+        is_in_fast_suite=True,
+        must_keep_leader=True,
     ),
     Scenario(
         "leader-disk-hang",
@@ -192,14 +196,14 @@ SCENARIOS = (
         "let every write to the disk of a replica hang",
         (PlannedFault("machine-disk-hang", "sync_standby"),),
         promise="the others continue without it; it rejoins when its disk recovers",
-        stays=True,
+        must_keep_leader=True,
     ),
     Scenario(
         "replica-lags",
         "slow the disk of a replica down until it cannot keep up",
         (PlannedFault("machine-failing-disk", "sync_standby"),),
         promise="the others continue without it; it catches up when its disk is fast again",
-        stays=True,
+        must_keep_leader=True,
     ),
     Scenario(
         "leader-no-memory",
@@ -211,7 +215,7 @@ SCENARIOS = (
         "let the host of a replica run out of memory",
         (PlannedFault("machine-no-memory", "sync_standby"),),
         promise="the others continue without it; it rejoins when it has free memory",
-        stays=True,
+        must_keep_leader=True,
     ),
     Scenario(
         "dcs-pair-cut",
@@ -243,7 +247,7 @@ SCENARIOS = (
         (PlannedFault("#C11", "vip_holder", hold_s=20.0),),
         codes=("C11",),
         promise="the address stays where it is, and clients notice nothing",
-        fast=True,
+        is_in_fast_suite=True,
     ),
     Scenario(
         "vip-stale-neighbours",
@@ -257,21 +261,21 @@ SCENARIOS = (
         "cut the power of the host that holds the floating address",
         (PlannedFault("machine-power-off", "vip_holder"),),
         promise=_SERVICE_PROMISE,
-        fast=True,
+        is_in_fast_suite=True,
     ),
     Scenario(
         "app-kill",
         "kill the application on one host",
         (PlannedFault("http:kill", "app"),),
         promise="the other hosts serve",
-        fast=True,
+        is_in_fast_suite=True,
     ),
     Scenario(
         "app-hang",
         "hang the application on one host",
         (PlannedFault("http:hang", "app", hold_s=20.0),),
         promise="the other hosts serve; the hung one is taken out of service",
-        fast=True,
+        is_in_fast_suite=True,
     ),
     Scenario(
         "site-loss",
@@ -293,7 +297,7 @@ SCENARIOS = (
         (PlannedFault("dcs:down", "majority", hold_s=40.0),),
         codes=("E1",),
         promise="the leader continues, confirmed by all other members; nothing acknowledged is lost",
-        fast=True,
+        is_in_fast_suite=True,
     ),
     Scenario(
         "dcs-quorum-lost-and-replica",
@@ -301,7 +305,7 @@ SCENARIOS = (
         (PlannedFault("dcs:down", "majority", hold_s=40.0), PlannedFault("sql:down", "replica", 10.0, 25.0)),
         codes=("E2",),
         promise="the leader stops writing rather than risk a second leader; service resumes with the quorum",
-        gives_up=True,
+        must_refuse_writes=True,
     ),
     Scenario(
         "bad-release",
@@ -309,59 +313,59 @@ SCENARIOS = (
         codes=("F2",),
         promise="the version is refused on the first host and the previous one is restored; clients are served by "
         "the others",
-        during=BAD_RELEASE,
+        maintenance=BAD_RELEASE,
     ),
     Scenario(
         "leader-and-standby",
         "cut the leader's power and kill its synchronous standby at the same moment",
         (PlannedFault("machine-power-off", "leader"), PlannedFault("sql:kill", "sync_standby")),
         codes=("I1",),
-        fast=True,
+        is_in_fast_suite=True,
     ),
     Scenario(
         "switchover",
         "switch the leader over under load",
         promise="writes pause for 1.5 s at most (3 s on a busy computer), no request fails, and nothing acknowledged "
         "is lost",
-        during=SWITCHOVER,
-        fast=True,
-        pause_s=1.5,
+        maintenance=SWITCHOVER,
+        is_in_fast_suite=True,
+        max_pause_s=1.5,
     ),
     Scenario(
         "crash-during-switchover",
         "kill the leader's database during a switchover",
         (PlannedFault("#A1", "leader"),),
         codes=("I5",),
-        during=SWITCHOVER,
+        maintenance=SWITCHOVER,
     ),
     Scenario(
         "leader-crash-during-release",
         "kill the leader's database while a release of the application goes from host to host",
         (PlannedFault("#A1", "leader", _UNDER_WAY_S),),
-        during=RELEASE,
+        maintenance=RELEASE,
     ),
     Scenario(
         "leader-crash-during-apply",
         "kill the leader's database while apply repairs a changed file of the application on every host",
         (PlannedFault("#A1", "leader", _UNDER_WAY_S),),
-        during=APPLY,
+        maintenance=APPLY,
     ),
     Scenario(
         "site-lost",
         "cut the power of the site in charge, and let the other one take over",
         (PlannedFault("machine-power-off", "everyone", hold_s=10.0),),
         promise="outage and loss stay within the promise for sites; the old site comes back as the standby",
-        during=SITE_FAILOVER,
+        maintenance=SITE_FAILOVER,
         settle_s=120.0,
-        both_sites=True,
+        uses_both_sites=True,
     ),
-    Scenario("site-switch", "put the other site in charge under load", during=SITE_SWITCH, both_sites=True),
+    Scenario("site-switch", "put the other site in charge under load", maintenance=SITE_SWITCH, uses_both_sites=True),
     Scenario(
         "site-cut",
         "cut the link between the sites",
         (PlannedFault("group-cut", "everyone", hold_s=40.0),),
         promise="the site in charge keeps serving; the standby never writes, and catches up by itself",
-        stays=True,
-        both_sites=True,
+        must_keep_leader=True,
+        uses_both_sites=True,
     ),
 )

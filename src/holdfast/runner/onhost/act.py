@@ -20,7 +20,7 @@ from holdfast.runner.onhost.protocol import Data, emit_event
 from holdfast.runner.onhost.reserve import release_reserve_if_full
 from holdfast.runner.onhost.systemd import unit_states
 from holdfast.runner.onhost.turn import exclusive_change
-from holdfast.runner.onhost.users import gid, is_uid_free, lacks_group, uid
+from holdfast.runner.onhost.users import find_gid, find_uid, is_uid_free, lacks_group
 
 # An engine may start a temporary server to check its files.
 VERIFY_TIMEOUT_S = 120
@@ -135,7 +135,7 @@ def write_files(ledger: Ledger, member: str, parts: list[Data]) -> None:
             ledger["files"][part["path"]]["part"] = part
     write_ledger(ledger)
     for part in parts:
-        data, owner, group = contents[part["path"]].encode(), uid(part["owner"]), gid(part["group"])
+        data, owner, group = contents[part["path"]].encode(), find_uid(part["owner"]), find_gid(part["group"])
         files.replace(Path(part["path"]), data, part["mode"], owner, group)
         emit_event(event="done", key=part["key"])
 
@@ -164,7 +164,7 @@ def add_user(part: Data) -> None:
 
 def make_directory(part: Data) -> None:
     """Create a directory with its owner and mode."""
-    files.make_folder(Path(part["path"]), part["mode"], uid(part["owner"]), gid(part["group"]))
+    files.make_folder(Path(part["path"]), part["mode"], find_uid(part["owner"]), find_gid(part["group"]))
     emit_event(event="done", key=part["key"])
 
 

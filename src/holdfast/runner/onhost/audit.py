@@ -47,9 +47,9 @@ def answer(request: Data) -> Data:
 
     The request's ``secrets`` lists the paths of files that hold secrets. Of the answer's keys, these need explaining:
     - ``failed``: the error message of each command that failed.
-    - ``open_keys``: the paths of world-readable private keys.
+    - ``readable_keys``: the paths of world-readable private keys.
     - ``searched``: whether the search for those keys finished in time.
-    - ``lists_s``: the Unix time of apt's newest package list.
+    - ``apt_lists_updated_s``: the Unix time of apt's newest package list.
     - ``debians``: the installed packages that come from Debian itself.
     """
     with ThreadPoolExecutor(max_workers=2) as pool:

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from holdfast.host import commands, records
 from holdfast.host.ledger import read_ledger
-from holdfast.host.mounts import DISK_FILE_SYSTEMS, mount_points
+from holdfast.host.mounts import DISK_FILE_SYSTEMS, parse_mount_points
 from holdfast.model.preflight import TEMPORARY_FOLDERS, Inspection, Listener, PathStatus, PreflightFacts
 from holdfast.runner.onhost import alterations, sources
 from holdfast.runner.onhost.identity import read_text_or_empty
@@ -109,7 +109,7 @@ def read_memory() -> tuple[int, int]:
 
 def inspect_paths(paths: Iterable[str]) -> tuple[PathStatus, ...]:
     """Return file system facts for the given paths, and for the disks that are mounted directly in /var/lib."""
-    kinds = {Path(mount): kind for mount, kind in mount_points(read_text_or_empty("/proc/self/mounts")).items()}
+    kinds = {Path(mount): kind for mount, kind in parse_mount_points(read_text_or_empty("/proc/self/mounts")).items()}
     data_mounts = (
         str(mount) for mount in kinds if mount.parent == Path("/var/lib") and kinds[mount] in DISK_FILE_SYSTEMS
     )

@@ -8,14 +8,14 @@ from functools import cache
 from holdfast.host.errors import HostError
 
 
-def uid(name: str) -> int:
+def find_uid(name: str) -> int:
     """Return a user's ID. Raises HostError if the user does not exist."""
     with suppress(KeyError):
         return pwd.getpwnam(name).pw_uid
     raise HostError(f"no user {name} on this machine")
 
 
-def gid(name: str) -> int:
+def find_gid(name: str) -> int:
     """Return a group's ID. Raises HostError if the group does not exist."""
     with suppress(KeyError):
         return grp.getgrnam(name).gr_gid

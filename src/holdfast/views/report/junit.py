@@ -30,7 +30,7 @@ def render_junit(proof: Proof) -> str:
         "time": f"{proof.length_s:.3f}",
     }
     root = ElementTree.Element("testsuites", totals, name=clean(f"drills of {proof.cluster}"))
-    suite = _add_element(root, "testsuite", name=f"holdfast {proof.suite}", timestamp=proof.begun, **totals)
+    suite = _add_element(root, "testsuite", name=f"holdfast {proof.suite}", timestamp=proof.started_at, **totals)
     _add_properties(suite, _suite_properties(proof))
     for drill in proof.drills:
         case = _add_element(suite, "testcase", name=drill.name, classname=class_name, time=f"{drill.length_s:.3f}")
@@ -65,13 +65,13 @@ def _suite_properties(proof: Proof) -> Mapping[str, str]:
     return {
         "cluster": proof.cluster,
         "design": proof.digest,
-        "holdfast": proof.holdfast,
+        "holdfast": proof.holdfast_version,
         "suite": proof.suite,
         "seed": str(proof.seed),
         "machine": proof.machine,
         "claim": summarize_proof(proof),
-        "repeat": proof.repeat,
-        **{f"engine.{name}": version for name, version in proof.engines.items()},
+        "repeat": proof.repeat_command,
+        **{f"engine.{name}": version for name, version in proof.engine_versions.items()},
     }
 
 
@@ -91,4 +91,4 @@ def _output_lines(drill: DrillRecord) -> Iterable[str]:
     for path in drill.paths:
         yield f"{path.name}: {path.acknowledged} acknowledged, longest gap {format_duration(path.longest_gap_s)}"
     yield f"lost: {describe_loss(drill.paths)}; healed {describe_recovery(drill)}"
-    yield f"repeat: {drill.repeat}"
+    yield f"repeat: {drill.repeat_command}"

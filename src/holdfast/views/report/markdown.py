@@ -152,7 +152,7 @@ def _drills_table(proof: Proof) -> str:
             drill.verdict.value,
             *(format_duration(path_gap_s(drill, name)) for name in names),
             describe_loss(drill.paths),
-            "by hand" if drill.by_hand else format_duration(drill.whole_after_s),
+            "by hand" if drill.manual_repair_reason else format_duration(drill.healthy_after_s),
         )
         for drill in proof.drills
     )
@@ -177,7 +177,7 @@ def drill_details(drill: DrillRecord) -> Iterator[str]:
     yield bullets(_recovery_points(drill))
     check_rows = ((check.rule, check.verdict.value, check.description) for check in drill.checks)
     yield table(("rule", "verdict", "found"), check_rows)
-    yield code_block(drill.repeat)
+    yield code_block(drill.repeat_command)
 
 
 def _describe_fault(fault: InjectedFault) -> str:
@@ -219,7 +219,7 @@ def _recovery_points(drill: DrillRecord) -> Iterable[str]:
     yield f"Old leader: {describe_old_side(drill)}."
     yield f"Healed {escape_markdown(describe_recovery(drill))}."
     yield (
-        f"Begun {escape_markdown(format_timestamp(drill.begun))}, "
+        f"Begun {escape_markdown(format_timestamp(drill.started_at))}, "
         f"{format_duration(drill.length_s)} long, seed {drill.seed}."
     )
 
@@ -249,6 +249,6 @@ def closing_blocks(proof: Proof) -> Iterator[str]:
         yield bullets(map(escape_markdown, proof.limits))
     yield "## What was tested, and how to repeat it"
     yield table(("setting", "value"), (row for row in describe_setup(proof).items() if row[1]))
-    yield code_block(proof.repeat)
+    yield code_block(proof.repeat_command)
     yield "## How to read this"
     yield table(("term", "meaning"), _TERMS)

@@ -69,10 +69,10 @@ def describe_setup(proof: Proof) -> dict[str, str]:
         "cluster": proof.cluster,
         "design": proof.digest,
         "promised": "; ".join(f"{name}: {target}" for name, target in proof.promises.items()),
-        "holdfast": proof.holdfast,
-        "engines": ", ".join(f"{name} {version}" for name, version in proof.engines.items()),
+        "holdfast": proof.holdfast_version,
+        "engines": ", ".join(f"{name} {version}" for name, version in proof.engine_versions.items()),
         "suite": f"{proof.suite}, seed {proof.seed}",
-        "begun": f"{format_timestamp(proof.begun)}, {format_duration(proof.length_s)} long",
+        "begun": f"{format_timestamp(proof.started_at)}, {format_duration(proof.length_s)} long",
         "machine": proof.machine,
     }
 
@@ -181,20 +181,20 @@ def describe_failover_phases(drill: DrillRecord) -> str:
 
 def describe_recovery(drill: DrillRecord) -> str:
     """Describe how the cluster recovered."""
-    if drill.by_hand:
-        return f"by hand: {drill.by_hand}"
-    if drill.whole_after_s is None:
+    if drill.manual_repair_reason:
+        return f"by hand: {drill.manual_repair_reason}"
+    if drill.healthy_after_s is None:
         return "not healthy in the end"
-    return f"by itself, {format_duration(drill.whole_after_s)} after the fault was over"
+    return f"by itself, {format_duration(drill.healthy_after_s)} after the fault was over"
 
 
 def describe_old_side(drill: DrillRecord) -> str:
     """Describe how long the old leader kept acknowledging writes after the fault."""
-    if drill.old_side_acked_s is None:
+    if drill.old_leader_acked_s is None:
         return "not watched"
-    if drill.old_side_acked_s <= 0:
+    if drill.old_leader_acked_s <= 0:
         return "acknowledged nothing after the fault"
-    return f"acknowledged writes for {format_duration(drill.old_side_acked_s)} after the fault"
+    return f"acknowledged writes for {format_duration(drill.old_leader_acked_s)} after the fault"
 
 
 def describe_moment(moment: Moment) -> str:
@@ -213,7 +213,7 @@ def describe_period(fault: InjectedFault) -> str:
     """Describe when a fault was active."""
     if fault.to_s <= fault.from_s:
         return f"at {format_offset(fault.from_s)}"
-    switch_note = ", ended by its dead man's switch" if fault.by_switch else ""
+    switch_note = ", ended by its dead man's switch" if fault.undone_by_timer else ""
     return f"{format_offset(fault.from_s)} to {format_offset(fault.to_s)}{switch_note}"
 
 

@@ -60,7 +60,7 @@ def drill_summary_lines(drill: DrillRecord) -> RenderableType:
         *_loss_lines(drill),
         _labelled_line("after the fault", recovery),
         *_broken_rule_lines(drill.checks),
-        _labelled_line("repeat", drill.repeat, "cyan"),
+        _labelled_line("repeat", drill.repeat_command, "cyan"),
     )
     return Page(lines)
 
@@ -135,7 +135,7 @@ def proof_table_lines(proof: Proof) -> RenderableType:
         lines.append(
             make_line((f"{counted(len(proof.unsupported), 'fault')} unsupported here: the report says why", "dim"))
         )
-    return Page((*lines, make_line(("repeat: ", "dim"), (clean(proof.repeat), "cyan"))))
+    return Page((*lines, make_line(("repeat: ", "dim"), (clean(proof.repeat_command), "cyan"))))
 
 
 def _matrix_row(drill: DrillRecord, names: Iterable[str]) -> tuple[Text, ...]:

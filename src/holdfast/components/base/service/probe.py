@@ -35,8 +35,8 @@ def collect(installed_file: str) -> dict[str, str]:
         "disk": _describe_disks(),
         "tracking": read_stdout("chronyc", "-n", "-c", "tracking"),
         **_read_cached_facts(),
-        "memory": f"{memory.total_mb()} MB",
-        **{f"memory for {layer}": f"{size_mb} MB" for layer, size_mb in memory.shares_mb().items()},
+        "memory": f"{memory.read_total_mb()} MB",
+        **{f"memory for {layer}": f"{size_mb} MB" for layer, size_mb in memory.read_shares_mb().items()},
     }
 
 

@@ -15,7 +15,7 @@ from glob import glob
 from pathlib import Path
 
 from holdfast.host import commands
-from holdfast.host.mounts import DISK_FILE_SYSTEMS, file_systems
+from holdfast.host.mounts import DISK_FILE_SYSTEMS, parse_file_systems
 
 MOUNTS = Path("/proc/self/mounts")
 # This reserve is on the same disk as the ledger, which every apply has to write.
@@ -38,7 +38,7 @@ PROGRAM_FOLDERS = ("/usr/lib", "/usr/share")
 def reserve_paths(mounts: str) -> list[Path]:
     """Return the path of each reserve: `MAIN_RESERVE`, and one on every disk mounted where engines keep data."""
     paths = [MAIN_RESERVE]
-    for mount_point, kind in sorted(file_systems(mounts).items()):
+    for mount_point, kind in sorted(parse_file_systems(mounts).items()):
         holds_data = mount_point.startswith(DATA_PREFIX) and not mount_point.startswith(CONTAINERS_FOLDER)
         if holds_data and kind in DISK_FILE_SYSTEMS and not MAIN_RESERVE.is_relative_to(mount_point):
             paths.append(Path(mount_point, ".holdfast-reserve"))
@@ -60,7 +60,7 @@ def due_action(total_mib: int, free_mib: int, has_reserve: bool) -> str:
 
 def mounted_below(folder: Path, mounts: str) -> list[str]:
     """Return where other disks are mounted below a folder."""
-    return [mount_point for mount_point in file_systems(mounts) if folder in Path(mount_point).parents]
+    return [mount_point for mount_point in parse_file_systems(mounts) if folder in Path(mount_point).parents]
 
 
 def largest_leaves(sizes: Iterable[tuple[int, str]], limit: int = 3) -> list[tuple[int, str]]:

@@ -15,7 +15,7 @@ from .catalog import choose_base_backup
 from .facts import COPIES, LARGE_PACKETS, GaleraFacts, read_facts_as_root
 from .restored_copy import run_sql, temporary_copy
 from .state import RecoveryTarget
-from .store import AS_SERVER, read_catalog
+from .store import AS_SERVER_USER, read_catalog
 
 
 def dump(facts: GaleraFacts, target: RecoveryTarget, database: str) -> None:
@@ -27,7 +27,16 @@ def dump(facts: GaleraFacts, target: RecoveryTarget, database: str) -> None:
         collation = run_sql(socket, f"USE `{database}`; SELECT @@collation_database")
         print(f"ALTER DATABASE `{database}` COLLATE {collation};", file=output, flush=True)
         login = ("--no-defaults", f"--socket={socket}", LARGE_PACKETS)
-        argv = (*AS_SERVER, "mariadb-dump", *login, "--routines", "--skip-lock-tables", "--hex-blob", "--", database)
+        argv = (
+            *AS_SERVER_USER,
+            "mariadb-dump",
+            *login,
+            "--routines",
+            "--skip-lock-tables",
+            "--hex-blob",
+            "--",
+            database,
+        )
         commands.output(argv, DATA_TIMEOUT_S, stdout=output, cwd="/")
 
 

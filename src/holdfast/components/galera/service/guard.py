@@ -19,7 +19,7 @@ from .facts import DATA, GCACHE_PAGES, GaleraFacts
 from .peers import fetch_states
 from .roles import ServerStatus
 from .session import Session
-from .stuck import PAUSING_REPORTED_S, Remedy, StuckSigns, choose_remedy, is_dispensable, update_pausing
+from .stuck import REPORT_PAUSING_AFTER_S, Remedy, StuckSigns, choose_remedy, is_dispensable, update_pausing
 
 PID_FILE = Path("/run/mysqld/mysqld.pid")
 POLL_S, RETRY_S = 0.2, 1.0
@@ -28,7 +28,7 @@ POLL_S, RETRY_S = 0.2, 1.0
 FC_LIMIT, NO_FC_LIMIT = 16, 99999999
 
 
-class Guard:
+class StuckServerGuard:
     """Watches the server. ``_server`` is its last status in the primary component, or None while it is outside."""
 
     def __init__(self, facts: GaleraFacts) -> None:
@@ -53,7 +53,7 @@ class Guard:
 
     def describe_trouble(self) -> str:
         """Return why the other members must not rely on this one, or ""."""
-        flow_control = "holds up all writes (flow control)" if self._pausing_s >= PAUSING_REPORTED_S else ""
+        flow_control = "holds up all writes (flow control)" if self._pausing_s >= REPORT_PAUSING_AFTER_S else ""
         return ", and ".join(filter(None, (self._disk.describe_fault(SUSPECT_AFTER_S), flow_control)))
 
     def _watch(self) -> None:

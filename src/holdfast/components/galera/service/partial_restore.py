@@ -19,7 +19,7 @@ from .facts import LARGE_PACKETS, SMALL_TRANSACTIONS, SOCKET, GaleraFacts, read_
 from .restored_copy import run_sql, temporary_copy
 from .session import Session, identifier, quoted
 from .state import RecoveryTarget
-from .store import AS_SERVER, read_catalog
+from .store import AS_SERVER_USER, read_catalog
 from .stored_objects import create_all, dump_options, stored_objects
 from .survey import find_unsafe_tables
 
@@ -98,10 +98,10 @@ def load(copy_socket: Path, database: str, table: str = "") -> None:
     options = ("--single-transaction", "--skip-add-locks", "--skip-disable-keys", "--skip-add-drop-table")
     selection = (*dump_options(objects), "--", database, *filter(None, (table,)))
     copy_login = ("--no-defaults", f"--socket={copy_socket}", LARGE_PACKETS)
-    dump_argv = (*AS_SERVER, "mariadb-dump", *copy_login, SMALL_TRANSACTIONS, *options, *selection)
+    dump_argv = (*AS_SERVER_USER, "mariadb-dump", *copy_login, SMALL_TRANSACTIONS, *options, *selection)
     with closing(Session()) as live_session, confined_user(live_session, database) as user:
         login = (f"--socket={LIVE_SOCKET}", f"--user={user}", LARGE_PACKETS)
-        client_argv = (*AS_SERVER, "mariadb", "--no-defaults", *login, "--binary-mode", "--", database)
+        client_argv = (*AS_SERVER_USER, "mariadb", "--no-defaults", *login, "--binary-mode", "--", database)
         result = commands.pipe(dump_argv, client_argv, DATA_TIMEOUT_S, cwd="/")
     if not result.ok:
         raise HostError(f"{table or database} cannot be loaded: {result.stderr.strip() or result.failure}")

@@ -32,7 +32,7 @@ from .restore_journal import (
     read_last_restore,
     write_ended_histories,
 )
-from .restored_copy import copy_in, recover, stop
+from .restored_copy import recover, restored_copy_at, stop
 from .state import DONE, PREPARED, RESTORED, RecoveryTarget, Restore, dump_without_none
 from .store import FACTS, TOOL, read_catalog, run_as_server_user
 
@@ -115,7 +115,7 @@ def recover_beside_database(
         # A power cut at the end of the last restore may have left this folder. A rollback would take it for the data
         # that this restore has replaced.
         run_as_server_user("rm", "-rf", "--", str(FORMER_DATA))
-    with copy_in(RESTORED_DATA).restoring(choose_base_backup(catalog, target).data_bytes):
+    with restored_copy_at(RESTORED_DATA).restoring(choose_base_backup(catalog, target).data_bytes):
         number = recover(facts, RESTORED_DATA, target, catalog)
         if check_sites:
             run_as_server_user(TOOL, "site_restore", FACTS, str(RESTORED_DATA / "socket"))
@@ -241,7 +241,7 @@ def roll_back(facts: GaleraFacts, job: Restore) -> str:
         files.remove(JOURNAL_FILE)
     if has_stopped:
         start_server()
-    copy_in(RESTORED_DATA).remove()
+    restored_copy_at(RESTORED_DATA).remove()
     return "the cluster continues with its previous data"
 
 

@@ -21,7 +21,7 @@ from .archive_progress import read_progress, update_progress
 from .catalog import CatalogEntry, choose_base_backup, has_gap_after, without_newest_backup
 from .facts import COPIES, USER, GaleraFacts, read_facts_as_root
 from .peers import fetch_state
-from .restored_copy import copy_in, recover, run_sql
+from .restored_copy import recover, restored_copy_at, run_sql
 from .roles import WRITER
 from .session import identifier
 from .state import RecoveryTarget
@@ -74,7 +74,7 @@ def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
     base = choose_base_backup(catalog, target)
     publish = partial(record_test_result, facts, base)
     with (
-        copy_in(COPIES / "proof").restoring_temporarily(base.data_bytes) as folder,
+        restored_copy_at(COPIES / "proof").restoring_temporarily(base.data_bytes) as folder,
         restore_tests.publishing_result(publish),
     ):
         socket, number = folder / "socket", recover(facts, folder, target, catalog)

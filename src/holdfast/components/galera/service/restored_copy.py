@@ -66,7 +66,7 @@ class ReplayError(HostError):
         self.number = number
 
 
-def copy_in(folder: Path) -> RestoredCopy:
+def restored_copy_at(folder: Path) -> RestoredCopy:
     """Return the copy in a folder."""
     return RestoredCopy(folder, run_as_server_user, stop)
 
@@ -160,13 +160,15 @@ def temporary_copy(
     facts: GaleraFacts, name: str, target: RecoveryTarget, catalog: Sequence[CatalogEntry]
 ) -> Iterator[tuple[Path, int]]:
     """Run a copy for the duration of the block; yield its socket and its last transaction. Raises HostError."""
-    with copy_in(COPIES / name).restoring_temporarily(choose_base_backup(catalog, target).data_bytes) as folder:
+    with restored_copy_at(COPIES / name).restoring_temporarily(
+        choose_base_backup(catalog, target).data_bytes
+    ) as folder:
         yield folder / "socket", recover(facts, folder, target, catalog)
 
 
 def open_copy(facts: GaleraFacts, target: RecoveryTarget) -> None:
     """Recover a copy, and leave it running. Raises HostError."""
-    copy, catalog = copy_in(COPIES / "open"), read_catalog(facts, target.folder)[0]
+    copy, catalog = restored_copy_at(COPIES / "open"), read_catalog(facts, target.folder)[0]
     server = (*SERVER_COMMAND, *server_options(facts, copy.folder))
     with copy.restoring_and_serving(
         choose_base_backup(catalog, target).data_bytes, UNIT, server, f"User={USER}"

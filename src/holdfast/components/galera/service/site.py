@@ -28,7 +28,7 @@ from .standby import Heartbeat, Lineage, Step, leading_step, may_write, standby_
 POLL_S, BEAT_S, RETRY_S = 0.25, 1.0, 2.0
 # The time until the routers of both sites have marked a member as down. The other site's routers are the slower ones:
 # they need two checks, a second apart.
-ALL_ROUTERS_S = 2.5
+ROUTER_NOTICE_S = 2.5
 HEARTBEAT, LINEAGE = f"{REPLICATION_ACCOUNT}.heartbeat", "holdfast.lineage"
 # LookupError and TypeError are included because the details in the other site's reports are not validated.
 RECONCILE_ERRORS = (HostError, OSError, ValueError, LookupError, TypeError)
@@ -216,7 +216,7 @@ def demote(session: Session) -> None:
     """Stop writes, then end all sessions. A remaining session would read stale rows once the other site writes."""
     set_writable(session, False)
     # Wait until the routers have noticed. A client whose session is killed before that would reconnect at once.
-    time.sleep(ALL_ROUTERS_S)
+    time.sleep(ROUTER_NOTICE_S)
     for session_id in list_client_sessions(session):
         kill_session(session, session_id)
 

@@ -27,7 +27,7 @@ def compute_variables(share_mb: int, disk_mb: int, free_mb: int) -> dict[str, st
 def measure_variables(facts: GaleraFacts) -> dict[str, str]:
     """Return `compute_variables` for this host as it is now. Raises OSError."""
     disk = shutil.disk_usage(DATA)
-    return compute_variables(memory.share_mb(facts.layer), disk.total // MIB, disk.free // MIB)
+    return compute_variables(memory.read_share_mb(facts.layer), disk.total // MIB, disk.free // MIB)
 
 
 def server_options(variables: Mapping[str, str], configured: Mapping[str, str]) -> list[str]:

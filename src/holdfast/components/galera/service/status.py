@@ -37,26 +37,26 @@ from .facts import (
     read_facts,
     read_membership_record,
 )
-from .guard import NO_FC_LIMIT, Guard, kill_server, server_pid
+from .guard import NO_FC_LIMIT, StuckServerGuard, kill_server, server_pid
 from .metrics import METRICS_QUERY, render_metrics
 from .peers import fetch_states
 from .restore_journal import ARCHIVED_BINLOG_FILE, read_ended_histories, read_last_restore
 from .roles import WRITER, ServerStatus, healthy_replicas, is_left_out, parse_server_status, role_of, should_claim
 from .session import MISSING_OBJECT_ERRORS, NotRunningError, Session, SqlError, change_writer, quoted
 from .state import DAMAGED, NO_QUORUM, MemberState, Restore, dump_without_none
-from .survey import Survey
+from .survey import ServerSurvey
 
 REQUEST_TIMEOUT_S = 5.0
 POLL_S = 0.2
 # How long the last status is valid before the server counts as hung. On a busy host an answer takes over a second,
 # and routers end all sessions of a writer that seems dead. (A server that has exited is noticed at once.)
-FRESH_S = 3.0
+STATUS_VALID_S = 3.0
 # How often the cluster's members are recorded.
 RECORD_MEMBERS_S = 20.0
 # The shortest interval at which Prometheus scrapes.
 METRICS_S = 5.0
 # A member without a quorum waits this long for the others to return. Then it checks whether they are waiting for it.
-ALONE_S = 5.0
+QUORUM_WAIT_S = 5.0
 # The server is killed after this many consecutive checks show that the others serve without it. After a network
 # partition it rejoins sooner than that. After a failed state transfer or a lost inconsistency vote it never does.
 MAX_LEFT_OUT_CHECKS = 3
@@ -88,7 +88,7 @@ class MemberMonitor:
     """This host's member. One thread polls its server, and other threads answer requests."""
 
     def __init__(self, facts: GaleraFacts, session: Session) -> None:
-        self.facts, self.guard, self.survey = facts, Guard(facts), Survey(facts.parameters_file)
+        self.facts, self.guard, self.survey = facts, StuckServerGuard(facts), ServerSurvey(facts.parameters_file)
         self._session, self.drift = session, DriftCheck(facts)
         self._server: ServerStatus | None = None
         self._status_at_s = self._recorded_at_s = self._metrics_at_s = 0.0
@@ -127,7 +127,7 @@ class MemberMonitor:
         if server.serves:
             self._served_s, self._left_out_checks = time.monotonic(), 0
             self._record_membership(server, view.view_id if view else "")
-        elif not server.is_primary and time.monotonic() - self._served_s > ALONE_S:
+        elif not server.is_primary and time.monotonic() - self._served_s > QUORUM_WAIT_S:
             self._served_s = time.monotonic()
             self._rejoin()
 
@@ -200,7 +200,7 @@ class MemberMonitor:
         # A joiner that has received a complete SST needs no donor any more, and may have the last copy of the data.
         if pid in (None, server_pid()) or (SST_RECEIVED_FILE.exists() and (DATA / INCOMPLETE_MARKER_FOLDER).exists()):
             self._donor_seen_s = now_s
-        elif now_s - self._donor_asked_s > ALONE_S:
+        elif now_s - self._donor_asked_s > QUORUM_WAIT_S:
             phases = [state.phase for state in fetch_states(self.facts, self.facts.other_members).values()]
             self._donor_asked_s = now_s
             if RUNS in phases:
@@ -241,7 +241,11 @@ class MemberMonitor:
     def role(self) -> str:
         """Return this member's role, or "" if it has none or its status is stale."""
         server = self._server
-        return role_of(self.facts.host, server) if server and time.monotonic() - self._status_at_s < FRESH_S else ""
+        return (
+            role_of(self.facts.host, server)
+            if server and time.monotonic() - self._status_at_s < STATUS_VALID_S
+            else ""
+        )
 
     def is_read_only(self) -> bool:
         """Return whether this member refuses writes, as all members of a standby site do."""
@@ -279,7 +283,7 @@ class MemberMonitor:
         starting_state, server = self._read_starting_state(), self._server
         if starting_state.phase in (READY, RESTORES):
             return starting_state
-        if server is None or time.monotonic() - self._status_at_s > FRESH_S:
+        if server is None or time.monotonic() - self._status_at_s > STATUS_VALID_S:
             # If the server has already joined the cluster, it is hanging, and the state that its start published is
             # stale.
             hang_reason = ", and ".join(filter(None, ("hangs: it does not answer", self.guard.describe_trouble())))

@@ -18,7 +18,7 @@ from .facts import USER, GaleraFacts
 # mariadb-backup keeps the files of all tables open, in a backup and in a restore. The default limit is 1,024.
 _WITH_MAX_OPEN_FILES = ("bash", "-c", 'ulimit -S -n hard && exec "$@"', "-")
 # setpriv opens no login session, which the journal would report each time.
-AS_SERVER = (*_WITH_MAX_OPEN_FILES, "setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups", "--")
+AS_SERVER_USER = (*_WITH_MAX_OPEN_FILES, "setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups", "--")
 TOOL = "/usr/local/lib/holdfast/galera-tool"
 FACTS = "/etc/holdfast/galera.json"
 # The name under which the store files this database's backups.
@@ -27,7 +27,7 @@ OWNER = "galera"
 
 def run_as_server_user(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
     """Run a command as the server's user, and return its stdout. Raises HostError."""
-    return run(*AS_SERVER, *argv, timeout_s=timeout_s)
+    return run(*AS_SERVER_USER, *argv, timeout_s=timeout_s)
 
 
 def query_tool(*argv: str) -> Any:
@@ -37,13 +37,13 @@ def query_tool(*argv: str) -> Any:
 
 def upload(facts: GaleraFacts, repository: str, kind: str, name: str, tags: Iterable[str], *command: str) -> None:
     """Run a command as the server's user, and store its stdout in a repository. Raises HostError."""
-    run(facts.store_program, "keep", repository, OWNER, kind, name, *tags, "--", *AS_SERVER, *command)
+    run(facts.store_program, "keep", repository, OWNER, kind, name, *tags, "--", *AS_SERVER_USER, *command)
 
 
 def download(facts: GaleraFacts, entry: CatalogEntry, *command: str, folder: str | None = None) -> None:
     """Feed a backup or binlog file to a command that runs as the server's user. Raises HostError."""
     source = (facts.store_program, "bring", entry.repository, entry.id, entry.name, *_folder_options(folder))
-    commands.pipe(source, (*AS_SERVER, *command), DATA_STALL, cwd="/").stdout_or_raise()
+    commands.pipe(source, (*AS_SERVER_USER, *command), DATA_STALL, cwd="/").stdout_or_raise()
 
 
 def read_catalog(facts: GaleraFacts, folder: str | None = None) -> tuple[tuple[CatalogEntry, ...], dict[str, str]]:

@@ -17,7 +17,7 @@ from .state import MemberState
 # A member reports that it pauses the others after `REPORT_PAUSING_AFTER_S`, and stands aside after
 # `STAND_ASIDE_AFTER_S`. In between, the members see each other's reports, so two of them never stand aside for the
 # same large change.
-PAUSING_REPORTED_S, PAUSING_S = 1.0, 3.0
+REPORT_PAUSING_AFTER_S, STAND_ASIDE_AFTER_S = 1.0, 3.0
 # The leaky bucket of `update_pausing` drains this many times faster than it fills. So its level rises only if the
 # member pauses the others for more than 3/4 of the time.
 LEAK_FACTOR = 3
@@ -27,7 +27,7 @@ STILL_PAUSING_S = 30.0
 # How long the receive queue must stay short before the member serves again.
 CAUGHT_UP_S = 5.0
 # In this time five polls in a row go unanswered. A host that is merely busy misses one or two.
-SILENT_S = 12.0
+MAX_SILENCE_S = 12.0
 
 Remedy = Enum("Remedy", "NOTHING STAND_ASIDE RETURN KILL")
 
@@ -53,16 +53,16 @@ class StuckSigns:
 
 def update_pausing(level_s: float, is_pausing: bool, elapsed_s: float) -> float:
     """Return the next level of a leaky bucket that fills while the member requests flow control."""
-    return min(max(0.0, level_s + (elapsed_s if is_pausing else -LEAK_FACTOR * elapsed_s)), 2 * PAUSING_S)
+    return min(max(0.0, level_s + (elapsed_s if is_pausing else -LEAK_FACTOR * elapsed_s)), 2 * STAND_ASIDE_AFTER_S)
 
 
 def choose_remedy(signs: StuckSigns) -> tuple[Remedy, str]:
     """Return the action that a member takes if the cluster can spare it, and the reason."""
     if signs.disk_fault:
         return Remedy.KILL, signs.disk_fault
-    if signs.silent_s >= SILENT_S:
+    if signs.silent_s >= MAX_SILENCE_S:
         return Remedy.KILL, f"has not answered for {signs.silent_s:.0f} s"
-    is_pausing = signs.pausing_s >= PAUSING_S
+    is_pausing = signs.pausing_s >= STAND_ASIDE_AFTER_S
     if signs.aside_pausing_s is None:
         if is_pausing:
             return Remedy.STAND_ASIDE, "cannot keep up"

@@ -94,7 +94,7 @@ def limit_temporary_files(session: Session, options: Mapping[str, str]) -> None:
         session.query(f"SET GLOBAL max_tmp_total_space_usage = {new_limit_bytes}", TIMEOUT_S)
 
 
-class Survey:
+class ServerSurvey:
     """The background thread and its results.
 
     - ``slow_change``: the change that the server has been applying since the previous poll, or "".

@@ -45,21 +45,21 @@ class Uplink:
     """The health of a separate public interface: when the latest run of gateway replies began and ended."""
 
     def __init__(self, now_s: float) -> None:
-        self.first_s = self.last_s = now_s
+        self.first_reply_s = self.last_reply_s = now_s
 
     def record_reply(self, now_s: float) -> None:
         """Record a reply from the gateway."""
-        if now_s - self.last_s >= MAX_GAP_S:
-            self.first_s = now_s
-        self.last_s = now_s
+        if now_s - self.last_reply_s >= MAX_GAP_S:
+            self.first_reply_s = now_s
+        self.last_reply_s = now_s
 
     def is_healthy(self, now_s: float) -> bool:
         """Return whether the gateway has answered steadily for at least `UPLINK_SETTLE_S`."""
-        return now_s - self.last_s < MAX_GAP_S and self.last_s - self.first_s >= UPLINK_SETTLE_S
+        return now_s - self.last_reply_s < MAX_GAP_S and self.last_reply_s - self.first_reply_s >= UPLINK_SETTLE_S
 
     def is_lost(self, now_s: float) -> bool:
         """Return whether the gateway has been silent for at least `UPLINK_SETTLE_S`."""
-        return now_s - self.last_s >= UPLINK_SETTLE_S
+        return now_s - self.last_reply_s >= UPLINK_SETTLE_S
 
 
 class Gateway:

@@ -13,6 +13,7 @@ from holdfast.model.stored_keys import stored_keys
 from holdfast.model.updates import Turn
 
 
+@stored_keys(is_full_copy="lasting", progress="work")
 @stored_keys(
     is_leader="leads", is_standby="standby", running_jobs="busy", suspect_versions="suspects", minor_units="minor"
 )
@@ -37,12 +38,12 @@ class MemberHealth:
     reason: str = ""
     is_leader: bool = False
     is_standby: bool = False
-    lasting: bool = False
+    is_full_copy: bool = False
     running_jobs: Mapping[str, float] = field(default_factory=dict)
     application: str = ""
     suspect_versions: Sequence[str] = ()
     minor_units: Sequence[str] = ()
-    work: Progress | None = None
+    progress: Progress | None = None
 
     @property
     def name(self) -> str:
@@ -211,7 +212,7 @@ def running_jobs(health: ClusterHealth, waited_s: float) -> list[str]:
     ]
 
 
-def find_excused(
+def list_excused_members(
     health: ClusterHealth, last_turn: Turn, is_rollback: bool = False, ignored_apps: Collection[str] = ()
 ) -> tuple[str, ...]:
     """Return the members and units whose bad health is not caused by this host's updates, or is to be ignored."""

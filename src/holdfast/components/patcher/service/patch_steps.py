@@ -149,7 +149,7 @@ def _begin_turn(settings: PatcherSettings, saved_request: SavedRequest, previous
         turn = replace(
             turn, standby_counts=dict(cluster_health.standbys), unhealthy_applications=unhealthy_applications
         )
-    excused_members = gate.find_excused(
+    excused_members = gate.list_excused_members(
         cluster_health, previous_turn, request.roll_back, request.ignored_applications
     )
     turn = replace(turn, updates=updates, is_rollback=request.roll_back, ignored_members=excused_members)
@@ -323,9 +323,9 @@ def _wait_for_gate(
         nonlocal logged_reason, logged_at
         if not (reasons := objections(cluster_health := queries.query_health(settings))):
             return cluster_health
-        progress = {member.name: member.work for member in cluster_health.unhealthy_members if member.work}
+        progress = {member.name: member.progress for member in cluster_health.unhealthy_members if member.progress}
         now_s = time.monotonic()
-        gate_clock.update(progress.items(), any(member.lasting for member in cluster_health.members), now_s)
+        gate_clock.update(progress.items(), any(member.is_full_copy for member in cluster_health.members), now_s)
         if gate_clock.has_timed_out:
             raise HostError(f"{gate_clock.timeout_message}: {'; '.join(reasons)}")
         if reasons[0] != logged_reason or (progress and now_s - logged_at >= REPORT_INTERVAL_S):

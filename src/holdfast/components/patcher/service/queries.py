@@ -173,11 +173,11 @@ def _probe_members(settings: PatcherSettings) -> list[MemberHealth]:
             reason=reading.reason,
             is_leader=reading.role in member.roles,
             is_standby=reading.role in member.standby_roles,
-            lasting=reading.is_full_copy,
+            is_full_copy=reading.is_full_copy,
             running_jobs=reading.restart_waits_s,
             application=member.application,
             minor_units=reading.minor_failed_units,
-            work=_with_disk_traffic(
+            progress=_with_disk_traffic(
                 reading.gate_progress, [probe for probe in probes if probe["member"] == member.name]
             ),
         )

@@ -185,7 +185,7 @@ def back_up_if_due(
         stanza_infos = query_info(REPOSITORY_CONFIG, stanza, number)
         backups = current_backups(stanza_infos)
         # After a site switch a full backup is needed, because the other site's WAL is not in this archive.
-        kind = "full" if newest_backup_end(backups) < switched_at else due_kind(backups, now, schedule)
+        kind = "full" if newest_backup_end(backups) < switched_at else choose_backup_kind(backups, now, schedule)
         if kind == "incr" and needs_new_base(backups, read_test_results(REPOSITORY_CONFIG, stanza, number)):
             kind = "full"
         if state.damaged_label not in [backup["label"] for backup in backups]:
@@ -224,7 +224,7 @@ def needs_new_base(backups: list[Info], tests: dict[str, bool]) -> bool:
     return backups[-1]["label"] in faults and flagged_count < MAX_FLAGGED_FULLS
 
 
-def due_kind(backups: list[Info], now: float, schedule: str) -> str:
+def choose_backup_kind(backups: list[Info], now: float, schedule: str) -> str:
     """Return the kind of backup that is due: "full" once a week, "incr" on other days, or "" for none."""
     if backups and backups[-1]["timestamp"]["start"] > now + SKEW_S:
         # A clock was wrong. pgBackRest will fail with an error, which is better than silently making no backups.

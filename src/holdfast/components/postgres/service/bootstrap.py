@@ -51,7 +51,7 @@ def skip_unreachable_marker(facts: MemberFacts) -> Path:
 
 def bootstrap(facts: MemberFacts, options: Sequence[str]) -> None:
     """Restore the data directory, or create it. Raises HostError."""
-    archive_options: tuple[str, ...] = () if skip_unreachable_marker(facts).exists() else ("--require-all",)
+    archive_options = () if skip_unreachable_marker(facts).exists() else ("--require-all",)
     has_backup = not no_backups_marker(facts).exists() and is_backed_up(facts, *archive_options)
     # If a power cut interrupts the bootstrap, `start.py` finds this marker and removes the incomplete data.
     marker, data = Path(facts.bootstrap_marker), Path(facts.data)
@@ -66,7 +66,7 @@ def bootstrap(facts: MemberFacts, options: Sequence[str]) -> None:
         print(recovery_end)
         write_progress(facts, restored_to=recovery_end.rpartition("at log time ")[2])
     else:
-        initdb_argv = (f"{facts.bin_dir}/initdb", "-D", data, "--username=postgres", *options)
+        initdb_argv = (f"{facts.bin_dir}/initdb", "-D", facts.data, "--username=postgres", *options)
         run(*initdb_argv, timeout_s=TIMEOUT_S).stdout_or_raise()
         Path(facts.bootstrap_file).unlink(missing_ok=True)
         files.remove(no_backups_marker(facts))

@@ -47,7 +47,7 @@ def try_parameters(facts: MemberFacts, folder: Path, settings: Mapping[str, str]
         return f"cannot test the parameters: {initdb.failure}"
     # Write and read files as the folder's owner, not as root: the owner could have put a symbolic link there.
     config_text = "".join(f"{name} = {quote_value(value)}\n" for name, value in settings.items())
-    run("tee", data / "postgresql.conf", feed=config_text)
+    run("tee", data / "postgresql.conf", stdin_text=config_text)
     server_options = isolation_options(folder)
     start_result = run(f"{bin_dir}/pg_ctl", "start", "-s", "-w", "-D", data, "-l", log, "-o", server_options)
     session = run(f"{bin_dir}/psql", "-XqAt", "-h", folder, "-d", "postgres", "-c", "SELECT 1")

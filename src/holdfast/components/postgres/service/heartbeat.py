@@ -19,7 +19,7 @@ MAX_TIMELINES = 64
 # The statements have their own timeout; this one covers a server that hangs.
 TIMEOUT_S = 30.0
 # Only a replication connection can ask for the timeline that a standby replays.
-QUERIES = r"""
+HEARTBEAT_SQL = r"""
 SET statement_timeout = '2s'; SET synchronous_commit = local; SET search_path = '';
 IDENTIFY_SYSTEM \gset
 SELECT NOT pg_is_in_recovery() AS writes, to_regclass('public.holdfast_heartbeat') IS NOT NULL AS has_table \gset
@@ -64,7 +64,7 @@ def beat_and_report(facts: MemberFacts, term: int) -> Report:
     """
     session = ("-d", f"port={facts.port} dbname=postgres replication=database connect_timeout=2")
     variables = {"host": facts.name, "slot": SLOT, "timelines": str(MAX_TIMELINES)}
-    row = json.loads(psql(facts.bin_dir, session, QUERIES, TIMEOUT_S, {}, **variables))
+    row = json.loads(psql(facts.bin_dir, session, HEARTBEAT_SQL, TIMEOUT_S, {}, **variables))
     save_heartbeats(Path(facts.data, SAVED_HEARTBEATS), sorted(row["heartbeats"] or []))
     wal_dir = Path(facts.data, "pg_wal")
     names = sorted(path.name for path in wal_dir.iterdir())

@@ -75,7 +75,7 @@ def set_limits(facts: MemberFacts) -> None:
         "max_slot_wal_keep_size": slot_limit_mb(wal_bytes, free_bytes),
         "temp_file_limit": temp_limit_mb(free_bytes),
         "max_wal_size": wal_size_mb(wal_bytes, free_bytes),
-        **memory_parameters_mb(memory.share_mb(facts.layer), memory.total_mb(), facts.max_connections),
+        **memory_parameters_mb(memory.read_share_mb(facts.layer), memory.read_total_mb(), facts.max_connections),
     }
     lines = Path(facts.data, "postgresql.auto.conf").read_text().splitlines()
     for name in facts.sized_parameters:

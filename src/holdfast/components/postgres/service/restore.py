@@ -215,7 +215,7 @@ def prepare_acceptance(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> d
     if config.get("synchronous_mode") and not record.is_only_member:
         # In strict mode, commits wait until a replica has the restored data too. The marker is written as the owner
         # of its folder, not as root, because the owner could have put a symbolic link there.
-        run("tee", facts.strict_marker, feed=json.dumps({STRICT_KEY: config.get(STRICT_KEY)})).stdout_or_raise()
+        run("tee", facts.strict_marker, stdin_text=json.dumps({STRICT_KEY: config.get(STRICT_KEY)})).stdout_or_raise()
         config[STRICT_KEY] = True
     # The dcs must not refer to data or a marker that a power cut could still lose.
     files.flush(Path(facts.data), Path(facts.strict_marker).parent)

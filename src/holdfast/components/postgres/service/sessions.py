@@ -31,11 +31,16 @@ def as_postgres(*argv: str | Path) -> tuple[str | Path, ...]:
 
 
 def run(
-    *argv: str | Path, timeout_s: float = COMMAND_TIMEOUT_S, feed: str = "", env: Mapping[str, str] | None = None
+    *argv: str | Path,
+    timeout_s: float = COMMAND_TIMEOUT_S,
+    stdin_text: str = "",
+    env: Mapping[str, str] | None = None,
 ) -> commands.Result:
     """Run a command as the server's system user; ``env`` is added to the current environment."""
     # That user may not have access to the current directory.
-    result = commands.run(as_postgres(*argv), timeout_s, stdin_data=feed, env={**os.environ, **(env or {})}, cwd="/")
+    result = commands.run(
+        as_postgres(*argv), timeout_s, stdin_data=stdin_text, env={**os.environ, **(env or {})}, cwd="/"
+    )
     return result._replace(program=Path(argv[0]).name)
 
 
@@ -54,7 +59,7 @@ def psql(
     variables = [f"-v{name}={value}" for name, value in values.items()]
     # Not /usr/bin/psql: Debian's wrapper, in Perl, takes ten times as long to start.
     argv = (f"{bin_dir}/psql", *PSQL_OPTIONS, *connection_args, *variables, "-f", "-")
-    return run(*argv, timeout_s=timeout_s, feed=text, env=env).stdout_or_raise().strip()
+    return run(*argv, timeout_s=timeout_s, stdin_text=text, env=env).stdout_or_raise().strip()
 
 
 def member_sql(facts: MemberFacts, text: str, timeout_s: float, options: str = "", **values: str) -> str:

@@ -67,7 +67,7 @@ def write_local_config(facts: MemberFacts) -> None:
     if not facts.patroni_file:
         return
     folder = Path(facts.runtime_dir, "config")
-    parameters = {"shared_buffers": f"{memory.share_mb(facts.layer)}MB"}
+    parameters = {"shared_buffers": f"{memory.read_share_mb(facts.layer)}MB"}
     files.make_folder(folder)
     files.link(folder / "member.yml", facts.patroni_file)
     files.replace(folder / "memory.yml", json.dumps({"postgresql": {"parameters": parameters}}) + "\n")

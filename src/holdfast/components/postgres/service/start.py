@@ -122,7 +122,7 @@ def disable_reverted_leader(facts: MemberFacts, dcs: Dcs) -> None:
     files.move(data / "global/pg_control", data / "global/pg_control.disabled")
 
 
-def hold(facts: MemberFacts, dcs: Dcs, deadline: float) -> None:
+def wait_for_restore(facts: MemberFacts, dcs: Dcs, deadline: float) -> None:
     """Wait until this member may start; exit at the monotonic time ``deadline``."""
     if not holds_within(lambda: may_start(facts, dcs), deadline - time.monotonic(), 0.5):
         sys.exit("not starting yet: a restore is in progress, or the dcs does not answer")
@@ -173,7 +173,7 @@ def main(facts_path: str, variable: str, *endpoints: str) -> None:
         sys.exit(f"no dcs member answers: {', '.join(endpoints)}")
     ordered_endpoints = list(dict.fromkeys((responsive_endpoint, *endpoints)))
     dcs = Dcs(replace(facts, dcs_endpoints=ordered_endpoints))
-    hold(facts, dcs, deadline)
+    wait_for_restore(facts, dcs, deadline)
     former_data.settle_former_data(Path(facts.data), dcs)
     remove_interrupted_bootstrap(facts, dcs)
     disable_reverted_leader(facts, dcs)

@@ -26,7 +26,7 @@ from .room import refusal_reason
 from .settings import Repository
 
 ENGINE, CACHE = "restic", "/var/cache/restic"
-KEY, STORE_KEY = "/etc/restic/key", "/etc/restic/databases.key"
+KEY, DATABASE_KEY = "/etc/restic/key", "/etc/restic/databases.key"
 CONNECT_TIMEOUT_S, QUERY_TIMEOUT_S = 3, 15
 # How long to wait for a new repository, which the host that maintains it initialises soon after its first start.
 INIT_TIMEOUT_S = 60
@@ -128,7 +128,7 @@ def run(
     Raises HostError if the repository is unreachable, NoRepositoryError, or LockedError.
     """
     check_reachable(repository)
-    key = f"--password-file={STORE_KEY if repository.is_store else KEY}"
+    key = f"--password-file={DATABASE_KEY if repository.holds_databases else KEY}"
     key = "--insecure-no-password" if repository.is_sealed else key
     tls = map("{}={}".format, ("--cacert", "--tls-client-cert"), repository.certificates or ())
     # Each repository has its own cache. A copied repository has the same id as its original, so in a common cache

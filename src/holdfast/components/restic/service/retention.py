@@ -33,7 +33,9 @@ def expire(repository: Repository) -> None:
         [] if refusal_reason(repository) else [snapshot.ended_at for snapshot in all_snapshots if not snapshot.fault]
     )
     keep_s = now - retention_start(clean_times, now, read_settings().retention_days * DAY_S)
-    expired_ids = find_expired(all_snapshots, arrival_times(repository), now, keep_s, is_store=repository.is_store)
+    expired_ids = find_expired(
+        all_snapshots, arrival_times(repository), now, keep_s, holds_databases=repository.holds_databases
+    )
     expired_ids += [
         attachment for snapshot in all_snapshots for attachment in snapshot.attachments if snapshot.id in expired_ids
     ]
@@ -55,7 +57,12 @@ def arrival_times(repository: Repository) -> dict[str, float]:
 
 
 def find_expired(
-    all_snapshots: Sequence[Snapshot], arrived_at: Mapping[str, float], now: float, keep_s: float, *, is_store: bool
+    all_snapshots: Sequence[Snapshot],
+    arrived_at: Mapping[str, float],
+    now: float,
+    keep_s: float,
+    *,
+    holds_databases: bool,
 ) -> list[str]:
     """Return the ids of all snapshots that have expired. ``arrived_at`` has the result of `arrival_times`."""
     cutoff = now - keep_s
@@ -66,7 +73,7 @@ def find_expired(
     ]
     # A snapshot with implausible times expires only once a plausible snapshot was made after it arrived. That
     # protects a repository that was copied to a new host, where all arrival times are wrong.
-    if is_store:
+    if holds_databases:
         base_times = find_base_backup_times(plausible_snapshots, cutoff)
         implausible_streams = (stream for stream in all_snapshots if stream not in plausible_snapshots)
         suspect_ids = [

@@ -179,7 +179,7 @@ def run_due_work(running_backups: dict[str, RunningBackup]) -> bool:
     is_ok = not failures
     # Expire the backups of databases first, because a long backup on any host keeps a repository of files locked.
     for repository in (*read_settings().database_repositories, *read_settings().file_repositories):
-        is_unlocked = repository.is_store or not (running_backups or repository.label in failures)
+        is_unlocked = repository.holds_databases or not (running_backups or repository.label in failures)
         try:
             # Retention always runs on a full repository, to free space.
             if repository.is_maintained_here and (is_unlocked or refusal_reason(repository)):

@@ -9,6 +9,7 @@ from holdfast.model.stored_keys import stored_keys
 SETTINGS = Path("/etc/restic/files.json")
 
 
+@stored_keys(holds_databases="is_store")
 @stored_keys(
     label="place",
     location="repository",
@@ -43,12 +44,12 @@ class Repository:
     secrets: dict[str, str] = field(default_factory=dict)
     state_location: str = ""
     is_sealed: bool = False
-    is_store: bool = False
+    holds_databases: bool = False
 
     @property
     def name(self) -> str:
         """The unique name of the repository."""
-        return f"{self.label} (databases)" if self.is_store else self.label
+        return f"{self.label} (databases)" if self.holds_databases else self.label
 
 
 @stored_keys(

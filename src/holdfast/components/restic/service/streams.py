@@ -25,7 +25,7 @@ FULL = "full"
 
 def upload(label: str, owner: str, kind: str, name: str, extra_tags: Iterable[str], command: Iterable[str]) -> None:
     """Store a command's output, unless the command fails. ``extra_tags`` are KEY=VALUE pairs. Raises HostError."""
-    repository = find_store(label)
+    repository = find_database_repository(label)
     tags = ",".join((f"of={owner}", f"what={kind}", *extra_tags))
     source = ("--stdin-filename", name, "--stdin-from-command", "--", *command)
     # An upload of binlog does not wait long for a locked repository, because the next run repeats it anyway.
@@ -42,7 +42,7 @@ def upload(label: str, owner: str, kind: str, name: str, extra_tags: Iterable[st
 
 def download(label: str, snapshot_id: str, name: str, folder: str = "") -> None:
     """Print a stream. Raises HostError."""
-    repository = find_store(label, folder)
+    repository = find_database_repository(label, folder)
     check_result(repository, run(repository, "dump", "--quiet", "--no-lock", snapshot_id, f"/{name}", stdout=None))
 
 
@@ -57,7 +57,7 @@ def list_streams(owner: str, folder: str = "") -> list[dict[str, object]]:
     return listings
 
 
-def find_store(name: str, folder: str = "") -> Repository:
+def find_database_repository(name: str, folder: str = "") -> Repository:
     """Return the database repository with this name. Raises HostError."""
     for repository in repositories_in_folder(read_settings().database_repositories, folder):
         if repository.label == name:

@@ -81,12 +81,12 @@ class Cache:
         # The configuration files that the engines start with.
         self.server_file, self.sentinel_file = data_folder / "valkey.conf", data_folder / "sentinel.conf"
         # This marker exists from the start of an empty replica until the replica has saved its first copy.
-        self.no_copy_file = data_folder / "no-copy"
+        self.no_data_marker = data_folder / "no-copy"
 
-    def has_copy(self) -> bool:
+    def has_data(self) -> bool:
         """Return whether this host's disk has a copy of the cache's data, however old."""
         has_manifest = any(Path(self.settings.data_folder).glob("appendonlydir/*.manifest"))
-        return has_manifest and not self.no_copy_file.exists()
+        return has_manifest and not self.no_data_marker.exists()
 
     def ask(
         self,

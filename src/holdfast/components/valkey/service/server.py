@@ -47,9 +47,9 @@ def start(cache: Cache) -> None:
     primary = leadership.primary
     if primary == settings.local_address:
         primary, reason = await_successor(cache, reason)
-    if primary == settings.local_address and not cache.has_copy():
+    if primary == settings.local_address and not cache.has_data():
         require_empty_peers(cache)
-        files.remove(cache.no_copy_file)
+        files.remove(cache.no_data_marker)
     elif primary == settings.local_address:
         require_current_copy(cache)
     if primary != settings.local_address or settings.servers == [settings.local_address]:
@@ -60,10 +60,10 @@ def start(cache: Cache) -> None:
     lines = [f"include {settings.config_folder}/holdfast.conf", *read_saved_maxmemory(cache)]
     if primary != settings.local_address:
         lines.append(f"replicaof {primary} {settings.port}")
-        if cache.has_copy():
+        if cache.has_data():
             lines.append(f"availability-zone {WRITTEN_AT_PREFIX}{last_write_time(cache)}")
         else:
-            cache.write_file(cache.no_copy_file, "")
+            cache.write_file(cache.no_data_marker, "")
             lines.append("replica-priority 0")
     cache.write_file(cache.server_file, "\n".join(lines) + "\n")
     print(f"starting as {'primary' if primary == settings.local_address else 'replica of ' + primary} ({reason})")
@@ -150,7 +150,7 @@ def await_copy(cache: Cache) -> None:
         is_current = fields.get("master_link_status") == "up" or fields.get("role") == "master"
         if is_current and fields["aof_rewrite_in_progress"] == fields["aof_rewrite_scheduled"] == "0":
             cache.ask(address, port, "operator", "CONFIG", "SET", "replica-priority", "100", timeout_s=5)
-            files.remove(cache.no_copy_file)
+            files.remove(cache.no_data_marker)
             return
     raise HostError("this replica has no copy yet")
 

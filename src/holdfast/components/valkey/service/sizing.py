@@ -60,7 +60,7 @@ def resize(cache: Cache) -> None:
     settings = cache.settings
     if not settings.memory_claims:
         return
-    configure(cache, settings.local_address, "SET", TITLE_OPTION, f"{TITLE}{memory.total_mb()}")
+    configure(cache, settings.local_address, "SET", TITLE_OPTION, f"{TITLE}{memory.read_total_mb()}")
     for _ in polls(FOREVER, POLL_S):
         infos = query_all(cache.info, settings.servers)
         sizes_mb = {address: int(info["maxmemory"]) // MIB for address, info in infos.items() if "maxmemory" in info}

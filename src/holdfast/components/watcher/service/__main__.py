@@ -9,10 +9,10 @@ from types import FrameType
 
 from holdfast.host import peers, records
 
-from .crashes import guard_process
+from .crashes import watch_for_crashes
 from .dcs import Dcs, create_tls_context, reload_certificates, watch_changes
 from .fencing import load_rules, removal_rules
-from .hangs import guard_greetings, guard_logins
+from .hangs import watch_greetings, watch_logins
 from .heartbeats import Heartbeats, check_silent_databases, check_silent_peers, exchange_heartbeats
 from .local import LocalDatabase
 from .local_dcs import TABLE as LOCAL_DCS_TABLE
@@ -32,7 +32,7 @@ def main(path: str, verb: str = "run") -> None:
     database = LocalDatabase(settings, contexts, lambda text: print(text, flush=True))
     self_fencing = SelfFencing(settings, heartbeats, database, database.log)
     watcher = Watcher(settings, dcs, heartbeats, database, self_fencing)
-    watcher.restore()
+    watcher.restore_fence()
     # Remove rules that an earlier process may have left.
     load_rules(removal_rules(SELF_FENCE_TABLE) + removal_rules(LOCAL_DCS_TABLE))
     if verb == "restore":
@@ -55,9 +55,9 @@ def main(path: str, verb: str = "run") -> None:
         (check_silent_peers, heartbeats),
         (check_silent_databases, heartbeats, settings, contexts["database"]),
         (watch_changes, dcs, watcher.wake_event),
-        (guard_process, database),
-        (guard_greetings, database),
-        (guard_logins, database),
+        (watch_for_crashes, database),
+        (watch_greetings, database),
+        (watch_logins, database),
         (keep_dcs_leader_away, database),
         (keep_manager_local, database),
         (watch_self_fencing, self_fencing),

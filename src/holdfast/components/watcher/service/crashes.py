@@ -22,7 +22,7 @@ BOOST_NICE, BOOST_TIMEOUT_S = -15, 2.0
 REAP_TIMEOUT_S, REAP_POLL_S = 0.5, 0.005
 
 
-def guard_process(local: LocalDatabase) -> None:
+def watch_for_crashes(local: LocalDatabase) -> None:
     """Wake the manager whenever the database's process dies. Runs forever in its own thread."""
     pid_file = Path(local.settings.database.pid_file)
     known_pid = 0

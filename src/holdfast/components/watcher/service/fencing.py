@@ -35,7 +35,7 @@ class SavedFence(NamedTuple):
     raised_at: float
 
 
-def load() -> tuple[Fence, float] | None:
+def load_fence() -> tuple[Fence, float] | None:
     """Return the saved fence and the Unix time at which it was raised, or None.
 
     An unreadable file counts as no fence. That is safe: if this host has promised the fence in the dcs, the watcher
@@ -47,7 +47,7 @@ def load() -> tuple[Fence, float] | None:
     return Fence(saved_fence.target, saved_fence.leader_revision, saved_fence.promise_revision), saved_fence.raised_at
 
 
-def save(fence: Fence, raised_at: float) -> None:
+def save_fence(fence: Fence, raised_at: float) -> None:
     """Save a fence so that it survives a power cut."""
     records.write(FENCE_FILE, SavedFence(fence.target, fence.leader_revision, fence.promise_revision, raised_at))
 

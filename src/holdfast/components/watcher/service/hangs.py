@@ -81,7 +81,7 @@ def seconds_since_last_kill() -> float:
 # Greetings
 
 
-def guard_greetings(local: LocalDatabase) -> None:
+def watch_greetings(local: LocalDatabase) -> None:
     """Greet the database once a second, and kill it if it does not reply. Runs forever in its own thread."""
     while True:
         time.sleep(GREETING_EVERY_S)
@@ -121,7 +121,7 @@ def answers_greeting(local: LocalDatabase, pid: int, timeout_s: float) -> bool:
 # Logins
 
 
-def guard_logins(local: LocalDatabase) -> None:
+def watch_logins(local: LocalDatabase) -> None:
     """Test logins while this host leads, and kill the database if they hang. Runs forever in its own thread."""
     failures = known_pid = 0
     while True:

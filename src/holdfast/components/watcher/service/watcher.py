@@ -52,7 +52,7 @@ class Watcher:
         self.settings, self.dcs, self.heartbeats, self.local = settings, dcs, heartbeats, local
         self.self_fencing = self_fencing
         self.this_host = HostIdentity(settings.name, tuple(sorted(settings.hosts)), settings.is_synchronous)
-        self.view = Snapshot()
+        self.snapshot = Snapshot()
         self.wake_event = threading.Event()
         self.is_stopping = False
         self.fence: Fence | None = None
@@ -70,9 +70,9 @@ class Watcher:
             self.last_message = text
             print(text, flush=True)
 
-    def restore(self) -> None:
+    def restore_fence(self) -> None:
         """Enforce a saved fence at startup, or lift it if its target has left the database."""
-        saved_fence = fencing.load()
+        saved_fence = fencing.load_fence()
         if saved_fence and saved_fence[0].target in self.settings.hosts:
             self.fence, self.fenced_since = saved_fence
             self.heartbeats.fenced_peer = self.fence.target
@@ -96,7 +96,7 @@ class Watcher:
             self.log(f"this service stops; the fence against {self.fence.target} stays, because it deposed a leader")
 
     def _is_busy(self) -> bool:
-        leader = self.view.leader
+        leader = self.snapshot.leader
         silent_hosts = self.heartbeats.silent_peers(SUSPECT_S)
         has_recent_fence = self.fence is not None and time.time() - self.fenced_since < FENCE_TIMEOUT_S + BACKOFF_S
         # A leader without a majority needs the dcs to keep confirming that it leads.
@@ -140,15 +140,15 @@ class Watcher:
         """Read the dcs, decide and act. A failed step is retried in the next round, from a fresh snapshot."""
         started_at = time.monotonic()
         try:
-            self.view = self.dcs.read_snapshot()
+            self.snapshot = self.dcs.read_snapshot()
             self.dcs_silent_since = 0.0
             self._track_own_doubt()
-            self.local.role = determine_role(self.this_host, self.view, time.monotonic())
-            is_enabled = not self.view.is_paused and self.this_host.is_synchronous
+            self.local.role = determine_role(self.this_host, self.snapshot, time.monotonic())
+            is_enabled = not self.snapshot.is_paused and self.this_host.is_synchronous
             self.self_fencing.record_dcs_read(started_at, self.local.role.leader, is_enabled)
             if not observations.is_isolated:
                 record_success(self.local, PEERS_CHECK)
-            decision = decide(self.this_host, self.view, self.fence, observations)
+            decision = decide(self.this_host, self.snapshot, self.fence, observations)
             self._act(decision)
         except DcsError as error:
             self.dcs_silent_since = self.dcs_silent_since or time.monotonic()
@@ -164,7 +164,7 @@ class Watcher:
         return decision
 
     def _track_own_doubt(self) -> None:
-        doubt = self.view.doubts.get(self.this_host.name)
+        doubt = self.snapshot.doubts.get(self.this_host.name)
         doubted_leader = (doubt.leader_name, doubt.leader_revision) if doubt else ("", 0)
         if doubted_leader != self.doubted_leader:
             self.doubted_leader, self.doubted_at = doubted_leader, time.monotonic()
@@ -199,7 +199,7 @@ class Watcher:
         """Save the fence, load its rules into the kernel, and stop running WAL receivers, in that order."""
         if self.fence is None:
             self.fence, self.fenced_since = Fence(decision.target, decision.leader_revision), time.time()
-            fencing.save(self.fence, self.fenced_since)
+            fencing.save_fence(self.fence, self.fenced_since)
             self.log(decision.reason)
         address = self.settings.hosts[decision.target]
         self.heartbeats.fenced_peer = decision.target
@@ -217,7 +217,7 @@ class Watcher:
 
     def _unfence(self, decision: Decision) -> None:
         fencing.lift()
-        if self._is_fence_expired() and self.view.leader and self.view.leader.name == decision.target:
+        if self._is_fence_expired() and self.snapshot.leader and self.snapshot.leader.name == decision.target:
             self.backoff_until = time.monotonic() + BACKOFF_S
         self.fence, self.is_fence_verified, self.heartbeats.fenced_peer = None, False, ""
         self.log(decision.reason)
@@ -227,10 +227,10 @@ class Watcher:
         assert decision.txn is not None
         if decision.action == "promise" and self.fence:
             # Save before sending, because the request may reach the dcs arbitrarily late.
-            promise = self.view.promises.get(self.this_host.name)
+            promise = self.snapshot.promises.get(self.this_host.name)
             promise_revision = max(self.fence.promise_revision, promise.revision if promise else 0)
             self.fence = replace(self.fence, promise_revision=promise_revision)
-            fencing.save(self.fence, self.fenced_since)
+            fencing.save_fence(self.fence, self.fenced_since)
         succeeded = self.dcs.run(decision.txn)
         self.log(f"{decision.reason}{'' if succeeded else ' (lost to a concurrent change)'}")
         self.wake_event.set()
@@ -252,7 +252,7 @@ class Watcher:
         - ``fence.under``: the revision of the leader key when the fence was raised.
         - ``fence.used``: whether the fenced host has lost the leader key since then.
         """
-        leader, fence_status = self.view.leader, None
+        leader, fence_status = self.snapshot.leader, None
         if self.fence:
             fence_status = {
                 "against": self.fence.target,
@@ -267,7 +267,7 @@ class Watcher:
             "at": time.time(),
             "name": self.this_host.name,
             "leader": leader.name if leader else "",
-            "acts": not self.view.is_paused and self.this_host.is_synchronous,
+            "acts": not self.snapshot.is_paused and self.this_host.is_synchronous,
             "silent": sorted(self.heartbeats.silent_peers(DOUBT_S)),
             "dcs_silent_s": round(now - self.dcs_silent_since, 1) if self.dcs_silent_since else 0,
             "self_fenced_s": round(now - blocked_since, 1) if blocked_since else 0,

@@ -89,8 +89,8 @@ def render_configuration(
     return "\n".join(lines) + "\n"
 
 
-def _run(*argv: str, feed: str | None = None) -> str:
-    return commands.run(argv, COMMAND_TIMEOUT_S, stdin_data=feed).stdout_or_raise().strip()
+def _run(*argv: str, stdin_text: str | None = None) -> str:
+    return commands.run(argv, COMMAND_TIMEOUT_S, stdin_data=stdin_text).stdout_or_raise().strip()
 
 
 def _read_peer_field(settings: TunnelSettings, field: str) -> dict[str, str]:
@@ -107,7 +107,7 @@ def _read_settings() -> TunnelSettings:
 
 
 def _public_key(private_key_file: Path) -> str:
-    return _run("wg", "pubkey", feed=private_key_file.read_text())
+    return _run("wg", "pubkey", stdin_text=private_key_file.read_text())
 
 
 def generate_keys(skipped_hosts: Sequence[str], *paths: Path) -> None:
@@ -129,7 +129,7 @@ def configure(keepalive_all: bool = False) -> None:
     with locks.hold_lock(LOCK, COMMAND_TIMEOUT_S):
         settings = _read_settings()
         text = render_configuration(settings, KEY_FILE.read_text(), _read_handshakes(settings), keepalive_all)
-        _run("wg", "syncconf", settings.interface, "/dev/stdin", feed=text)
+        _run("wg", "syncconf", settings.interface, "/dev/stdin", stdin_text=text)
 
 
 def _wg_set(settings: TunnelSettings, *arguments: str) -> None:
