@@ -165,7 +165,9 @@ def main() -> None:
         for patch in namespace["PATCHES"]:
             assert patch.__name__ in CHECKS, f"{patch.__name__} has no check"
             patch()
-        print(json.dumps({name: check() for name, check in CHECKS.items()}))
+        print(json.dumps({name: check() for name, check in CHECKS.items()}), flush=True)
+    # A normal exit would wait for Patroni's worker threads, which never end.
+    os._exit(0)
 
 
 if __name__ == "__main__":
