@@ -1,4 +1,4 @@
-"""``python -m holdfast``: the command line without its script."""
+"""The entry point of ``python -m holdfast``, which does the same as the ``holdfast`` command."""
 
 from holdfast.cli import main
 

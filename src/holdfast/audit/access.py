@@ -11,19 +11,20 @@ from holdfast.model.ssh import Ssh
 from holdfast.model.ssh_keys import fingerprint
 from holdfast.model.warnings import KEYS_ONLY_REMEDY, PASSWORD_LOGIN
 
+# The names of this module's three checks, as the report shows them.
 SECRETS, ACCOUNTS, SSH = "files with secrets", "accounts and keys", "SSH"
 MIN_RSA_BITS = 2048
 
 
 def secret_files(design: Design, host: str) -> dict[str, File]:
-    """Return the files of a host that hold secrets, by path."""
-    names = {secret.name for secret in design.secrets()}
+    """Return, by path, the files that the design puts on a host and that hold secrets."""
+    secret_names = {secret.name for secret in design.secrets()}
     return {
         part.path: part
         for member in design.members_on(host)
         for part in design.parts[member]
         if isinstance(part, File)
-        and (part.sensitive or any(name in names or name.endswith(".key") for name in values_in(part.content)))
+        and (part.sensitive or any(name in secret_names or name.endswith(".key") for name in values_in(part.content)))
     }
 
 
@@ -76,7 +77,10 @@ def _judge_accounts(host: str, accounts: Iterable[Account]) -> Iterator[Finding]
 
 
 def find_unlisted_keys(host: str, facts: AuditFacts, ssh: Ssh) -> Iterator[Finding]:
-    """Yield a finding for each authorized key that is not in ``ssh.operators``, unless that list is empty."""
+    """Yield a finding for each authorized key that is not in ``ssh.operators``.
+
+    If the cluster file lists no operators, there is nothing to compare with, and nothing is yielded.
+    """
     operator_keys = set(map(fingerprint, ssh.operators.values()))
     if not operator_keys:
         return
@@ -109,7 +113,7 @@ def _describe_key(key: AuthorizedKey) -> str:
 
 
 def list_logins(facts: Mapping[str, AuditFacts]) -> tuple[Login, ...]:
-    """Return each combination of user and key or password, with the hosts that accept it."""
+    """Return a `Login` for each key of each user, and for each user with a password. ``facts`` is keyed by host."""
     hosts_by_login: dict[tuple[str, str], list[str]] = {}
     for host, host_facts in sorted(facts.items()):
         for account in host_facts.accounts:

@@ -29,7 +29,10 @@ CHECK_BY_QUERY = {
 
 
 async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, authority: Path, now: datetime) -> Audit:
-    """Audit every reachable host, from inside and outside. ``authority`` is the cluster's CA certificate file."""
+    """Audit every reachable host: collect facts on the host itself, and probe its ports over the network.
+
+    ``authority`` is the cluster's CA certificate file.
+    """
     handshake_task = asyncio.create_task(
         asyncio.to_thread(tls.probe_endpoints, tls.public_endpoints(design), authority)
     )

@@ -1,4 +1,7 @@
-"""Send each server its vulnerabilities, so that its status and alerts report them until it is patched."""
+"""Send each server its *exposure*: the list of urgent vulnerabilities in the packages that it has installed.
+
+The server stores the list, so that its status and alerts report the vulnerabilities until it is patched.
+"""
 
 from dataclasses import dataclass
 from typing import Any
@@ -20,7 +23,13 @@ class InstalledSoftware:
 
 
 def build_exposure_report(installed: InstalledSoftware, lists: VulnerabilityLists) -> dict[str, Any]:
-    """Return, by source package, the version and its exploited and remotely exploitable vulnerabilities."""
+    """Return an entry for each installed source package that has urgent vulnerabilities.
+
+    - ``version``: the installed version. For the kernel, it is the release that is running.
+    - ``exploited``: the names of the vulnerabilities that are known to be exploited.
+    - ``remote``: the names of the vulnerabilities that can be exploited over the network.
+    - ``as_of``: the date of the oldest vulnerability list that was used.
+    """
     return {
         source: {
             "version": installed.kernel if source == "linux" else version,
@@ -38,7 +47,7 @@ async def send_exposure(wire: Wire, lists: VulnerabilityLists) -> dict[str, Any]
     """Send a server the list of its vulnerabilities, and return that list.
 
     If Debian's security tracker could not be read, nothing is sent, and the server keeps its previous list. Raises
-    HelperError, WireError, and MalformedError for an unreadable answer.
+    HelperError or WireError if a request fails, and MalformedError if the server's answer is unreadable.
     """
     if TRACKER_FILE not in lists.dates:
         return {}

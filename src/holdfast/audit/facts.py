@@ -1,4 +1,7 @@
-"""The facts that a server reports for an audit. They are validated first, since the server may be compromised."""
+"""The facts that a server reports for an audit.
+
+The server may be compromised, so its answer is validated against these types before it is used.
+"""
 
 from dataclasses import dataclass
 
@@ -7,7 +10,7 @@ from holdfast.model.stored_keys import stored_keys
 
 @dataclass(frozen=True, slots=True)
 class Listener:
-    """A port that listens on a non-loopback address, and its program ("" if unknown)."""
+    """A socket that listens on a non-loopback address. ``program`` is the program that owns it, or "" if unknown."""
 
     protocol: str
     port: int
@@ -79,7 +82,9 @@ class AuditFacts:
     - ``secret_files``: the permissions of the design's files with secrets, by path.
     - ``readable_keys``: the paths of private keys that every user can read.
     - ``is_key_search_complete``: whether the search for such keys finished in time.
-    - ``apt_lists_updated_s``: the Unix time at which apt's package lists were last updated, or 0.
+    - ``kernel``: the release of the running kernel.
+    - ``apt_lists_updated_s``: the Unix time at which apt's package lists were last updated, or 0 if it has none.
+    - ``updates``: the ``Inst`` lines of a simulated ``apt-get dist-upgrade``, one for each package to be installed.
     - ``debian_packages``: the names of the installed packages that come from Debian.
     """
 

@@ -13,6 +13,8 @@ from holdfast.runner.vault import FOLDER, make_private_folder
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpClient
 
+# The file names of the two lists. Debian's security tracker names its list after the release. CISA publishes the list
+# of vulnerabilities that are known to be exploited.
 TRACKER_FILE, EXPLOITED_FILE = "trixie", "known_exploited_vulnerabilities.json"
 # For each list's file name: the base URL, the path and the parser. Only this computer downloads the lists.
 SOURCES: Mapping[str, tuple[str, str, Callable[[bytes], object]]] = {
@@ -84,7 +86,10 @@ async def download_lists(folder: Path) -> dict[str, str]:
 
 
 async def load_newest_lists(cluster_file: Path, offline_folder: Path | None) -> VulnerabilityLists:
-    """Return the lists in ``offline_folder`` if it is given, or else the newest that this computer can get."""
+    """Return the lists in ``offline_folder`` if it is given. Otherwise, download the lists and return them.
+
+    Downloads are kept in the state folder beside ``cluster_file``. If a download fails, the previous copy is used.
+    """
     if offline_folder:
         return read_lists(offline_folder, {})
     folder = cluster_file.resolve().parent / FOLDER / "lists"

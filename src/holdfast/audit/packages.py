@@ -10,9 +10,11 @@ from holdfast.audit.tracker import Vulnerability, source_versions
 from holdfast.model.finding import Finding, Severity
 from holdfast.model.updates import read_updates
 
+# The names of this module's three checks, as the report shows them.
 VULNERABILITIES, UPDATES, THIRD_PARTY = "known vulnerabilities", "missing updates", "packages from elsewhere"
 DEBIAN = "Debian"
-# The lists of vulnerabilities change daily. apt's package lists are valid for a week.
+# A list counts as outdated beyond these ages. The vulnerability lists change daily, and apt's package lists are valid
+# for a week.
 MAX_LIST_AGE, MAX_APT_AGE = timedelta(days=2), timedelta(days=7)
 REMEDY = "holdfast host patch installs security updates, host by host; with --all, the other updates too"
 
@@ -81,7 +83,10 @@ def _vulnerability_finding(
 
 
 def _find_third_party(host: str, facts: AuditFacts, updatable_from_debian: set[str]) -> Iterator[Finding]:
-    """Yield a finding for each package that Debian has neither in the installed version nor in a newer one."""
+    """Yield a finding for each installed package that does not come from Debian.
+
+    A package counts as Debian's if a Debian repository offers the installed version or a newer one.
+    """
     if not facts.debian_packages:
         return
     debian_packages = {*facts.debian_packages, *updatable_from_debian}
@@ -139,5 +144,5 @@ def _is_outdated(list_date: datetime | None, oldest_acceptable: datetime) -> boo
     return list_date is None or list_date < oldest_acceptable
 
 
-def _format_unknown_since(lists_date: datetime | None) -> str:
-    return f"unknown since {lists_date:%Y-%m-%d}" if lists_date else "unknown"
+def _format_unknown_since(list_date: datetime | None) -> str:
+    return f"unknown since {list_date:%Y-%m-%d}" if list_date else "unknown"

@@ -1,4 +1,8 @@
-"""Compare open ports with the design: scanned from outside, scanned between servers, and reported by each server."""
+"""Compare the open ports with the connections that the design allows, which are called *flows*.
+
+Open ports are found in three ways: this computer scans the servers from outside, the servers scan each other, and
+each server reports its own listening sockets.
+"""
 
 import asyncio
 import socket
@@ -18,11 +22,13 @@ from holdfast.runner.onhost.connect import OPEN, try_connections
 from holdfast.wire.base import Wire
 
 CHECK_NAME = "open ports"
-# These ports are scanned from outside regardless of what the servers report. A timeout means that they are filtered.
+# The well-known ports are scanned from outside even if no server reports a listener on them. A port without a known
+# listener counts as filtered if it does not answer within CONNECT_TIMEOUT_S.
 WELL_KNOWN_PORTS, CONNECT_TIMEOUT_S = range(1, 1025), 1.0
 # UDP sockets on these ports are not services: an ephemeral port waits for the answer to a program's own query, and
 # ports 68 and 546 belong to DHCP clients.
 FIRST_EPHEMERAL_PORT, DHCP_CLIENT_PORTS = 32768, (68, 546)
+# An address and a TCP port.
 Target = tuple[str, int]
 
 
@@ -46,7 +52,7 @@ def _public_addresses(design: Design) -> dict[str, str]:
 
 
 def _admits_any(flow: Flow, addresses: Collection[str]) -> bool:
-    """Return whether a flow is unrestricted, or admits at least one of ``addresses``."""
+    """Return whether one of ``addresses`` is in the flow's networks. A flow without networks admits any address."""
     return not flow.networks or any(
         ip_address(address) in ip_network(network) for address in addresses for network in flow.networks
     )
@@ -80,12 +86,16 @@ def expected_targets(design: Design, source: str, client_addresses: Collection[s
 
 
 def scan_targets(design: Design, listening_ports: Mapping[str, Iterable[int]]) -> Mapping[str, tuple[Target, ...]]:
-    """Return the targets to scan, by source host ("" for outside). ``listening_ports`` is keyed by host."""
+    """Return the targets to scan, keyed by the host that connects to them; "" stands for this computer.
+
+    ``listening_ports`` has, for each host, the TCP ports on which that host reports a listener.
+    """
     private_addresses = {host.name: host.address for host in design.spec.hosts}
     vip = (design.spec.edge.vip,) if design.spec.edge.vip else ()
     public_addresses = _public_addresses(design)
     host_addresses = (*private_addresses.items(), *public_addresses.items())
-    # Skip ports that are open only during a transfer between members: the listener would take the scan for a member.
+    # Skip the ports that are open only while one member transfers data to another. The program that listens there
+    # would mistake the scan's connection for that of the other member.
     transient_flows = [flow for flow in design.flows if flow.transient]
     excluded_targets = {
         (host_address, flow.port)
@@ -161,7 +171,7 @@ def find_unscanned_hosts(design: Design, accepted: Iterable[Target], hosts: Iter
 
 
 def judge_ports(design: Design, listening: Mapping[str, Iterable[Listener]], scan: PortScan) -> tuple[Finding, ...]:
-    """Return a finding for each open port that the design does not need, with the sources that reach it."""
+    """Return a finding for each open port that the design does not need, saying from where the port was reached."""
     host_by_address = {
         address: host.name for host in design.spec.hosts for address in (host.address, host.public) if address
     }
@@ -177,7 +187,8 @@ def judge_ports(design: Design, listening: Mapping[str, Iterable[Listener]], sca
         or (listener.port < FIRST_EPHEMERAL_PORT and listener.port not in DHCP_CLIENT_PORTS)
     }
     designed_ports = {(flow.target, flow.protocol, flow.port) for flow in design.flows}
-    # A port on the floating address belongs to one of the hosts, and is usually reported for that host already.
+    # Each key is (host, protocol, port). For a port on the floating address, that address takes the place of the
+    # host. Such a key is dropped if the same port is reported for a host, because it is usually the same listener.
     host_ports = {port for host, _, port in sources_by_port if host in host_by_address.values()}
     unexpected_ports = {
         key

@@ -9,7 +9,7 @@ from holdfast.model.finding import Finding, Severity, merge_hosts
 from holdfast.model.stored_keys import stored_keys
 
 SCHEMA_VERSION = 1
-# The check of whether a server responds. All other checks of that server depend on it.
+# The name of the check of whether a server responds. All other checks of that server depend on it.
 SERVERS = "servers"
 
 
@@ -83,7 +83,11 @@ class Audit:
 def make_finding(
     check: str, subject: str, severity: Severity, summary: str, evidence: str, remedy: str, host: str
 ) -> Finding:
-    """Return a finding with every field that an audit needs. ``subject`` must stay the same between audits."""
+    """Return a finding with every field that an audit needs.
+
+    ``subject`` names what the finding is about, such as a path or a package. It must stay the same from one audit to
+    the next, because findings are matched by their check, subject and host.
+    """
     return Finding(summary, "", remedy, severity, (host,), evidence, check, subject)
 
 
@@ -116,7 +120,8 @@ def compare_with_previous(audit: Audit, previous: Mapping[str, Any]) -> Audit:
         return audit
     previous_findings = [_parse_finding(finding) for finding in previous["findings"]]
     previous_keys, current_keys = set(_finding_keys(previous_findings)), set(_finding_keys(audit.findings))
-    # A finding that could not be checked this time may still exist.
+    # A finding does not count as resolved if its check was incomplete this time, because the problem may still exist.
+    # Each pair is (check, host), and the host "" stands for all hosts.
     unchecked_pairs = {(entry.check, host) for entry in audit.incomplete_checks for host in entry.hosts or ("",)}
 
     def is_resolved(finding: Finding, host: str) -> bool:
@@ -126,8 +131,8 @@ def compare_with_previous(audit: Audit, previous: Mapping[str, Any]) -> Audit:
     def is_new(finding: Finding, host: str) -> bool:
         return (finding.check, finding.subject, host) not in previous_keys
 
-    new_findings = _select_hosts(audit.findings, is_new)
-    resolved_findings = _select_hosts(previous_findings, is_resolved)
+    new_findings = _restrict_to_hosts(audit.findings, is_new)
+    resolved_findings = _restrict_to_hosts(previous_findings, is_resolved)
     return replace(
         audit, previous_audit_at=previous["at"], new_findings=new_findings, resolved_findings=resolved_findings
     )
@@ -137,7 +142,7 @@ def _finding_keys(findings: Iterable[Finding]) -> Iterable[tuple[str, str, str]]
     return ((finding.check, finding.subject, host) for finding in findings for host in finding.hosts)
 
 
-def _select_hosts(findings: Iterable[Finding], applies: Callable[[Finding, str], bool]) -> tuple[Finding, ...]:
+def _restrict_to_hosts(findings: Iterable[Finding], applies: Callable[[Finding, str], bool]) -> tuple[Finding, ...]:
     """Reduce each finding to the hosts for which ``applies`` is true, and drop the findings that have none left."""
     pairs = ((finding, tuple(host for host in finding.hosts if applies(finding, host))) for finding in findings)
     return tuple(replace(finding, hosts=hosts) for finding, hosts in pairs if hosts)
@@ -156,8 +161,8 @@ def _finding_json(finding: Finding) -> dict[str, Any]:
 
 
 def _parse_finding(data: Mapping[str, Any]) -> Finding:
-    # Earlier versions stored another name for this check. Without translating it, every vulnerability of such an
-    # audit would be reported as resolved.
+    # Earlier versions of Holdfast called the vulnerability check "known holes". Unless that name is translated, every
+    # vulnerability in an audit that they stored would be reported as resolved.
     check = data["check"].replace("known holes", "known vulnerabilities")
     fields = {"message" if key == "what" else key: value for key, value in data.items()}
     return Finding(

@@ -54,13 +54,13 @@ class Handshake:
 
 
 def public_endpoints(design: Design) -> tuple[Endpoint, ...]:
-    """Return an endpoint for each combination of public TLS port and application name."""
+    """Return an endpoint for each combination of public TLS port and domain name that visitors can request."""
     names = requestable_names(design.spec.domains) or ((design.spec.edge.vip,) if design.spec.edge.vip else ())
     public_ports = {
         (member.host, offer.port)
         for member, declaration in design.declarations.items()
         for offer in declaration.offers
-        # The edge also has a port without TLS, which only redirects. That port is skipped.
+        # The edge's `live_port` is skipped. It is the plain HTTP port, which redirects visitors to HTTPS.
         if offer.public and not (isinstance(offer.terms, EdgeTerms) and offer.port == offer.terms.live_port)
     }
     hosts = {host.name: host.external_address for host in design.spec.hosts}

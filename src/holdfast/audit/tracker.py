@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from holdfast.audit.facts import InstalledPackage
 from holdfast.audit.versions import version_sort_key
 
-# The first line of the list for one release. For the format, see the function `fetch_data` of debsecan 0.4.20.
+# The tracker's list for a single Debian release begins with this line. For the format of the list, see the function
+# `fetch_data` of debsecan 0.4.20.
 FIRST_LINE = "VERSION 1"
 _RELEASE = re.compile(r"deb\d+")
 
@@ -21,7 +22,7 @@ class Vulnerability:
     - ``fixed_version``: this version and all later ones are fixed; "" if there is no such version.
     - ``other_fixed_versions``: older versions to which the fix was backported.
     - ``is_remote``: whether the vulnerability can be exploited over the network.
-    - ``has_update``: whether Debian has an update for this release.
+    - ``has_update``: whether Debian has published a fixed package for the Debian release that the servers run.
     """
 
     name: str
@@ -55,7 +56,7 @@ def _is_later_in_same_release(version: str, fixed_version: str) -> bool:
 
 
 def read_vulnerabilities(data: bytes) -> Mapping[str, tuple[Vulnerability, ...]]:
-    """Return the vulnerabilities of each source package. Raises ValueError unless this is the tracker's list."""
+    """Return the vulnerabilities of each source package. Raises ValueError if ``data`` is not a debsecan list."""
     try:
         lines = iter(zlib.decompress(data).decode().split("\n"))
         if next(lines) != FIRST_LINE:
@@ -64,7 +65,8 @@ def read_vulnerabilities(data: bytes) -> Mapping[str, tuple[Vulnerability, ...]]
         by_package: dict[str, list[Vulnerability]] = {}
         for line in iter(lines.__next__, ""):
             package, number, flags, fixed_version, other_versions = line.split(",", 4)
-            # "B" marks an entry for a binary package. Only the lists for all releases have such entries.
+            # The flag "B" marks an entry for a binary package. Such entries occur only in the list that covers all
+            # Debian releases together.
             if flags[0] != "B":
                 entry = Vulnerability(
                     names[int(number)], fixed_version, tuple(other_versions.split()), flags[2] == "R", flags[3] == "F"

@@ -8,6 +8,7 @@ import re
 from functools import cache
 
 VersionKey = tuple[int, tuple[object, ...], tuple[object, ...]]
+# The (text, number) pair that stands for the end of a string: no characters, and the number 0.
 _END = ((0,), 0)
 
 

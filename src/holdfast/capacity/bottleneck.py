@@ -9,11 +9,13 @@ from holdfast.capacity.usage import HostUsage, sum_activities
 from holdfast.model.activity import Activity
 from holdfast.model.stored_keys import stored_keys
 
-# A resource counts as saturated if it is busy, or waited for, for at least this share of the time.
+# The shares of time from which a resource counts as saturated. In order: the load generator is using a processor,
+# processes wait for a host's disk, a host's processors are busy, and processes wait for a processor.
 GENERATOR_LIMIT, DISK_WAIT_LIMIT, CPU_BUSY_LIMIT, CPU_WAIT_LIMIT = 0.9, 0.5, 0.85, 0.8
 # A process that uses this share of a processor counts as limited by the speed of one processor.
 SINGLE_PROCESS_LIMIT = 0.9
-# A statement dominates if at least this many sessions, and this share of all sessions, run it at the same time.
+# A database statement dominates if, on average, at least MIN_SESSIONS sessions are running it, and those are at least
+# MIN_SESSION_SHARE of all sessions that run a statement.
 MIN_SESSIONS, MIN_SESSION_SHARE = 2.0, 0.5
 
 
@@ -28,7 +30,10 @@ class Bottleneck:
 
 
 def find_bottleneck(step: RateStep, usages: Sequence[HostUsage]) -> Bottleneck:
-    """Return the first cause that explains why an overloaded step failed."""
+    """Return the first cause that explains why the request rate of ``step`` overloaded the cluster.
+
+    ``usages`` has the resource usage of each host during that step.
+    """
     return next(_find_causes(step, usages), _UNKNOWN)
 
 
@@ -48,7 +53,8 @@ def _find_causes(step: RateStep, usages: Sequence[HostUsage]) -> Iterator[Bottle
             "start holdfast drill load from a faster computer",
         )
     yield from _disk_bottlenecks(usages)
-    # Check processors before waits: a lack of processor time also makes sessions wait for each other.
+    # Check the processors before the waits of database sessions, because a lack of processor time also makes sessions
+    # wait for each other.
     yield from _cpu_bottlenecks(usages)
     yield from _wait_bottlenecks(usages)
     yield from _single_process_bottlenecks(usages)
@@ -65,8 +71,8 @@ def _disk_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
 
 
 def _wait_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
-    """Yield a bottleneck if most sessions wait in one statement: for a lock, a sleep or another server."""
-    activity = _main_activity(usages)
+    """Yield a bottleneck if the sessions that run the dominant statement are waiting, for example for a lock."""
+    activity = _dominant_activity(usages)
     if activity and activity.waits_for:
         evidence = f"{activity.sessions:.1f} sessions at a time wait for {activity.waits_for}"
         yield Bottleneck(f"{_SLOW_STATEMENT}: {activity.statement}", (evidence,), _SLOW_STATEMENT_REMEDY)
@@ -76,8 +82,8 @@ _SLOW_STATEMENT = "a slow statement in the database"
 _SLOW_STATEMENT_REMEDY = "EXPLAIN (ANALYZE, BUFFERS) shows its plan; an index often helps"
 
 
-def _main_activity(usages: Sequence[HostUsage]) -> Activity | None:
-    """Return the activity that dominates the sessions of all databases, if there is one."""
+def _dominant_activity(usages: Sequence[HostUsage]) -> Activity | None:
+    """Return the `Activity` of the statement that dominates the databases of these hosts, or None if none does."""
     activities = sum_activities(activity for usage in usages for activity in usage.activities)
     min_sessions = max(MIN_SESSIONS, MIN_SESSION_SHARE * sum(activity.sessions for activity in activities))
     return activities[0] if activities and activities[0].sessions >= min_sessions else None
@@ -106,7 +112,7 @@ def _cpu_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
         f"{usage.host} {usage.stolen_share:.0%}" for usage in saturated_hosts if usage.stolen_share >= 0.1
     ]:
         evidence.append(f"the hypervisor steals processor time: {', '.join(steal_times)}")
-    activity = _main_activity(saturated_hosts)
+    activity = _dominant_activity(saturated_hosts)
     if activity and not activity.waits_for:
         evidence.insert(0, f"{activity.sessions:.1f} sessions at a time execute this statement")
         yield Bottleneck(f"{_SLOW_STATEMENT}: {activity.statement}", tuple(evidence), _SLOW_STATEMENT_REMEDY)

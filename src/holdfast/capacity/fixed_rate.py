@@ -29,7 +29,7 @@ class Tally:
     - ``request_count``: the number of all requests.
     - ``failed_count``: the number of requests that failed.
     - ``reasons``: the number of failed requests for each reason, the most frequent reason first.
-    - ``late_count``: the number of requests that succeeded, but took longer than the limit.
+    - ``late_count``: the number of requests that succeeded, but took longer than the acceptable latency.
     - ``median_s``, ``slowest_s``: the median and the highest latency of the successful requests.
     """
 

@@ -23,11 +23,13 @@ from holdfast.runner import agent
 from holdfast.wire.base import Wire
 
 INITIAL_RATE_PER_S = 20.0
-# A timer on a stopped host restarts its services after this time, in case this process is killed.
+# When the test stops a host's services, a timer on that host starts them again after this time. So the host returns
+# to service even if this process is killed.
 AUTO_UNDO_S = 900.0
 RECOVERY_TIMEOUT_S = 180.0
 POLL_S = 1.0
-# How long one sample of the database sessions lasts, and how long it may take on a busy host.
+# The database sessions are sampled for SAMPLE_S at a time. On a busy host, the command that takes a sample may need
+# much longer, so it is given SAMPLE_TIMEOUT_S.
 SAMPLE_S, SAMPLE_TIMEOUT_S = 1.0, 20.0
 
 StatusReader = Callable[[], Awaitable[Status]]
@@ -40,6 +42,7 @@ class Capacity:
 
     - ``stopped_host``: the host that was out of service, or "" if all hosts served.
     - ``rate_per_s``: the highest number of requests per second that was served in time.
+    - ``steps``: the result of each rate that was tried, in order.
     - ``bottleneck``: the bottleneck that prevented a higher rate.
     - ``request_ms``: the processor time of one request, summed over all hosts.
     """
@@ -75,7 +78,7 @@ class CapacityTest:
             return await self.find_capacity(host, first_per_s)
 
     async def find_capacity(self, stopped_host: str = "", first_per_s: float = INITIAL_RATE_PER_S) -> Capacity:
-        """Raise the rate from ``first_per_s`` until visitors wait too long, then narrow down the limit."""
+        """Raise the rate from ``first_per_s`` until visitors wait too long, then bisect to find the capacity."""
         steps: list[RateStep] = []
         lowest_overload: tuple[RateStep, tuple[HostUsage, ...]] | None = None
         request_ms = 0.0
@@ -127,7 +130,8 @@ class CapacityTest:
         injection = stop_services_injection(self._environment.design, host)
         self._environment.say(f"taking {host} out of service")
         try:
-            # The name is unique, because a killed test may have left its own (harmless) undo timer on the host.
+            # The injection gets a unique name, so that its undo timer cannot collide with one that a killed test has
+            # left on the host. Such a leftover timer is harmless.
             await injector.inject(injection, f"load-without-{host}-{time.time_ns()}", AUTO_UNDO_S)
             await self._visitors.wait_until_served()
             yield
@@ -147,7 +151,10 @@ class CapacityTest:
 
 
 def stop_services_injection(design: Design, host: str) -> Injection:
-    """Return an injection that cleanly stops a host's vital services, and starts them again when undone."""
+    """Return a fault injection that cleanly stops the vital services on ``host``.
+
+    A service is vital if customers depend on it. Undoing the injection starts the services again.
+    """
     units = [
         part.name
         for member in design.members_on(host)

@@ -8,11 +8,12 @@ from typing import ClassVar
 
 from holdfast.model.stored_keys import stored_keys
 
-# The rate grows by GROWTH_FACTOR until a step fails. The search ends when the lowest rate that failed is at most
-# PRECISION times the highest rate that was served.
+# Each step of the search tries one rate. The rate grows by GROWTH_FACTOR until a step fails, and the search then
+# bisects. It ends when the lowest rate that failed is at most PRECISION times the highest rate that was served.
 GROWTH_FACTOR, PRECISION = 1.6, 1.1
 # A step may fail by chance, so a rate counts as too high only after this many failures.
 MAX_FAILURES = 3
+# If no rate has been served, the rate is halved, but not to less than this.
 LOWEST_PER_S = 1.0
 
 

@@ -1,4 +1,7 @@
-"""The resource usage of a host during one step: the difference between two samples of its counters. Pure."""
+"""The resource usage of a host while a capacity test holds one request rate. Pure.
+
+The usage is the difference between two samples of the host's counters.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -14,8 +17,8 @@ class HostUsage:
 
     - ``busy_share``: the share of the processors' time that was spent on any work.
     - ``stolen_share``: the share of the processors' time that the hypervisor took away.
-    - ``cpu_wait_share``, ``disk_wait_share``: the share of the time in which some process waited for a processor, and
-      for the disk.
+    - ``cpu_wait_share``: the share of the time in which some process waited for a processor.
+    - ``disk_wait_share``: the share of the time in which some process waited for the disk.
     - ``used_processors``: how many processors the host's own processes used, on average.
     - ``processors_by_unit``: how many processors each of the five busiest systemd units used.
     - ``busiest_process``: the name and the unit of the busiest process, and how many processors it used.
@@ -71,7 +74,10 @@ def average_activities(samples: Sequence[tuple[Activity, ...]]) -> tuple[Activit
 
 
 def sum_activities(activities: Iterable[Activity]) -> tuple[Activity, ...]:
-    """Add up the sessions of equal activities. The activity with the most sessions is first."""
+    """Merge the activities that have the same ``statement`` and ``waits_for``, and add up their sessions.
+
+    The activity with the most sessions is first.
+    """
     sessions: dict[tuple[str, str], float] = {}
     for activity in activities:
         key = activity.statement, activity.waits_for

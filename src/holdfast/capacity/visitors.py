@@ -14,15 +14,18 @@ from holdfast.drills.history import Outcome
 from holdfast.drills.statistics import percentile
 from holdfast.wire.http import HttpRequester
 
-# The duration of a step, and of its warm-up, in which caches and connections are still cold.
+# A step holds one request rate for STEP_DURATION_S. Its first WARMUP_S are not judged, because caches and connections
+# are still cold.
 STEP_DURATION_S, WARMUP_S = 6.0, 2.0
 # The share of requests that must be served in time.
 REQUIRED_SHARE = 0.95
 # A step ends early if no request was served in time for this long.
 GIVE_UP_S = 1.5
-# In the sample shop, one request in ORDER_EVERY is an order for one of its PRODUCTS products.
+# If the application is Holdfast's sample shop, one request in ORDER_EVERY places an order. PRODUCTS is the number of
+# different products that are ordered.
 ORDER_EVERY, PRODUCTS = 10, 10
 POLL_S = 0.1
+# `wait_until_served` needs SETTLED_STREAK consecutive requests served in time, and gives up after SETTLE_TIMEOUT_S.
 SETTLED_STREAK, SETTLE_TIMEOUT_S = 20, 60.0
 # People abandon a page after this time (Nielsen, Usability Engineering, 5.5).
 TIMEOUT_S = 10.0
@@ -41,7 +44,10 @@ class Visitors:
         self._last_served_s = 0.0
 
     async def detect_workload(self) -> str:
-        """Detect the sample shop, try each page, and describe the workload. Raises LoadError if a page fails."""
+        """Find out whether the application is the sample shop, and return a description of the workload.
+
+        Each page is requested once. Raises LoadError if one of these requests fails.
+        """
         if self._pages == ("/",):
             orders, _ = await shop.read_orders_page(self._client, 0, limit=1)
             self._places_orders = orders is not None
@@ -67,7 +73,10 @@ class Visitors:
             await asyncio.sleep(max(0.0, due_s + POLL_S - time.monotonic()))
 
     async def run_step(self, rate_per_s: float, finished: asyncio.Event) -> RateStep:
-        """Send requests at a rate for some seconds and judge the step. ``finished`` is set when that time is up."""
+        """Send requests at ``rate_per_s`` for at most `STEP_DURATION_S`, and return how well they were served.
+
+        The event ``finished`` is set at the end of that period, before the pending requests are awaited.
+        """
         scheduler, cpu_start_s, started_s = RequestScheduler(), time.process_time(), time.monotonic()
         self._visits, self._last_served_s = [], started_s + WARMUP_S
         scheduler.begin(rate_per_s, self._visit, started_s)

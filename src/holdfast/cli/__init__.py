@@ -38,11 +38,12 @@ def holdfast(
 
 def main() -> None:
     """Run the command line. Exit codes are those of `Exit`."""
-    # Block Ctrl-C until `VerbGroup.invoke` can handle it: Typer would exit without a message.
+    # Block Ctrl-C until `VerbGroup.invoke` can handle it. If it arrived earlier, Typer would exit without a message.
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
-    # A command allocates many objects and frees few: frequent garbage collection costs a tenth of its run time.
+    # Collect garbage less often. A command allocates many objects and frees few, so the default thresholds would cost
+    # a tenth of its run time.
     gc.set_threshold(50_000, 20, 20)
-    # Skip the final collection over all imported modules, which costs another tenth.
+    # Skip the garbage collection at exit. It would visit all imported modules, and cost another tenth.
     atexit.register(gc.freeze)
     for stream in (sys.stdout, sys.stderr):
         # Print a question mark, not a traceback, for characters that the terminal cannot encode.

@@ -1,4 +1,4 @@
-"""The ``app move`` command: move a WordPress site in."""
+"""The ``app move`` command: move an existing WordPress site into a cluster."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -51,7 +51,7 @@ def app_move(
 
 
 def _mail_service(server: str, sender: str, login: Mapping[str, str]) -> dict[str, str]:
-    """Return the options for the key `mail` of the cluster file; none without a server. Raises UsageError."""
+    """Return the options for the key `mail` of the cluster file, or {} if ``server`` is empty. Raises UsageError."""
     if not server:
         if sender or any(login.values()):
             raise UsageError("the mail service is missing: add --mail smtp.example.org")

@@ -30,7 +30,7 @@ def check(
     design = open_design(file)
     spec = design.spec
     all_findings = collect_findings(file, design)
-    rows = explain(file) if show_all else ()
+    settings_rows = explain(file) if show_all else ()
     data: dict[str, Any] = {
         "schema_version": 1,
         "cluster": spec.name,
@@ -39,17 +39,17 @@ def check(
         "findings": [_finding_json(finding) for finding in all_findings],
     }
     if show_all:
-        data["settings"] = as_json(rows)
+        data["settings"] = as_json(settings_rows)
         data["members"] = [member.name for member in design.members]
     if failures:
         site_design = design.at_main_site()
-        singles = [cost_of(site_design, failure) for failure in single_failures(site_design)]
-        doubles = [cost_of(site_design, failure) for failure in double_failures(site_design)]
-        data["failures"] = [cost.as_json() for cost in (*singles, *doubles)]
+        single_costs = [cost_of(site_design, failure) for failure in single_failures(site_design)]
+        double_costs = [cost_of(site_design, failure) for failure in double_failures(site_design)]
+        data["failures"] = [cost.as_json() for cost in (*single_costs, *double_costs)]
     if output is Format.TEXT and show_all:
-        show(explain_lines(rows))
+        show(explain_lines(settings_rows))
     if output is Format.TEXT and failures:
-        show(failure_lines(singles, doubles, find_smallest_remedy(spec)))
+        show(failure_lines(single_costs, double_costs, find_smallest_remedy(spec)))
     emit(output, data, findings_lines(all_findings))
     summarize_file(file, design)
 

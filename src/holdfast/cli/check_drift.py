@@ -1,4 +1,4 @@
-"""The ``check drift`` command: show drift."""
+"""The ``check drift`` command: show what has changed on the servers since Holdfast configured them."""
 
 import asyncio
 

@@ -37,7 +37,10 @@ FromOption = Annotated[
 
 
 def parse_time(option: str, text: str, now: datetime) -> datetime:
-    """Parse an ISO 8601 time into UTC; local time is the default. Raises UsageError if invalid or after ``now``."""
+    """Parse an ISO 8601 time, and return it in UTC. A time without an offset is taken as local time.
+
+    Raises UsageError, which names ``option``, if ``text`` is invalid or the time is after ``now``.
+    """
     try:
         moment = datetime.fromisoformat(text)
     except ValueError:

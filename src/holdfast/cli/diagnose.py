@@ -17,7 +17,8 @@ from holdfast.views.diagnosis import current_problem_lines, diagnosis_lines
 from holdfast.views.page import BLANK
 from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
 
-# The logs are searched for an outage in the last DEFAULT_WINDOW, or else around the time given with --at.
+# The period of the logs that is searched for an outage. By default it is the last DEFAULT_WINDOW. With --at, it lasts
+# from WINDOW_BEFORE before the given time to WINDOW_AFTER after it.
 DEFAULT_WINDOW, WINDOW_BEFORE, WINDOW_AFTER = timedelta(minutes=30), timedelta(minutes=5), timedelta(minutes=10)
 MAX_LOG_LINES = 200_000
 

@@ -21,7 +21,7 @@ from holdfast.model.errors import KnownError, StoppedError
 PACKAGE = "holdfast.cli"
 
 
-def _with_bare_flags(params: list[Any]) -> list[Any]:
+def _hide_flag_metavars(params: list[Any]) -> list[Any]:
     """Keep Typer from printing `--yes <bool>`, as if a flag took a value."""
     for param in params:
         if getattr(param, "is_flag", False):
@@ -31,7 +31,7 @@ def _with_bare_flags(params: list[Any]) -> list[Any]:
 
 class _Verb(TyperCommand):
     def get_params(self, ctx: Any) -> list[Any]:
-        return _with_bare_flags(super().get_params(ctx))
+        return _hide_flag_metavars(super().get_params(ctx))
 
 
 class VerbGroup(TyperGroup):
@@ -43,7 +43,10 @@ class VerbGroup(TyperGroup):
         self.commands = {stub.name: stub for stub in _stub_commands(prefix) if stub.name}
 
     def resolve_command(self, ctx: Any, args: list[str]) -> tuple[str | None, Any, list[str]]:
-        """Load the called verb, at any depth; ``commands`` holds only stubs for the help listing."""
+        """Load the verb that ``args`` name, even if it is nested in further groups, as `lab power off` is.
+
+        The entries of ``commands`` cannot be run. They are stubs with only a name and a summary, for the help.
+        """
         name, stub, rest = super().resolve_command(ctx, args if self.prefix else expand_alias(args))
         return _find_verb(f"{self.prefix} {name}".strip(), rest) if stub else (name, stub, rest)
 
@@ -55,6 +58,7 @@ class VerbGroup(TyperGroup):
         except KeyboardInterrupt:
             # `invoked_subcommand` is still None if Ctrl-C arrives while the verb's module is being imported.
             verb = VERBS.get(ctx.invoked_subcommand)
+            # Nothing has been changed at that point, so the message for read-only commands (`LOOK`) applies.
             section = verb.section if verb else LOOK
             raise report_error(StoppedError(f"interrupted; {AFTER_CTRL_C[section]}"), ctx) from None
         except BrokenPipeError:
@@ -64,7 +68,7 @@ class VerbGroup(TyperGroup):
 
     def get_params(self, ctx: Any) -> list[Any]:
         """Return the options as the help shows them."""
-        return _with_bare_flags(super().get_params(ctx))
+        return _hide_flag_metavars(super().get_params(ctx))
 
     def list_commands(self, ctx: Any) -> list[str]:
         """Return the names in the order of `VERBS`."""
@@ -72,13 +76,17 @@ class VerbGroup(TyperGroup):
 
 
 def _find_verb(verb_path: str, args: list[str]) -> tuple[str, Any, list[str]]:
-    """Descend from a verb to the subcommand that ``args`` name. Return its path, its command and its arguments."""
+    """Descend from a verb to the subcommand that ``args`` name. Return its path, its command and its arguments.
+
+    The path of a verb is its full name, such as "app run".
+    """
     command = load_command(verb_path)
     argument, other_args = _split_first_argument(command, args)
     if f"{verb_path} {argument}" in VERBS:
         return _find_verb(f"{verb_path} {argument}", other_args)
-    # Accept two spellings of version 1.0 that `ALIASES` lists: a positional argument that is now an option, and `-f`
-    # where it meant something other than --file.
+    # Accept two spellings of Holdfast 1.0 that `ALIASES` lists. One is a positional argument that is now an option:
+    # `release NAME` becomes `release --app NAME`. The other is a `-f` that does not mean --file: `logs -f` becomes
+    # `logs --follow`.
     if argument is not None and (spelling := ALIASES.get(f"{verb_path} NAME")):
         args = [spelling.split()[-2], argument, *other_args]
     if spelling := ALIASES.get(f"{verb_path} -f"):
@@ -128,6 +136,7 @@ def _stub_commands(verb_path: str) -> Iterator[TyperCommand]:
 def load_command(verb_path: str) -> Any:
     """Load a verb: its options from the signature of its function, its help from the function's docstring."""
     verb, name = VERBS[verb_path], verb_path.rpartition(" ")[2]
+    # A verb without examples has no function of its own. It only groups other verbs.
     command = _function_command(verb_path) if verb.examples else None
     if not any(other_verb.startswith(f"{verb_path} ") for other_verb in VERBS):
         return command

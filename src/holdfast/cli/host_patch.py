@@ -13,7 +13,7 @@ from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 from holdfast.workflows.patch import PatchOptions, patch_hosts
 
 _PACKAGE = re.compile(r"[a-z0-9][a-z0-9+.-]+")
-_TIMEOUT_HELP = "Seconds a host may take to become healthy, and an installation may run without output."
+_TIMEOUT_HELP = "Seconds to wait for a host to become healthy. Also limits how long apt may print nothing."
 _DESPITE_HELP = "Ignore the health of this application, even if it goes down. May be repeated."
 
 

@@ -55,7 +55,7 @@ def init(
 
 
 def _read_answers(file: Path, answers_file: Path | None, options: Sequence[str]) -> Answers | None:
-    """Return the answers from a file, overridden by the --answer options; None if there are neither."""
+    """Return the answers from a file, overridden by the --answer options; None if neither is given."""
     saved_answers = load_answers(file, answers_file)
     answer_texts = dict(saved_answers.texts) if saved_answers else {}
     for option in options:
@@ -64,6 +64,7 @@ def _read_answers(file: Path, answers_file: Path | None, options: Sequence[str])
             raise UsageError(f"--answer {quote_input(option)}: write it as KEY=ANSWER, such as data=5GB")
         with _as_usage_error(f"--answer {key}:"):
             answer_texts[key.strip()] = validate_answer(key.strip(), text)
+    # Each answer is valid on its own. What can still fail is a database that does not suit the chosen software.
     with _as_usage_error("--answer database:"):
         return interpret_answers(answer_texts) if options else saved_answers
 
@@ -103,7 +104,11 @@ def _parse_address(text: str) -> str:
 
 
 def _with_network(servers: Servers | None, public: Sequence[str], subnet: str) -> Servers | None:
-    """Return the servers with their public addresses and subnet. Raises UsageError instead of guessing."""
+    """Return the servers with their public addresses and subnet.
+
+    Raises UsageError if the options are invalid, or if the servers are not in one /24 and no subnet is given.
+    Servers without a private network are connected through a tunnel, so they need no common subnet.
+    """
     names = [*servers.hosts, *servers.standby] if servers else []
     if len(public) not in (0, len(names)) or (subnet and not servers):
         raise UsageError("--network and --public need the servers' addresses, and --public is given once for each")

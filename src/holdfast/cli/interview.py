@@ -21,7 +21,7 @@ _INSTRUCTIONS = (
 def interview(earlier_answers: dict[str, str], prices: Prices) -> Answers:
     """Ask each question, and print how its answer was understood. Stop early if an answer rules Holdfast out.
 
-    ``earlier_answers`` are the defaults, which Enter keeps. Raises StoppedError on Ctrl-C and Ctrl-D.
+    Pressing Enter keeps the answer in ``earlier_answers``. Raises StoppedError on Ctrl-C and Ctrl-D.
     """
     index, answers = 0, interpret_answers(earlier_answers)
     say(_INSTRUCTIONS)
@@ -55,7 +55,10 @@ def _ask_question(answers: Answers, key: str) -> Answers | None:
 
 
 def _with_answer(answers: Answers, key: str, text: str) -> Answers:
-    """Replace one answer. Changing the software drops the database answer, which depends on it."""
+    """Return ``answers`` with ``text`` as the answer to the question ``key``.
+
+    If this changes the answer to "software", the answer to "database" is dropped, because it depends on the software.
+    """
     answer_texts = {**answers.texts, key: text}
     if (
         key == "software"
@@ -72,6 +75,6 @@ def _read_line(prompt: str) -> str:
     try:
         return input().strip()
     except UnicodeDecodeError:
-        return "\0"  # Not printable, so the question is asked again.
+        return "\0"  # `validate_answer` rejects this unprintable character, so the question is asked again.
     except (EOFError, KeyboardInterrupt):
         raise StoppedError("interrupted; nothing is written") from None

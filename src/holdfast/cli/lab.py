@@ -40,7 +40,8 @@ def lab_up(
     with on_interrupt("run holdfast lab up again to continue, or holdfast lab down to remove the machines"):
         design = open_design(file)
         topology = network or (Topology.PUBLIC if design.spec.wireguard else lab_of(file, design).plan.topology)
-        # Check this first: once the lab's SSH key exists, commands in this folder can no longer reach real servers.
+        # Check the topology before the lab is created. Creating it writes the lab's SSH key, and from then on
+        # commands in this folder can no longer reach real servers.
         check_topology(file, design.spec, topology)
         lab = new_lab(file, design, bare, topology)
         lab.up(disk_gb)
@@ -77,7 +78,8 @@ def lab_down(file: FileOption = CLUSTER_FILE) -> None:
     """
     folder = state_folder(file)
     with on_interrupt("run holdfast lab down again to continue"):
-        # If the folder has no lab any more, only its state must be set aside. That works even without root.
+        # Removing machines needs root. It is skipped if this folder's lab is already gone and this computer cannot
+        # run a lab, so that a user without root can still set aside the state that the lab has left.
         if lab_state.has_lab(folder) or not lab_obstacle():
             lab_of(file, open_design(file)).down()
         if lab_state.retire_lab_state(folder):
@@ -120,16 +122,16 @@ def lab_heal(file: FileOption = CLUSTER_FILE) -> None:
 def lab_power_off(names: NamesArgument, file: FileOption = CLUSTER_FILE) -> None:
     """Cut the power of machines at the same moment: like real ones, they lose what they have not flushed to disk."""
     lab_of(file, open_design(file)).power_off(*names)
-    say(f"{_names_with_verb(names)} off. Next: holdfast status; holdfast lab power on {' '.join(names)}")
+    say(f"{_names_with_is_or_are(names)} off. Next: holdfast status; holdfast lab power on {' '.join(names)}")
 
 
 def lab_power_on(names: NamesArgument, file: FileOption = CLUSTER_FILE) -> None:
     """Switch machines on again."""
     lab_of(file, open_design(file)).power_on(*names)
-    say(f"{_names_with_verb(names)} on. Next: holdfast status")
+    say(f"{_names_with_is_or_are(names)} on. Next: holdfast status")
 
 
-def _names_with_verb(names: list[str]) -> str:
+def _names_with_is_or_are(names: list[str]) -> str:
     return f"{', '.join(names)} {'are' if names[1:] else 'is'}"
 
 

@@ -79,7 +79,10 @@ async def _follow(cluster: Cluster, query: LogQuery, output: Format) -> None:
 
 
 def units_of(design: Design, name: str) -> tuple[str, ...]:
-    """Return the sorted units of a layer or component; none for "". Raises UsageError for an unknown name."""
+    """Return the systemd units that the layer or component ``name`` runs, sorted.
+
+    The result is empty if ``name`` is "". Raises UsageError if the name is unknown.
+    """
     if not name:
         return ()
     component = design.member_name_for(name) if name in design.spec.layers else name

@@ -21,7 +21,7 @@ from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 from holdfast.workflows.mail import act_on_mails, ask_relays, find_mails, select_for_retry
 
 IdsArgument = Annotated[list[str] | None, typer.Argument(help="Only these mails, as `mail list` names them.")]
-OnlyOption = Annotated[str, typer.Option("--app", help="Only the mail of this application.", show_default=False)]
+AppFilterOption = Annotated[str, typer.Option("--app", help="Only the mail of this application.", show_default=False)]
 HeldOption = Annotated[bool, typer.Option("--held", help="Only mail that is held because it exceeded the limit.")]
 
 
@@ -41,7 +41,10 @@ def mail_test(
 
 
 def _report_test(address: str, results: Mapping[str, str]) -> None:
-    """Print the hosts whose test mail was accepted. Raises RunError with the reasons for the other hosts."""
+    """Print the hosts whose test mail was accepted. Raises RunError if any host's mail was rejected.
+
+    ``results`` has, for each host, the reason why its mail was rejected, or "" if the mail was accepted.
+    """
     if accepted_hosts := [host for host, reason in results.items() if not reason]:
         say(
             f"the mail service accepted a mail from {join_names(accepted_hosts)}; "
@@ -52,7 +55,7 @@ def _report_test(address: str, results: Mapping[str, str]) -> None:
 
 
 def mail_list(
-    app: OnlyOption = "",
+    app: AppFilterOption = "",
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
     without: WithoutOption = None,
@@ -82,7 +85,7 @@ def mail_show(
 
 def mail_retry(
     ids: IdsArgument = None,
-    app: OnlyOption = "",
+    app: AppFilterOption = "",
     held: HeldOption = False,
     file: FileOption = CLUSTER_FILE,
     without: WithoutOption = None,
@@ -99,7 +102,7 @@ def mail_retry(
 
 def mail_drop(
     ids: IdsArgument = None,
-    app: OnlyOption = "",
+    app: AppFilterOption = "",
     held: HeldOption = False,
     yes: YesOption = False,
     file: FileOption = CLUSTER_FILE,

@@ -1,7 +1,7 @@
-"""Give the files that a command creates as root in a user's folder to that user.
+"""When a command runs as root in a user's folder, make that user the owner of the files that the command creates.
 
 Python's audit events report every file that this process creates. So no command has to track its outputs, and files
-that root has put there for other reasons are left alone.
+that root has put into the folder for other reasons are left alone.
 """
 
 import os
@@ -12,18 +12,21 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-# Repeated here because importing the vault would slow down the start of every command.
+# This repeats `runner.vault.FOLDER`, because importing that module would slow down the start of every command.
 _STATE_FOLDER = ".holdfast"
 
 
 @contextmanager
 def files_owned_by_user() -> Iterator[None]:
-    """When the block ends, give the files that it created to the user of sudo, or else to the current folder's owner.
+    """When the ``with`` block ends, change the owner of the files that were created in it.
 
-    A state folder changes owner with all its contents, because a killed command or version 1.0.0 may have left files
-    of root in it. Does nothing unless this process runs as root and that user is not root.
+    The new owner is the user who called sudo or, without sudo, the owner of the current folder. Nothing is done
+    unless this process runs as root and the new owner is not root.
+
+    A state folder (`.holdfast`) changes owner with all its contents, because a killed command or Holdfast 1.0.0 may
+    have left files in it that belong to root.
     """
-    uid, gid = _target_user() if os.geteuid() == 0 else (0, 0)
+    uid, gid = _new_owner() if os.geteuid() == 0 else (0, 0)
     if not uid:
         yield
         return
@@ -46,7 +49,7 @@ def files_owned_by_user() -> Iterator[None]:
                 _chown_tree(path, uid, gid)
 
 
-def _target_user() -> tuple[int, int]:
+def _new_owner() -> tuple[int, int]:
     folder = Path().stat()
     return int(os.environ.get("SUDO_UID") or folder.st_uid), int(os.environ.get("SUDO_GID") or folder.st_gid)
 
@@ -69,7 +72,7 @@ def _chown_tree(path: Path, uid: int, gid: int) -> None:
 
     def change_owner(name: str, folder_fd: int) -> None:
         entry = os.stat(name, dir_fd=folder_fd, follow_symlinks=False)
-        # A file with a second hard link may be a system file.
+        # Skip a file that has several hard links, because the user may have linked a system file into the folder.
         if entry.st_uid == 0 and (stat.S_ISDIR(entry.st_mode) or entry.st_nlink == 1):
             os.chown(name, uid, gid, dir_fd=folder_fd, follow_symlinks=False)
 

@@ -97,7 +97,11 @@ def restore(
 
 
 def _parse_target(to: str, before_drop: bool, latest: bool, undo: bool, now: datetime) -> tuple[str, tuple[str, ...]]:
-    """Return the recovery target in the form that engines take, and as command-line arguments."""
+    """Return the recovery target in two forms, ``target_spec`` and ``target_args``. Raises UsageError.
+
+    ``target_spec`` is the form that the engines take: a keyword such as `LATEST`, or an ISO 8601 time in UTC.
+    ``target_args`` are the command-line arguments that select the same target.
+    """
     keywords = [
         keyword for keyword, is_given in ((BEFORE_DROP, before_drop), (LATEST, latest), (UNDO, undo)) if is_given
     ]
@@ -112,7 +116,11 @@ def _parse_target(to: str, before_drop: bool, latest: bool, undo: bool, now: dat
 def _add_folder(
     target_spec: str, target_args: tuple[str, ...], source: str, folder: str
 ) -> tuple[str, tuple[str, ...]]:
-    """Return ``target_spec`` and ``target_args``, extended with another site's backup folder if one is given."""
+    """Return ``target_spec`` and ``target_args``, extended so that they select the backups of another site.
+
+    ``source`` is the value of --from, and ``folder`` is that site's folder in the off-site storage. If ``folder`` is
+    "", the target is returned unchanged.
+    """
     if folder and target_spec in (UNDO, BEFORE_DROP):
         raise UsageError("--from requires --to or --latest")
     return (f"{target_spec}@{folder}", (*target_args, "--from", source)) if folder else (target_spec, target_args)

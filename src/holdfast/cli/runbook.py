@@ -28,7 +28,11 @@ def runbook(
 
 
 def _find_sections(topic: str) -> tuple[str, ...]:
-    """Return the section named ``topic``, or else all sections with its words in their heading. Raises UsageError."""
+    """Return the names of the runbook's sections that match ``topic``. Raises UsageError if there are none.
+
+    A section named exactly ``topic`` is returned alone. Otherwise, a section matches if its heading contains every
+    word of ``topic``.
+    """
     slug = heading_anchor(topic)
     if slug in read_sections():
         return (slug,)

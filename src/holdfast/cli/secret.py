@@ -1,4 +1,4 @@
-"""The ``secret`` commands: applications' secrets, the rotation of the cluster's own, and the recovery key."""
+"""The ``secret`` commands: manage applications' secrets, rotate the cluster's secrets, print the recovery key."""
 
 import re
 import sys

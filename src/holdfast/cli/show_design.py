@@ -56,7 +56,8 @@ def _load_subject(file: Path, answers_file: Path | None) -> Subject:
     design, answers, run_records = open_design(file), load_answers(file, answers_file), tuple(read_run_records(file))
     apps = design.spec.of_kind("app")
     proposal = assess(answers, load_prices(file), design) if answers and apps else None
-    # The answers give only the total size of the data, so they are of no use with several applications.
+    # Estimate how long it takes to move each application's data in from the old system. The answers to `init` give
+    # only the total size of the data, so they are not used if there are several applications.
     moves = {app.name: estimate_move(app.name, run_records, answers if len(apps) == 1 else None) for app in apps}
     findings = (*weaknesses(file, design.spec), *source_findings(file, design))
     return Subject(design, findings, proposal, moves=moves)

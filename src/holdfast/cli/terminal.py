@@ -20,7 +20,7 @@ class Format(StrEnum):
 
 
 def _remember_format(context: typer.Context, output_format: Format) -> Format:
-    """Store the output format, so that errors are printed in it too, wherever they are caught."""
+    """Store the output format in the context, so that `report_error` can print an error in the same format."""
     context.meta[Format.__name__] = output_format
     return output_format
 
@@ -37,7 +37,7 @@ YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
 def emit(output_format: Format, data: Any, renderable: RenderableType) -> None:
     """Print ``data`` as JSON, or ``renderable`` as text, on stdout."""
     if output_format is Format.JSON:
-        # Escape non-ASCII characters unless stdout is UTF-8; JSON loses nothing by that.
+        # Escape non-ASCII characters unless stdout is UTF-8. A JSON parser restores them from the escapes.
         ascii_only = sys.stdout.encoding.lower().replace("-", "") != "utf8"
         sys.stdout.write(json.dumps(data, indent=2, ensure_ascii=ascii_only) + "\n")
     else:
@@ -48,7 +48,7 @@ def report_error(error: KnownError | OSError, context: typer.Context) -> typer.E
     """Print the error that ended a command, also as JSON if requested, and return the matching exit."""
     known_error = error if isinstance(error, KnownError) else _to_known_error(error)
     if known_error.exit is Exit.INTERRUPTED and stderr_console.is_terminal:
-        # The terminal has written ^C at the end of the line.
+        # The terminal has echoed ^C without a newline, so start a new line for the message.
         say("")
     print_error(str(known_error))
     if context.meta.get(Format.__name__) is Format.JSON and known_error.exit is not Exit.INTERRUPTED:

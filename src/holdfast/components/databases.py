@@ -1,4 +1,4 @@
-"""Rules that all database engines share: findings derived from their guarantees, and the restore order."""
+"""Rules that all database engines share: findings derived from their guarantees, and where a restore begins."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace

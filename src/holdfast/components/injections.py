@@ -23,7 +23,7 @@ if [ "$2" = main ]; then echo "$main"; else cat "/sys/fs/cgroup$group/cgroup.pro
     sed -n 's/^State:[[:space:]]*\\([A-Za-z]\\).*/\\1/p' "/proc/$pid/status"
 done
 """
-_CONTINUE = """
+_RESUME_PROCESSES = """
 case "$(systemctl show --property=ActiveState --value "$1")" in inactive | failed) exit 0 ;; esac
 systemctl kill --kill-whom="$2" --signal=SIGCONT "$1"
 """
@@ -42,7 +42,7 @@ cat "$1.before-drill" > "$1"
 rm "$1.before-drill"
 """
 # The expired certificate has the original's names and key. It is self-signed, because servers lack the CA's key.
-_EXPIRE = """
+_EXPIRE_CERT = """
 set -eu
 fresh=$(openssl x509 -in "$1.before-drill" -signkey "$2" -not_before 20240101000000Z -not_after 20240102000000Z)
 printf '%s\\n' "$fresh" > "$1"
@@ -54,9 +54,11 @@ openssl s_client -connect "$address" "$@" < /dev/null 2> /dev/null | openssl x50
 """
 _FLOOD_UNIT = "holdfast-drill-flood.service"
 _FLOOD_OUTPUT = "/run/holdfast-flood"
+# A file that only takes up space, to make the disk nearly full.
 _BALLAST = "/var/lib/holdfast-ballast"
-# Before a flood of writes, a drill fills the disk to this many percent below the limit at which the engine must
-# react. The margin is small because, under a drill's load, filling a whole percent can take longer than the drill.
+# Before a drill floods a disk with writes, it fills the disk to this many percentage points below the limit at which
+# the engine must refuse them. The margin is small, because under load the flood may need longer than the whole drill
+# to fill one percent.
 HEADROOM_PERCENT = 0.2
 _ADD_BALLAST = """
 set -eu
@@ -92,7 +94,7 @@ def hang_unit(host: str, unit: str, *, whom: str = "all") -> Injection:
 
     inject = ("systemctl", "kill", f"--kill-whom={whom}", "--signal=SIGSTOP", unit)
     evidence = Evidence(shell_argv(_PRINT_PROCESS_STATES, unit, whom), read)
-    return Injection(host, (inject,), (shell_argv(_CONTINUE, unit, whom),), (evidence,))
+    return Injection(host, (inject,), (shell_argv(_RESUME_PROCESSES, unit, whom),), (evidence,))
 
 
 def keep_down(host: str, unit: str) -> Injection:
@@ -172,13 +174,14 @@ def expire_certificate(
         return f"{client_args[0]} shows a certificate that expired on {date.splitlines()[0]}" if is_expired else ""
 
     evidence = Evidence(shell_argv(_CHECK_SERVED_CERTIFICATE, *client_args), read)
-    return swap_file(host, path, (shell_argv(_EXPIRE, path, key), *reload_commands), reload_commands, evidence)
+    return swap_file(host, path, (shell_argv(_EXPIRE_CERT, path, key), *reload_commands), reload_commands, evidence)
 
 
 def drop_packets(host: str, tag: str, incoming: tuple[str, ...], outgoing: tuple[str, ...]) -> Injection:
-    """Drop packets in a host's kernel, with nft rules (matches and verdicts) that precede all others.
+    """Drop packets in a host's kernel, with nft rules that precede all others.
 
-    Every rule that drops must have a counter. ``tag`` names the table, so that two injections do not collide.
+    ``incoming`` and ``outgoing`` are the rules, in nft's syntax. Every rule that drops packets must have a counter,
+    because the counters are the evidence. ``tag`` names the table, so that two injections do not collide.
     """
     table = f"holdfast_drill_{tag}"
     chains = "".join(
@@ -199,11 +202,12 @@ def _format_chain(hook: str, rules: tuple[str, ...]) -> str:
 
 
 def _delete_table_script(table: str) -> str:
+    # The table is added first, so that deleting it succeeds even if it did not exist.
     return f"add table inet {table}; delete table inet {table}"
 
 
 def read_dropped_packets(output: Output) -> str:
-    """Report the total of the packet counters in ``nft --json list table``; "" if there is none."""
+    """Report the total of the packet counters in ``nft --json list table``; "" if no packet was dropped."""
     if output.exit_code:
         return ""
     rules = [item["rule"]["expr"] for item in json.loads(output.stdout)["nftables"] if "rule" in item]

@@ -1,4 +1,8 @@
-"""Binding: match needs to offers, and derive the network flows and the start order from the result."""
+"""Binding: match needs to offers, and derive the network flows and the start order from the result.
+
+Each member declares the services that it *offers* and those that it *needs*. A *binding* pairs a need with an offer
+that meets it. An *instance* is a component together with the layer that it serves and the hosts that it runs on.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
@@ -12,8 +16,8 @@ from holdfast.model.parts import Archive, File, Link, Part, Step, Unit, User, ke
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.terms import Terms
 
-# Parts that only one member of a host may claim, unlike packages and directories. As an exception, several members
-# may claim a user or a file if they describe it identically.
+# Two members on the same host may not both have the same part of one of these types. As an exception, they may both
+# have a user or a file if they describe it identically. Other parts, such as packages and directories, may be shared.
 _EXCLUSIVE_PARTS = (Archive, File, Link, Step, Unit, User)
 
 Instances = Mapping[str, Instance]
@@ -39,7 +43,7 @@ def place_components(spec: Spec, components: Mapping[str, Component]) -> Instanc
 
 
 def merge_instances(sites: Iterable[Instances]) -> Instances:
-    """Merge the instances of all sites: each gets the hosts of every site, and the layer of the first."""
+    """Merge the sites' instances by name. The result has the hosts of all sites, and the first site's `Layer`."""
     merged: dict[str, Instance] = {}
     for site_instance in (instance for site in sites for instance in site.values()):
         first = merged.get(site_instance.name, site_instance)
@@ -52,8 +56,8 @@ def _served_layers(spec: Spec, component: Component) -> tuple[Layer, ...]:
         return spec.of_kind(component.beside_kind)
     if component.kind and spec.of_kind(component.kind):
         return tuple(layer for layer in spec.of_kind(component.kind) if layer.engine == component.name)
-    # The cluster file has no layer for this component, so one is made up. It is not validated, because its required
-    # options have no value.
+    # The cluster file has no layer for this component, so a placeholder layer is made. Its options are not validated,
+    # because the required ones have no value.
     return (Layer(component.name, component.kind, component.name, (), component.options.model_construct()),)
 
 
@@ -64,7 +68,7 @@ def _instance_name(component: Component, layer: Layer) -> str:
 
 
 def member_name_of(layer: Layer) -> str:
-    """Return the name of a layer's members: the engine's name, or the layer's if the user gave it a custom one."""
+    """Return the name of a layer's members: the engine's name, or the layer's name if it differs from its kind."""
     return layer.engine if layer.name == layer.kind else layer.name
 
 

@@ -2,7 +2,7 @@
 
 An application fully trusts its cache, which holds sessions and objects that run code when they are read. An access
 control list cannot separate the applications' keys, because frameworks need to list all keys and to flush the cache.
-Each application therefore gets its own servers.
+Each application therefore gets cache server processes of its own.
 """
 
 from collections.abc import Iterator, Mapping
@@ -14,8 +14,9 @@ from holdfast.model.spec import ApplicationOptions, Layer, ShardedOptions
 def split_caches(layers: Mapping[str, Layer]) -> dict[str, Layer]:
     """Return the layers with a cache for each application that uses one, sorted by name.
 
-    The cache of the layer ``app`` keeps the original name; the others get a suffix, as in ``cache.news``. Adding or
-    removing an application therefore never changes another one's cache.
+    The cache of the application named ``app`` keeps the name of the cache layer. Every other cache gets the name of
+    its application as a suffix, as in ``cache.news``. Adding or removing an application therefore never renames the
+    cache of another one.
     """
     new_layers = (new_layer for layer in layers.values() for new_layer in _split_layer(layer, layers))
     return {layer.name: layer for layer in sorted(new_layers, key=lambda layer: layer.name)}

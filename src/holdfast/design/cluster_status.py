@@ -15,7 +15,7 @@ DEGRADED = "degraded"
 DOWN = "down"
 UNSAFE = "unsafe"
 UNKNOWN = "unknown"
-# How long a caller waits for members that no customer depends on.
+# How long a caller waits for non-vital members to become healthy. A member is vital if customers depend on it.
 NON_VITAL_WAIT_S = 15.0
 # The facts of a reading whose host does not answer.
 UNREACHABLE = {"host": "unreachable"}
@@ -28,8 +28,10 @@ class Status:
     """The state of a cluster at one moment, compared with its design.
 
     - ``serving``: whether everything that customers depend on runs as designed, regardless of the other members.
-    - ``term``: with two sites, the term that says which site is in charge.
+    - ``term``: with two sites, the highest term, which names the site in charge.
     - ``behind_s``: with two sites, the standby site's lag for each layer.
+    - ``violations``: a sentence for each broken safety rule, such as two sites that both take writes. Any violation
+      makes the cluster unsafe.
     """
 
     cluster: str
@@ -80,7 +82,7 @@ class Status:
 
 
 def derive_status(design: Design, readings: Mapping[Member, Reading]) -> Status:
-    """Return the status of a cluster from the reading of every member; a missing one counts as unknown."""
+    """Return the status of a cluster from its members' readings. A member without a reading counts as unknown."""
     all_readings = {member: readings.get(member, NOT_ASKED) for member in design.members}
     if design.spec.sites and not design.spec.site:
         return _derive_two_site_status(design, all_readings)

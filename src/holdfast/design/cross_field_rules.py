@@ -51,8 +51,8 @@ def addresses_of(document: Document) -> Addresses:
 def network_of(explicit_network: IPv4Network | None, addresses: Addresses) -> IPv4Network:
     """Return the cluster's network: ``explicit_network`` if a host is in it, otherwise the /24 with the most hosts.
 
-    In a valid file all hosts are in that /24. In an invalid file, this choice makes the error point to the one host
-    with a wrong address, instead of to all other hosts.
+    In a valid file, all hosts are in the returned network. If one host has a wrong address, choosing the /24 with
+    the most hosts makes the error point to that host, instead of to all the others.
     """
     if explicit_network is not None and (
         not addresses or any(IPv4Address(address) in explicit_network for address in addresses.values())

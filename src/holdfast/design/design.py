@@ -49,8 +49,8 @@ Args = TypeVarTuple("Args")
 class Design:
     """The members, bindings, flows, start order and parts of a cluster. It contacts no server and holds no secret.
 
-    - ``components``: maps the name in `Member.component` to the component. That name is the component's own, or the
-      layer's if the user gave the layer a custom name.
+    - ``components``: maps the name in `Member.component` to the component. That name is normally the name of the
+      component. If the user gave the layer a custom name, it is the name of the layer.
     - ``stages``: those names in groups, in the order in which the groups start.
     - ``registry``: all available components, whether they are used or not.
     """
@@ -152,11 +152,11 @@ class Design:
     def hook_results_by_host(
         self, get_hook: Callable[[Component], Callable[[Context], T | None] | None]
     ) -> dict[str, T]:
-        """Return the `hook_results` of a hook that at most one member of each host has, by host."""
+        """Return the `hook_results` keyed by host. At most one member on each host may return a result."""
         return {member.host: result for member, result in self.hook_results(get_hook).items()}
 
     def state_copies(self) -> tuple[StateCopy, ...]:
-        """Return the off-site locations of the cluster's state."""
+        """Return the off-site copies of the cluster's state, for all sites."""
         per_site = {(member.component, context.host.site): context for member, context in self.contexts.items()}
         copy_groups = (
             self.components[name].backups.state_copies(context.spec, context.layer)
@@ -199,7 +199,10 @@ def _json_keys(record_class: Any) -> dict[str, str]:
 
 
 def to_json_data(value: Any) -> Any:
-    """Convert a value to JSON data. A dataclass gets its ``JSON_KIND``, or else its class name, under ``kind``."""
+    """Convert a value to JSON data.
+
+    A dataclass gets the additional key ``kind``, which holds its ``JSON_KIND`` or else its class name in lower case.
+    """
     if type(value) in _JSON_SCALARS:
         # Fast path: nearly all values in a design are scalars.
         return value
@@ -244,7 +247,7 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
     stages = bind.start_stages(instances, bindings)
     parts = _build_parts(instances, contexts, stages)
     bind.refuse_double_claims(declarations, parts)
-    _refuse_unknown_values(parts)
+    _refuse_undeclared_values(parts)
     return Design(
         spec=spec,
         components=MappingProxyType({name: instance.component for name, instance in instances.items()}),
@@ -292,7 +295,8 @@ def _make_neighbour(engine: Component, context: Context, parts: tuple[Part, ...]
     )
 
 
-def _refuse_unknown_values(parts: Mapping[Member, tuple[Part, ...]]) -> None:
+def _refuse_undeclared_values(parts: Mapping[Member, tuple[Part, ...]]) -> None:
+    """Raise ValueError if a file refers to a secret, certificate or other value that the design does not declare."""
     declared_values = {"pki/ca.crt", PICTURE, RUNBOOK, OWN_NAMES, LAB_KEY, GENERATION}
     for part in (part for member_parts in parts.values() for part in member_parts):
         if isinstance(part, Secret):

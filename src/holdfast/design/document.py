@@ -110,6 +110,7 @@ def _require_positive(reason: str) -> Callable[[float], float]:
 
 
 def _host_kind(value: Any) -> str:
+    """Return the tag in `HostForm` for the way a host is written: as a bare address, or as a mapping."""
     return "address" if isinstance(value, str) else "host"
 
 

@@ -52,7 +52,7 @@ class Catalog:
     known_keys: KeysAtPath
 
     def known_keys_for_layer(self, layer: str, engine: Component) -> KeysAtPath:
-        """Return a lookup of each mapping's valid keys, in which ``layer`` has the options of ``engine``."""
+        """Return a variant of ``known_keys`` in which the valid keys of ``layer`` are the options of ``engine``."""
 
         def keys_at_path(path: Path) -> frozenset[str]:
             if path == ("layers", layer):
@@ -85,7 +85,8 @@ def make_draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> 
     if document.sites and not site_errors:
         spec = with_sites(spec, document)
         site_errors = tuple(find_site_conflicts(spec, document, components))
-    # Hosts with public addresses also fail the rule of a common network. Report only the cause: the missing tunnel.
+    # Hosts that have public addresses but no WireGuard tunnel also break the rule that all hosts share one network.
+    # Report only the cause, which is the missing tunnel.
     cross_errors = tuple(find_unencrypted_traffic(document)) or (
         *site_errors,
         *find_cross_field_errors(document, data),
@@ -144,8 +145,8 @@ def _parse_layer(
 def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> Iterator[FieldError]:
     """Yield the errors in a layer's name and kind. The names of kinds and engines are reserved."""
     kinds = catalog.engines
-    # Components that run beside applications do not reserve their names, because "staging" is a common name for an
-    # application. `find_obstacle` detects a real clash with a staging copy.
+    # Components that run beside applications do not reserve their names. One of them is "staging", which is also a
+    # common name for an application. That component itself detects a real clash of names with a staging copy.
     reserved_names = [component.name for component in catalog.components.values() if component.beside_kind != "app"]
     engine = catalog.find_engine(kind)
     engine_option = f"engine: {engine.name}" if engine and not engine.default else ""
@@ -224,6 +225,7 @@ def _make_spec(document: Document, host_names: frozenset[str], layers: Mapping[s
 
 
 def _unused_addresses(network: IPv4Network, used_addresses: set[str | None]) -> Iterator[str]:
+    """Yield placeholder addresses without end: the unused ones, highest first, and then the network address."""
     last = int(network.broadcast_address)
     for number in range(last - 1, int(network.network_address), -1):
         if str(IPv4Address(number)) not in used_addresses:
@@ -247,8 +249,8 @@ def _make_host(name: str, address: str, document: Document) -> Host:
 
 
 def _make_ssh(entry: SshEntry) -> Ssh:
-    # With a list of operators, ~/.ssh/config must not change the user. The check that prevents a lockout works only
-    # if all operators log in as the user whose keys the list manages.
+    # If `ssh.operators` is set, ~/.ssh/config must not override the login user. That option replaces the authorized
+    # keys of one user, and the check that prevents a lockout works only if all operators log in as that user.
     is_explicit = "user" in entry.model_fields_set or bool(entry.operators)
     return Ssh(entry.user, entry.port, entry.key, dict(sorted(entry.operators.items())), entry.jump, is_explicit)
 

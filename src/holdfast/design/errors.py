@@ -40,7 +40,10 @@ class SpecError(KnownError):
 
 
 class SourceError(KnownError):
-    """An application's source that cannot be read. ``message`` continues a sentence that begins with its path."""
+    """An application's source that cannot be read.
+
+    ``message`` is written to follow the path of the source, as in "does not exist".
+    """
 
     def __init__(self, message: str, hint: str = "") -> None:
         self.message = message

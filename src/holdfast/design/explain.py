@@ -42,7 +42,7 @@ def list_settings(spec: Spec, explicit_paths: frozenset[Path]) -> Iterator[Setti
     for section_path, model, values in _list_sections(spec):
         for key, value in values.items():
             path = (*section_path, key)
-            # A host may be written as just its address, without the key.
+            # A host may be written as just its address. The key `address` is then missing from ``explicit_paths``.
             is_given = path in explicit_paths or (model is HostEntry and key == "address")
             yield Setting(path, value, "given" if is_given else "default", model.model_fields[key].description or "")
 
@@ -72,7 +72,7 @@ def _list_sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel
     for site in spec.sites:
         values = {"standby": site.standby, "network": str(site.network), "vip": site.vip or None}
         yield ("sites", site.name), SiteEntry, values
-    # List layers as written in the file: the spec may have split a layer for each application.
+    # List layers as written in the file: the spec may have split a cache layer into one for each application.
     for name, layer in {layer.name_in_file: layer for layer in spec.layers.values()}.items():
         yield ("layers", name), LayerEntry, {"kind": layer.kind, "engine": layer.engine, "hosts": list(layer.hosts)}
         yield ("layers", name), type(layer.options), layer.options.model_dump(mode="json")

@@ -113,7 +113,7 @@ def cost_of(design: Design, failure: Failure) -> Cost:
 
 
 def failure_findings(design: Design) -> Iterator[Finding]:
-    """Yield the single points of failure of one site, and failovers that take longer than promised.
+    """Yield a finding for each single point of failure of one site, and one if a failover exceeds the rto.
 
     The engines' own rules report particular weaknesses. This function tries the loss of every host and zone in the
     failure model, so that it also finds the cases for which no engine has a rule.
@@ -127,7 +127,8 @@ def failure_findings(design: Design) -> Iterator[Finding]:
         (max(outages, key=lambda outage: outage.impact), name) for name, outages in lasting_outages.items()
     )
     for outage, names in failures_by_worst_outage.items():
-        # The user may have chosen not to share the uploads. If that is a mistake, another finding reports it.
+        # An outage of uploads has low severity, because the user may have chosen not to share the uploads between
+        # hosts. If that choice is a mistake, another finding reports it.
         severity = Severity.LOW if outage.impact is Impact.UPLOADS else Severity.MEDIUM
         message = (
             f"single point of failure: while {'one of them' if names[1:] else 'it'} is down, {outage.description}"
@@ -155,7 +156,10 @@ def _required_kinds(design: Design, component: str) -> frozenset[str]:
 
 
 def find_smallest_remedy(spec: Spec, components: Mapping[str, Component] | None = None) -> str:
-    """Return the smallest change that lets the cluster recover from losing any host or zone; "" for none."""
+    """Return the smallest change that lets the cluster recover from losing any host or zone.
+
+    Return "" if no change is needed, or if none of the `_candidate_changes` is enough.
+    """
     # With two sites, the first site must survive a failure by itself, because the other takes over only on command.
     main_site = spec.by_site[0]
     hosts = tuple(replace(host, site="") for host in main_site.hosts)
@@ -181,7 +185,10 @@ def _has_lasting_outage(design: Design) -> bool:
 
 
 def _candidate_changes(spec: Spec) -> Iterator[tuple[str, Spec]]:
-    """Yield descriptions and specs of improvements, cheapest first: a separate zone, one more host, two more."""
+    """Yield possible improvements as (description, changed spec), cheapest first.
+
+    They are: moving a host into a zone of its own, adding one host, and adding two hosts.
+    """
     zones = [host.zone for host in spec.hosts]
     for host in spec.hosts:
         if zones.count(host.zone) > 1:

@@ -13,8 +13,9 @@ from holdfast.design.yamltext import Path, WrittenFloat, WrittenInt
 
 Model = TypeVar("Model", bound=BaseModel)
 
-# Validation is repeated after each correction of the data. One round converts numbers to text, the next removes a
-# invalid value, the next a section that required this value, and so on upwards.
+# Validation is repeated after each correction of the data. For example, one round converts numbers to text, the
+# second removes an invalid value, and the third removes the section that required that value. Each further round can
+# remove the next enclosing section.
 _MAX_ROUNDS = 8
 
 
@@ -27,8 +28,8 @@ def validate(
 ) -> tuple[Model | None, list[FieldError]]:
     """Validate data against a model; return the model, built without any invalid parts, and the errors.
 
-    ``path_prefix`` is the data's path in the document. ``placeholders`` has values for invalid required keys.
-    The model is None if too little valid data is left.
+    ``path_prefix`` is the data's path in the document. ``placeholders`` has the values that stand in for required
+    top-level keys that are missing or invalid. The model is None if too little valid data is left.
     """
     remaining_data = deepcopy(dict(data))
     field_errors: list[FieldError] = []
@@ -63,7 +64,8 @@ def _convert_numbers_to_text(data: dict[str, Any], errors: Iterable[Any]) -> boo
 def _remove_invalid_parts(data: dict[str, Any], errors: Iterable[Any], placeholders: Mapping[str, Any]) -> bool:
     """Remove the invalid parts of the data. Return False if the data is invalid as a whole."""
     paths = [(existing_path(data, error["loc"]) or error["loc"][:1]) for error in errors]
-    # Record the keys before any removal: a section may be invalid both as a whole and in one of its keys.
+    # Record the keys before any removal. A section can have one error for itself and another for one of its keys, and
+    # is then already gone when the second error is handled.
     present_keys = {*data, *placeholders}
     # A list is removed as a whole, however many of its items are invalid.
     for keys in dict.fromkeys(tuple(map(str, takewhile(lambda step: isinstance(step, str), path))) for path in paths):

@@ -11,7 +11,7 @@ from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.ssh_keys import NEW_KEY_REMEDY, find_key_weakness
 
-# The time from the switch command until the other site accepts writes; see docs/measured.md.
+# The time from the command to switch sites until the other site accepts writes; see docs/measured.md.
 SWITCH_S = 10.0
 # A layer that asks for more memory than this probably has a wrong unit, because few servers have that much.
 _LARGE_GB = 256
@@ -73,7 +73,7 @@ def general_weaknesses(spec: Spec, components: Mapping[str, Component]) -> Itera
     yield from _check_logins(spec)
     yield from _check_zones(spec)
     yield from _check_external_services(spec)
-    yield from _check_limits(spec)
+    yield from _check_implausible_numbers(spec)
     for layer in spec.layers.values():
         yield from _check_engine_files(layer, components)
         for path, text in _walk_strings(layer.options.model_dump(exclude_defaults=True)):
@@ -84,7 +84,10 @@ def general_weaknesses(spec: Spec, components: Mapping[str, Component]) -> Itera
 
 
 def unknown_time_zones(spec: Spec, known_zones: Collection[str]) -> Iterator[Finding]:
-    """Yield a finding for each unknown time zone in the options (Europe/Munich); none if ``known_zones`` is empty."""
+    """Yield a finding for each time zone in the layers' options that does not exist, such as Europe/Munich.
+
+    Nothing is checked if ``known_zones`` is empty.
+    """
     if not known_zones:
         return
     for layer in spec.layers.values():
@@ -202,7 +205,7 @@ def _check_logins(spec: Spec) -> Iterator[Finding]:
         if message := find_key_weakness(key):
             yield Finding(message, f"ssh.operators.{names[0]}", NEW_KEY_REMEDY)
     for option in ("ssh", "host_key", "public"):
-        # Hosts behind one NAT share a public address, and are told apart by ssh.
+        # Hosts behind one NAT may share a public address, provided that their option `ssh` tells them apart.
         hosts = (host for host in spec.hosts if option != "public" or not host.ssh)
         for value, names in group_by_key((getattr(host, option), host.name) for host in hosts).items():
             if value and names[1:]:
@@ -228,7 +231,8 @@ def _check_external_services(spec: Spec) -> Iterator[Finding]:
         )
 
 
-def _check_limits(spec: Spec) -> Iterator[Finding]:
+def _check_implausible_numbers(spec: Spec) -> Iterator[Finding]:
+    """Yield findings for site promises that cannot be kept, huge memory sizes, and too short a drill timeout."""
     if spec.sites and spec.site_promises.rpo_s < 1:
         message = "commits do not wait for the other site: any short delay between the two breaks this promise"
         yield Finding(message, "promises.site.rpo", "promise 5s or more")

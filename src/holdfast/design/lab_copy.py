@@ -25,7 +25,7 @@ _HOST_KEYS_NOT_IN_LAB = ("public", "ssh", "host_key")
 
 @dataclass(frozen=True, slots=True)
 class LabCopy:
-    """The text of the copy, and the settings that it leaves out (``layers.backup.to``)."""
+    """The text of the copy, and the paths of the settings that it leaves out, such as ``layers.backup.to``."""
 
     text: str
     omitted_settings: tuple[str, ...]
@@ -34,8 +34,9 @@ class LabCopy:
 def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     """Return a copy of the cluster file at the absolute path ``file``, with its hosts in ``network``.
 
-    A second site gets the next network. The copy uses the sources beside the original.
-    Raises SpecError, and UsageError for a network that does not fit.
+    A second site gets the network of the same size that follows ``network``. The copy refers by absolute paths to
+    the same source directories and files as the original.
+    Raises SpecError for an invalid file, and UsageError if ``network`` is too small or overlaps a real network.
     """
     spec, yaml = parse(text, str(file), lambda *_: "0" * 64), YAML()
     yaml.preserve_quotes = True
@@ -73,7 +74,10 @@ def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
 
 
 def _map_addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:
-    """Map a site's addresses into ``network``. Each address keeps its host bits, so a new host changes no other."""
+    """Map a site's addresses into ``network``.
+
+    Each address keeps its host bits, so adding a host does not change the lab addresses of the other hosts.
+    """
     for real_network in (spec.network, *(site.network for site in spec.sites)):
         if network.overlaps(real_network):
             raise UsageError(f"a lab in {network} would hide the servers in {real_network}: choose another --network")

@@ -25,7 +25,8 @@ _SERVER_VALIDATOR = get_args(Server)[1]
 def find_lab_exits(spec: Spec, read: Callable[[str], str], operator_address: str = "") -> Iterator[str]:
     """Yield a message for each option that would reach outside a lab. No message quotes a file's content.
 
-    ``read`` returns a user file's text by name. ``operator_address`` is set in a lab that imitates a provider.
+    ``read`` returns the text of a file that the cluster file names. ``operator_address`` is the address that the
+    operator's computer has in a lab that imitates a provider. It counts as part of the lab.
     """
     yield from _edge_exits(spec)
     lab_hosts = {"localhost", "127.0.0.1", operator_address, *(host.name for host in spec.hosts)} - {""}
@@ -70,6 +71,7 @@ def _edge_exits(spec: Spec) -> Iterator[str]:
 
 
 def _stays_in_lab(spec: Spec, announce: Announce) -> bool:
+    """Return whether the edge's option `announce` contacts only servers in the lab."""
     if not announce.command:
         return _is_in_lab(spec, announce.dns or _host_of(announce.endpoint or ""))
     # A shell command cannot be analysed. It is accepted if it has no HTTPS URL. If it is given an API key, which may
@@ -90,7 +92,8 @@ def _host_of(url: str) -> str:
 def _is_in_lab(spec: Spec, server: str) -> bool:
     """Return whether a server is the lab's API, or has an address in the network of the lab's machines.
 
-    Such an address cannot reach a real server, because the lab's network hides a real network with that range.
+    A connection to such an address cannot reach a real server, because the lab's network hides any real network
+    with the same range. The floating addresses do not count as being in the lab.
     """
     try:
         address = IPv4Address(server)

@@ -65,7 +65,7 @@ def _missing_services(
 
 
 def _providing_kinds(spec: Spec, service: str, components: Mapping[str, Component]) -> Iterator[str]:
-    """Yield the kinds of missing layers that would offer a service."""
+    """Yield each kind of layer that the spec lacks, and that would offer ``service`` if it were added."""
     hosts = (spec.hosts[0].name,)
     for component in components.values():
         kind = component.kind

@@ -26,16 +26,20 @@ class Layout:
 
     - ``layers`` and ``members``: the hosts of each layer, and of each component.
     - ``copies``: for each replicated component, the hosts that have a copy of its data.
-    - ``archives``: for each component with a `History`, the hosts and off-site storages that hold that history.
+    - ``archives``: for each component that keeps a history, such as backups or logs, the hosts and off-site storages
+      that hold it.
     - ``unsettled_members``: members that an unfinished apply was adding or removing. Nothing may rely on them.
-    - ``transfers``: transfers whose target has its first copy and may be in use, but has not caught up.
+    - ``transfers``: unfinished moves of such a history to another host. The target has its first copy and may be in
+      use, but still lacks what the source has received since.
     - ``standby_site``: the name of the second site, from the moment that its addition begins. ``archives`` and
       ``site_number`` then belong to the first site, ``standby_archives`` and ``standby_number`` to the second.
-    - ``removed_site``: a removed site, until an apply has turned the remaining one into an ordinary cluster.
-    - ``outdated_hosts``: hosts that were left out of a change of hosts, and of every apply since.
-    - ``highest_folder_number``: the highest site number that a standby or survivor has ever used for its off-site
-      backups.
-    - ``survivor``: the only host that is left, while its members are being detached from the others.
+    - ``removed_site``: the name of a site that was removed. It is kept until an apply has turned the remaining site
+      into an ordinary cluster.
+    - ``outdated_hosts``: hosts that were left out of an apply that changed the layout, and of every apply since.
+    - ``highest_folder_number``: the highest site number that a standby site or a survivor has ever used. A site's
+      number names its folder of off-site backups.
+    - ``survivor``: the host that continues alone after all other hosts were lost. It is set only while the members
+      on that host are being detached from their former peers.
     """
 
     hosts: tuple[Host, ...]
@@ -96,7 +100,7 @@ class Layout:
         )
 
     def members_missing_from(self, other: "Layout") -> frozenset[Member]:
-        """Return the members that the other layout lacks, and those that lose their copy of the data in it."""
+        """Return the members that ``other`` lacks, and those with a copy of the data here but not in ``other``."""
         return frozenset(
             Member(component, host)
             for locations, other_locations in ((self.members, other.members), (self.copies, other.copies))

@@ -1,4 +1,4 @@
-"""Read ``cluster.yaml`` and the sources beside it. No other module of the design package reads files."""
+"""Read ``cluster.yaml`` and the applications' sources. No other module of the design package reads files."""
 
 import json
 import os
@@ -46,13 +46,15 @@ IGNORED_NAMES = frozenset(
     | {".mypy_cache", ".ruff_cache", ".pytest_cache", ".hypothesis"}
 )
 LINK_MODE = stat.S_IFLNK | 0o777
-# Private files are identified by device and inode, so that they cannot enter a release under another name.
+# The files that no release may contain (see `private_files`) are identified by device and inode, so that they cannot
+# enter a release under another name.
 FileIds = frozenset[tuple[int, int]]
 # A key in a layer's release file. It is set if the release was selected, but has never been live on all hosts.
 TRIED_KEY = "tried"
 
 _DIGEST = re.compile(r"[0-9a-f]{64}(\+[0-9a-f]{64})?")
-# This digest is used during parsing, because the files that belong to a release are known only afterwards.
+# During parsing, a source without a live release gets this digest. The real one is computed afterwards, because the
+# parsed spec determines which files are private.
 _PLACEHOLDER_DIGEST = "0" * 64
 _URL_MARKER = "://"
 # Backup copies that editors and people leave beside a file: x~, #x#, .x.swp, x.bak, x.2.
@@ -60,7 +62,7 @@ _BACKUP_COPY_PATTERN = r"[.#]?{}([~#].*|\.(bak|backup|old|orig|save|sw.|tmp|\d+)
 
 
 def load(path: Path, components: Components = None) -> Spec:
-    """Return the spec of a cluster file and the digests of its sources. Raises SpecError with every error."""
+    """Return the spec of a cluster file, including its sources' digests. Raises SpecError with every error."""
     text = cluster_text(path)
     spec = parse(text, str(path), _make_release_reader(path), components)
     sources = MappingProxyType(dict(_resolve_releases(path, text, spec, components)))
@@ -105,7 +107,7 @@ def explain(path: Path, components: Components = None) -> tuple[Setting, ...]:
 
 
 def private_files(file: Path, spec: Spec, components: Components = None) -> FileIds:
-    """Return the files that no release may contain: the cluster file, the key files it names, and their copies."""
+    """Return the files that no release may contain: the cluster file, the key files it names, and backup copies."""
     folder, engines = file.resolve().parent, registry() if components is None else components
     names = {name for layer in spec.layers.values() for name in engines[layer.engine].rules.files(layer).values()}
     names |= {secret.file for secret in spec.mail.secrets.values()} if spec.mail else set()
@@ -140,7 +142,7 @@ def source_files(root: Path, private: FileIds = frozenset()) -> tuple[tuple[str,
 
 
 def tree_of(file: Path, spec: Spec, source: Source) -> tuple[tuple[str, Path, int], ...]:
-    """Return the files of a source beside a cluster file, as `source_files` does; none if the source is a URL."""
+    """Return the `source_files` of a source in the cluster file ``file``; none if the source is a URL."""
     root = file.resolve().parent / source.path
     return () if _URL_MARKER in source.path else source_files(root, private_files(file, spec))
 
@@ -291,6 +293,8 @@ def release_file(folder: Path, layer: str) -> Path:
 
 
 def _make_release_reader(path: Path) -> Callable[[str, str], str]:
+    """Return the callback for `parse` that gives a layer's live release, or else `_PLACEHOLDER_DIGEST`."""
+
     def read(name: str, layer: str) -> str:
         if _URL_MARKER not in name:
             _require_directory(path.parent / name)
@@ -305,6 +309,7 @@ def _require_directory(source: Path) -> None:
         if source.is_file():
             raise SourceError("is a file, not a directory", "name the directory that it is in")
         if not source.is_dir():
+            # The path is missing or is a special file. This call raises the SourceError that says which.
             _file_digest(source)
     except OSError as error:
         raise SourceError(f"cannot be read: {_describe_error(error)}") from error
@@ -313,7 +318,8 @@ def _require_directory(source: Path) -> None:
 def _read_live_release(release: Path) -> str:
     """Return the digest of the live release, which overrides the source directory; "" if there is none.
 
-    A release that was only tried does not count: after fixing the directory, the user wants its new contents.
+    A release that has never been live on all hosts (`TRIED_KEY`) does not count. If that release failed and the
+    user has fixed the source directory, the new contents must be deployed.
     """
     try:
         record = json.loads(release.read_text(encoding="utf-8"))

@@ -45,8 +45,8 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
         for site_spec in sites
         for error in _find_placement_errors(replace(draft, spec=site_spec), all_components)
     )
-    # An engine sees a site's option, such as its vip, as an option of its own layer. It would therefore repeat an
-    # error that the draft already has.
+    # An option of a site, such as `vip`, is passed to an engine as an option of the engine's layer. If that option is
+    # wrong, the engine repeats an error that the draft already has. Such repetitions are dropped.
     reported_messages = {error.message for error in draft.errors}
     errors = [
         *draft.errors,
@@ -108,12 +108,13 @@ def _can_be_checked(instance: Instance, draft: Draft) -> bool:
 
 
 def _find_engine_errors(draft: Draft, instances: Iterable[Instance]) -> Iterator[Problem]:
-    # An engine sees its layer without the invalid values. Errors that merely result from their absence are dropped.
+    # Invalid values were removed from a layer before its engine checks it. The engine's errors are dropped if they
+    # may merely result from that removal.
     paths_with_errors = {error.path[:2] for error in draft.errors}
     paths_with_invalid_values = {error.path[:2] for error in draft.errors if not error.on_key}
     for instance in instances:
         for problem in instance.component.rules.check(
-            _without_invalid_peers(draft.spec, paths_with_invalid_values, instance.layer), instance.layer
+            _without_other_invalid_layers(draft.spec, paths_with_invalid_values, instance.layer), instance.layer
         ):
             is_consequence = problem.path in paths_with_errors or (
                 len(problem.path) == 3 and problem.path[:2] in paths_with_invalid_values
@@ -122,10 +123,10 @@ def _find_engine_errors(draft: Draft, instances: Iterable[Instance]) -> Iterator
                 yield problem
 
 
-def _without_invalid_peers(spec: Spec, paths_with_invalid_values: Set[Path], layer: Layer) -> Spec:
-    """Return the spec without those other layers of the same kind from which an invalid value was dropped.
+def _without_other_invalid_layers(spec: Spec, paths_with_invalid_values: Set[Path], layer: Layer) -> Spec:
+    """Return the spec without the other layers of the same kind as ``layer`` that had an invalid value.
 
-    Those layers have a default in place of that value, which could cause a false conflict with ``layer``.
+    Such a layer has a default in place of the invalid value, which could cause a false conflict with ``layer``.
     """
     excluded_layers = {
         other.name for other in spec.of_kind(layer.kind) if ("layers", other.name) in paths_with_invalid_values

@@ -6,7 +6,7 @@ _SECRET_NAME = re.compile(
     r"(?i)(.*(password|passwd|passphrase|secret|token|apikey)|(.*_)?(pass|salt|secret_key(_base)?)"
     r"|.*_(pwd|pw)|(?!.*(public|publishable|site|cache|sort|primary|partition|routing|prefix)).*_key)"
 )
-# Booleans, small numbers, paths and references to other variables.
+# Values that are not secrets: booleans, small numbers, paths and references to other variables.
 _HARMLESS_VALUE = re.compile(r"(?i)|true|false|yes|no|on|off|none|null|\d{1,3}|[/$@].*|.*\.(pem|key|json|txt)")
 # The start of a literal value, as opposed to a reference to a variable or file.
 _LITERAL_VALUE = r"""["']?(?![/@-])[\w+/!#.=-]"""

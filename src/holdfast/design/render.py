@@ -20,9 +20,10 @@ from holdfast.model.parts import (
 
 
 def render_design(design: Design) -> dict[str, str]:
-    """Return path (``HOST/etc/…``) → text for every file, plus a ``HOST/PARTS.txt`` that lists each host's parts.
+    """Return the text of every file of the design, keyed by a path such as ``HOST/etc/…``.
 
-    Secrets and certificates appear as marks (``@@name@@``), never as values.
+    For each host, the result also has a file ``HOST/PARTS.txt`` that lists the host's parts. Secrets and certificates
+    appear as placeholders (``@@name@@``), never as values.
     """
     files: dict[str, str] = {}
     for host in design.spec.hosts:

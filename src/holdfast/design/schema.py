@@ -13,7 +13,7 @@ DIALECT = "https://json-schema.org/draft/2020-12/schema"
 
 
 def schema(components: Mapping[str, Component] | None = None) -> dict[str, Any]:
-    """Return the JSON Schema (draft 2020-12): every layer with the options of its engines."""
+    """Return the JSON Schema (draft 2020-12), which includes the options of every engine of every kind of layer."""
     root: dict[str, Any] = Document.model_json_schema()
     definitions = root["$defs"]
     layer_entry = definitions.pop("LayerEntry")
@@ -79,7 +79,7 @@ def _engine_schema(
 
 
 def _strip_noise(node: Any) -> Any:
-    """Drop the titles that the model library generates, and null defaults."""
+    """Drop the titles that Pydantic generates, and null defaults."""
     if isinstance(node, list):
         return [_strip_noise(item) for item in node]
     if not isinstance(node, dict):
@@ -99,7 +99,8 @@ def _resolve_variants(root: Mapping[str, Any], node: Mapping[str, Any]) -> list[
 
 
 def _child_schemas(root: Mapping[str, Any], node: Mapping[str, Any], step: str | int) -> list[Mapping[str, Any]]:
-    # A key that matches no pattern is reported separately; its value is still checked against the pattern's schema.
+    # The schema under patternProperties is used even if the key does not match the pattern. Such a key is reported
+    # by a separate error, and the keys below it must still be recognized.
     child = (
         node.get("properties", {}).get(step)
         or next(iter(node.get("patternProperties", {}).values()), None)

@@ -46,6 +46,7 @@ def reused_number_obstacles(old_layout: Layout, target: Design, layout_file: str
     """Yield a message for each site of a rebuilt cluster that would reuse the off-site folder of a removed site.
 
     ``old_layout`` is the layout before all servers were lost, and ``layout_file`` the file that it was read from.
+    Off-site folders are named after the site's number, so a site that reuses a number also reuses that folder.
     """
     spec = target.spec
     numbers_in_use = {old_layout.site_number, old_layout.standby_number}
@@ -74,6 +75,7 @@ def _keep_number_message(site: Layout, key: str = "site_number") -> str:
 
 
 def _renaming_obstacles(current: Layout, target_layout: Layout) -> Iterator[str]:
+    """Refuse to rename or swap the sites, to renumber the standby, or to move a host to the other site."""
     if (current.sites, current.standby_site) != (target_layout.sites, target_layout.standby_site):
         yield (
             f"the sites are {' and '.join(sorted(current.sites))}, and {current.standby_site} keeps `standby: true` "
@@ -99,8 +101,8 @@ def _removal_obstacles(current: Layout, target: Design, excluded_hosts: frozense
         yield "a file without sites must have the hosts of the site in charge, and none of the other one"
         return
     remaining_layout, target_layout = current.at(*remaining), layout_of(target)
-    # If the loss of a site has interrupted a change of hosts, that change can only finish together with the removal
-    # of the site. Only then may a removal also move members.
+    # As a rule, the apply that removes a site must not move members. The exception is a change of hosts that was
+    # interrupted by the loss of that site: such a change can only finish together with the removal.
     may_move_members = current.unsettled_members or current.transfers or current.removed_site
     if remaining_layout.site_number != target_layout.site_number:
         yield _keep_number_message(remaining_layout)
@@ -133,7 +135,10 @@ def remaining_site_layout(removal: Phase) -> Layout:
 
 
 def layout_during_removal(removal: Phase, layout: Layout) -> Layout:
-    """Extend a result of `remaining_site_layout` with the data that the next apply needs to resume the removal."""
+    """Return the layout to record while a removal is unfinished, from which the next apply can resume it.
+
+    ``layout`` describes the remaining site as a cluster without sites. The result adds the removed site to it.
+    """
     remaining_site, removed_site = (site.name for site in removal.before.spec.sites)
     hosts = tuple(replace(host, site=remaining_site) for host in layout.hosts)
     removed_layers = removal.start.at(removed_site).layers
@@ -146,7 +151,7 @@ def layout_during_removal(removal: Phase, layout: Layout) -> Layout:
 def removal_phase(current: Layout, target: Design) -> Phase:
     """Return the phase that removes a site. The caller must have checked `site_obstacles`.
 
-    Its ``before`` design is used only to query and stop members, and always lists the remaining site first.
+    The phase's ``before`` design is used only to query and stop members. It always lists the remaining site first.
     """
     (remaining_site,), spec = _remaining_sites(current, target), target.spec
     removed_hosts = tuple(host for host in current.hosts if host.site != remaining_site)

@@ -1,4 +1,4 @@
-"""The sites of a document: assign hosts, networks and layers to each, and validate the result."""
+"""Assign the hosts, networks and layers of a parsed cluster file to its sites, and validate the result."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -20,7 +20,7 @@ def site_of(document: Document, host: str) -> str:
 
 
 def site_number_of(document: Document, standby: bool) -> int:
-    """Return the number of the standby site, or of the first one."""
+    """Return the number of the standby site if ``standby`` is set, and otherwise that of the other site."""
     return (document.standby_number or document.site_number + 1) if standby else document.site_number
 
 

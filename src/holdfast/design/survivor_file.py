@@ -13,8 +13,9 @@ from holdfast.model.storage import offsite_folder_of
 def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number: int) -> str:
     """Return ``text``, which parses to ``spec``, rewritten to run everything on one host. Comments are kept.
 
-    Off-site backups move to the folder of ``next_site_number``: lost hosts may still be running somewhere, and would
-    archive different data under the same names.
+    If there are off-site backups, the file gets the site number ``next_site_number``, so that new backups go to a new
+    off-site folder. The lost hosts may still be running somewhere. In a shared folder, they would archive different
+    data under the same names as the survivor.
     """
     yaml = YAML()
     yaml.preserve_quotes, yaml.width = True, 4096

@@ -1,4 +1,8 @@
-"""Plan from which host each new host of backups, logs or metrics gets their history. Pure."""
+"""Plan the transfers of history between hosts. Pure.
+
+A host's history is the backups, logs or metrics that it has collected. When such a layer gets a new host, a transfer
+copies the history there from one of the layer's old hosts.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -41,8 +45,8 @@ def history_hosts(layout: Layout, component: str) -> tuple[str, ...]:
 def final_hosts(target: Design) -> Iterator[tuple[str, tuple[str, ...]]]:
     """Yield each layer that has a history, with the hosts that store it in ``target``.
 
-    Intermediate designs must name these hosts explicitly. Such a design has more hosts than ``target``, so a layer
-    that chooses its own hosts could otherwise choose different ones.
+    The intermediate designs on the way to ``target`` must name these hosts explicitly. They have more hosts than
+    ``target``, so a layer that chooses its own hosts could otherwise choose different ones.
     """
     desired = layout_of(target)
     sites = [desired.at(site) for site in sorted(desired.sites)] or [desired]
@@ -59,7 +63,11 @@ def layer_of(design: Design, component: str) -> str:
 
 
 def layout_during_transfers(start: Layout, end: Layout, transfers: tuple[Transfer, ...]) -> Layout:
-    """Return the layout ``end`` as it applies until the transfers complete, with the history still where it was."""
+    """Return the layout to record until the transfers are complete.
+
+    This is the layout ``end``, except that its archives keep their old locations and omit the targets of the
+    transfers. Its ``transfers`` are only those that had already begun in the layout ``start``.
+    """
     if end.standby_site:
         with_transfers, sites = (
             replace(end, transfers=transfers),

@@ -1,11 +1,11 @@
 """Plan the intermediate designs that a running cluster passes through when members change hosts. Pure.
 
-The cluster first grows to all old and new members, and then shrinks by a minority at a time. Only members that cannot
-wait leave before it grows: those of a dead host, and those whose name or address a new member needs. Backups, logs
-and metrics (the `History`) are copied in the first phase, while their old hosts still exist.
+The cluster first grows to all old and new members, and then removes the old ones, a minority at a time. Only members
+that cannot wait leave before it grows: those of a dead host, and those of a host whose name or address a new host
+needs. Backups, logs and metrics (the `History`) are copied in the first phase, while their old hosts still exist.
 
-With two sites, both take these steps together, but each site has its own majorities, copies and archives: see
-`phases_by_site`.
+With two sites, both take these steps together, but each site has its own quorums, its own copies of the data and its
+own history: see `phases_by_site`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -79,7 +79,8 @@ class Phase:
 def plan_phases(current: Layout, target: Design, excluded_hosts: frozenset[str]) -> tuple[Phase, ...]:
     """Return the phases that lead from the current layout to ``target``; none if no member moves.
 
-    ``excluded_hosts`` are left out on purpose. Those of them that ``target`` also lacks are considered dead.
+    ``excluded_hosts`` are the hosts that the operator has left out with ``--without``. Those of them that ``target``
+    also lacks are considered dead.
     """
     final = layout_of(target)
     if not current.unsettled_members and not current.transfers and has_same_placement(current, final):
@@ -99,7 +100,7 @@ def plan_phases(current: Layout, target: Design, excluded_hosts: frozenset[str])
     old_hosts, retained_hosts = _former_hosts(current, target, leaving_early)
     current_hosts = {host.name: host for host in current.hosts}
     target_hosts = {host.name: host for host in target.spec.hosts}
-    # The file's options may name any of its hosts, so every intermediate design includes them all.
+    # The options in the cluster file may name any host of `target`, so every intermediate design has all these hosts.
     before = _intermediate_design(target, (target_hosts | current_hosts).values(), desired | old_hosts)
     hosts = {name: tuple(sorted({*desired[name], *retained_hosts.get(name, ())})) for name in desired}
     if hosts == desired | old_hosts and not leaving_early and not current.unsettled_members and not transfers:
@@ -177,8 +178,9 @@ def _former_hosts(
 ) -> tuple[dict[str, tuple[str, ...]], Locations]:
     """Return each layer's current hosts, and the subset that it keeps while the cluster grows."""
     old_hosts, retained_hosts = {}, {}
-    # Keep only hosts with a settled member. A layer may also name a host on which its engine has no member, and that
-    # must not hold back a host that is already leaving.
+    # Retain only hosts with a settled member, which is one that no unfinished apply was adding or removing. A layer
+    # may name a host on which its engine has no member. Without this check, the layer would retain that host even if
+    # the host is already leaving.
     settled_hosts = {
         host
         for name, hosts in current.members.items()
@@ -234,7 +236,11 @@ def _make_phase(start: Layout, before: Design, after: Design) -> Phase:
 
 
 def _with_transfers(phase: Phase, transfers: tuple[Transfer, ...]) -> Phase:
-    """Keep the old members of layers whose history moves; they are removed once the new ones have caught up."""
+    """Return the phase with ``transfers`` added.
+
+    The old members of a layer whose history moves are taken out of ``leaving``, unless their host is released. They
+    must run until the new members have caught up.
+    """
     layers = {layer_of(phase.after, transfer.component) for transfer in transfers}
     released_names = {host.name for host in phase.released}
     retained_members = {member for member in phase.leaving if phase.before.contexts[member].layer.name in layers}

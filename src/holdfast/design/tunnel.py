@@ -53,7 +53,8 @@ def default_address(host: str, network: IPv4Network) -> str:
 def _site_network(document: Document, host: str) -> IPv4Network:
     """Return the tunnel network of a host's site.
 
-    Unless the file sets a network, a default is used. If all addresses lie outside that default, their /24 is used.
+    A network that the cluster file sets takes precedence. Otherwise the default network of the site is used. But if
+    the file gives the site's hosts addresses that all lie outside that default, the /24 of those addresses is used.
     """
     name = site_of(document, host)
     site = document.sites.get(name)
@@ -72,7 +73,7 @@ def _site_network(document: Document, host: str) -> IPv4Network:
 def find_tunnel_errors(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
     """Yield errors for missing or invalid host addresses.
 
-    ``document`` is the result of `with_tunnel_addresses`; ``data`` is the raw input.
+    ``document`` is the result of `with_tunnel_addresses`; ``data`` is the cluster file as the user wrote it.
     """
     required_key = "public" if document.wireguard else "address"
     entries = {name: entry for name, entry in document.hosts.items() if isinstance(entry, HostEntry)}

@@ -28,8 +28,8 @@ def check_user_files(
             try:
                 texts[key] = read(path)
             except SourceError as error:
-                # A nested option has a dotted key. A key that ends in a file's path is split only once, because the
-                # path may contain dots.
+                # The key of a nested option has dots between its steps, as in "to.0.s3.ca". The last step may be a
+                # file's path, as in "settings.config/app.ini". Such a key is split only at its first dot.
                 steps = tuple(
                     int(step) if step.isdigit() else step for step in key.split(".", 1 if "/" in key else -1)
                 )

@@ -1,4 +1,4 @@
-"""Translate validation errors of the models into messages in the terms of the cluster file."""
+"""Translate Pydantic's validation errors into messages that use the terms of the cluster file."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from holdfast.model.fields import quote_input
 from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Problem
 
-# The model library's error types for a value of the wrong type, and the type that each expects.
+# Pydantic's error types for a value of the wrong type, and the type that each expects.
 _EXPECTED_TYPES = {
     "string_type": "text",
     "int_type": "a whole number",
@@ -35,7 +35,7 @@ _EXAMPLES = {
 
 # Keys that can never be omitted.
 _REQUIRED = {"name", "address", "hosts"}
-# Keys whose meaning depends on where they appear.
+# Keys whose meaning depends on where they appear. If one of them is misplaced, the hint suggests no other section.
 _AMBIGUOUS_KEYS = {
     "port",
     "name",
@@ -58,7 +58,8 @@ class FieldError(Problem):
     """A Problem with the details that `drop_consequences` needs to distinguish causes from consequences.
 
     - ``missing_key``: the key whose absence the error reports.
-    - ``is_empty_section``: whether a required section is empty. Its keys may then be beside it, wrongly indented.
+    - ``is_empty_section``: whether a required section is empty. The user may then have indented the section's keys
+      too little, so that they appear as its siblings.
     - ``undefined_name``: a name that the file uses but does not define. Only the first error about it is reported.
     """
 
@@ -99,16 +100,16 @@ def drop_consequences(errors: Iterable[FieldError]) -> tuple[FieldError, ...]:
             path[:-1] == error.path and closest_match(str(path[-1]), {error.missing_key}) for path in bad_keys
         )
         # The next two cases indicate wrong indentation: a missing key that appears elsewhere, and an unknown key
-        # beside an empty section.
+        # that is a sibling of an empty section.
         is_misplaced = any(path[-1] == error.missing_key for path in bad_keys)
         is_beside_empty = error.path in bad_keys and error.path[:-1] in empty_parents
         return is_below_bad_key or is_beside_empty or bool(error.missing_key and (is_misspelt or is_misplaced))
 
-    first_by_subject = {error.undefined_name: error for error in reversed(all_errors) if error.undefined_name}
+    first_by_undefined_name = {error.undefined_name: error for error in reversed(all_errors) if error.undefined_name}
     return tuple(
         error
         for error in all_errors
-        if not is_consequence(error) and first_by_subject.get(error.undefined_name, error) is error
+        if not is_consequence(error) and first_by_undefined_name.get(error.undefined_name, error) is error
     )
 
 
@@ -165,7 +166,7 @@ def _bad_key_error(path: Path, error: Any) -> FieldError:
 
 def _value_errors(errors_by_path: Mapping[Path, list[Any]]) -> list[FieldError]:
     parents = {path[:length] for path in errors_by_path for length in range(len(path))}
-    # For an error inside a value, the library also rejects the whole value. Keep only the more specific inner error.
+    # For an error inside a value, Pydantic also rejects the whole value. Keep only the more specific inner error.
     return [_value_error(path, errors) for path, errors in errors_by_path.items() if path not in parents]
 
 

@@ -40,7 +40,7 @@ _SURROGATE_PAIR = re.compile("[\ud800-\udbff][\udc00-\udfff]")
 _SEPARATOR = re.compile("[\x85\u2028\u2029]")
 _CONTENT_LINE = re.compile(" *[^ #]")
 _KEY_WITHOUT_SPACE = re.compile(r" *(- +)?[A-Za-z_][\w-]*:(?=[^\s:/])")
-_ENTRY = re.compile(r":( |$)|^ *(- |[\[\]{}#]|---)|,$")
+_STRUCTURED_LINE = re.compile(r":( |$)|^ *(- |[\[\]{}#]|---)|,$")
 _NO_SPACE = ("a space is missing after ':'", "write 'key: value'")
 # Characters forbidden in values: control characters except tab and line feed, lone surrogates, and Unicode
 # noncharacters.
@@ -69,17 +69,18 @@ _PARSER_MESSAGES = (
 
 
 class WrittenInt(int):
-    """An integer that keeps its source text in ``written``: as a string, 010 differs from 10."""
+    """An integer that keeps its source text in ``written``, so that 010 is still "010" where text is expected."""
 
     written: str
 
 
 class WrittenFloat(float):
-    """A float that keeps its source text in ``written``: as a string, 1.10 differs from 1.1."""
+    """A float that keeps its source text in ``written``, so that 1.10 is still "1.10" where text is expected."""
 
     written: str
 
 
+# Messages of the parser whose real cause may be in an earlier line; see `_find_root_cause`.
 _MESSAGES_AFTER_MISREAD_LINE = {"mapping values are not allowed", "could not find expected ':'"}
 
 
@@ -147,7 +148,11 @@ def to_plain_data(node: Node) -> Any:
 
 
 def locate(root: Node, path: Path, on_key: bool = False) -> Mark:
-    """Return the position of the last step of ``path`` that exists: that of a scalar value, else that of the key."""
+    """Return the position of the last step of ``path`` that exists.
+
+    This is the position of the step's key if ``on_key`` is set, or if the step's value is a mapping, a list or null.
+    Otherwise it is the position of the value.
+    """
     node, mark = root, root.at
     for step in path:
         entry = child(node, step)
@@ -168,7 +173,7 @@ def child(node: Node, step: str | int) -> Entry | None:
 
 
 def paths(node: Node, prefix: Path = ()) -> Iterator[Path]:
-    """Yield the path of every key in a node that has a value."""
+    """Yield the path of every key in a node and its nested mappings, except keys whose value is null."""
     if isinstance(node.value, dict):
         for key, entry in node.value.items():
             if entry.node.value is not None:
@@ -223,7 +228,7 @@ def _find_root_cause(text: str, error: _FatalSyntaxError) -> tuple[Mark, str, st
         if match := _KEY_WITHOUT_SPACE.match(lines[number - 1]):
             return (Mark(number, match.end()), *_NO_SPACE)
     previous_line = lines[content_lines[-1] - 1] if content_lines else ""
-    if error.follows_misread_line and previous_line and not _ENTRY.search(previous_line):
+    if error.follows_misread_line and previous_line and not _STRUCTURED_LINE.search(previous_line):
         mark = Mark(content_lines[-1], len(previous_line) - len(previous_line.lstrip()) + 1)
         return mark, "this line is not 'key: value'", "put a colon and a space after each key"
     return None

@@ -1,4 +1,7 @@
-"""Run one drill: start clients on a healthy cluster, inject the faults, recover, and read the data back."""
+"""Run one drill: start clients on a healthy cluster, inject the faults, recover, and read the data back.
+
+To *heal* a fault is to undo it. *Maintenance* is an operation, such as a switchover, that runs during the drill.
+"""
 
 import asyncio
 import random
@@ -23,7 +26,8 @@ from holdfast.model.fault import HYPERVISOR, Injection, Targets
 
 # The types of request ("paths") by which a drill measures an outage. Writes on WRITE_PATHS must never be lost.
 WRITE_PATHS, CACHE_PATHS, READ_PATHS = ("write order", "sql write"), ("cache write",), ("read page",)
-# The longest pause between two successes that counts as normal. During the warm-up, it also limits the latency.
+# The longest pause between two successful requests that counts as normal. Before the first fault, it is also the
+# longest latency at which a client counts as served in time.
 PAUSE_MAX_S = 1.0
 # How long the clients run before the first fault, and after the cluster has recovered.
 WARMUP_S, COOLDOWN_S = 6.0, 4.0
@@ -83,7 +87,7 @@ class _Drill:
         self.faults: list[InjectedFault] = []
         self.diagnoses: list[str] = []
         self.fault_s = self.healed_s = 0.0
-        self.had_held_fault = False
+        self.had_lasting_fault = False
         self.site_lost_s: float | None = None
         self.recovery_s: float | None = None
         self.stop_event, self.stop_reason = asyncio.Event(), ""
@@ -111,7 +115,10 @@ class _Drill:
         )
 
     def _is_healthy(self, status: Status, since_s: float) -> bool:
-        """Return whether the cluster is healthy enough. Only a drill of both sites depends on the standby site."""
+        """Return whether the cluster is healthy enough for a caller that has been waiting since ``since_s``.
+
+        A drill of both sites needs full health. Others settle, after a while, for the members that customers need.
+        """
         return (
             status.health == HEALTHY
             if self.scenario.uses_both_sites
@@ -129,7 +136,7 @@ class _Drill:
         await self._show_progress(WARMUP_S, "warming up")
         await self._wait_served()
         await self.monitor.pause()
-        # Targets are resolved from the latest status, whose probes may have timed out under the clients' load.
+        # Check again: fault targets are chosen from the latest status, whose probes may have timed out under load.
         await self._wait_healthy()
         self.monitor.extend_pause()
 
@@ -174,7 +181,7 @@ class _Drill:
         finally:
             for task in (outage_watcher, *tasks):
                 task.cancel()
-        # Use the time at which the last fault was undone, because collecting its evidence may have taken longer.
+        # Use the last fault's end, not the current time, which may include the wait for that fault's evidence.
         last_undone_s = max((fault.to_s for fault in self.faults), default=self.clock())
         self.healed_s = self.clock() if self.scenario.maintenance else last_undone_s
 
@@ -224,12 +231,12 @@ class _Drill:
             *(self.injector.heal(injection, id) for id, injection in injections_by_id.items())
         )
         if hold_s:
-            self.had_held_fault, to_s = True, self.clock()
+            self.had_lasting_fault, to_s = True, self.clock()
             self.say(f"{to_s:6.1f} s  healed: {title}")
         return InjectedFault(fault.name, title, target, hosts, from_s, to_s, evidence, any(undone_by_timer))
 
     async def _resolve_target(self, target: str, status: Status | None) -> tuple[str, ...]:
-        """Resolve a target to hosts, retrying while a probe's timeout may hide a role. Raises TargetError."""
+        """Resolve a target to hosts. If that fails and a health probe timed out, retry. Raises TargetError."""
         site_design, begun_s = self.environment.design.at(self.site), self.clock()
         while True:
             assert status is not None
@@ -257,7 +264,7 @@ class _Drill:
         self, injections: tuple[Injection, ...], from_s: float, hold_s: float
     ) -> tuple[str, ...]:
         """Wait until the fault's hold time is over, and return the evidence that it had an effect."""
-        # Wait first, so as not to take processor time from the election. The evidence can still be found afterwards.
+        # Wait first, so that the evidence commands take no processor time from the election of a new leader.
         await self._sleep_until(from_s + (min(EVIDENCE_DELAY_S, hold_s / 2) if hold_s else EVIDENCE_DELAY_S))
         until_s = from_s + max(hold_s, EVIDENCE_DELAY_S + 3.0)
         evidence = await self.injector.wait_for_evidence(injections, until_s, self.stop_event)
@@ -301,7 +308,7 @@ class _Drill:
         while self.clock() - self.healed_s < timeout_s:
             if (status := self.monitor.status) is not previous:
                 previous, status_updates = status, status_updates + 1
-            # Wait for the second new status: the probes of the first one may have run before the healing.
+            # Wait for the second new status: the probes of the first one may have run before the faults were undone.
             if (
                 status_updates >= 2
                 and status is not None
@@ -338,7 +345,7 @@ class _Drill:
         except LoadError as error:
             # The next drill removes the leftover data.
             self.say(f"could not remove the clients' test data: {error}")
-        observations = await self.monitor.gather(self.fault_s, self.healed_s if self.had_held_fault else None)
+        observations = await self.monitor.gather(self.fault_s, self.healed_s if self.had_lasting_fault else None)
         return DrillRun(
             scenario=self.scenario,
             seed=self.seed,
@@ -368,7 +375,7 @@ class _Drill:
             await self.loads.close()
 
     def _histories(self, *paths: str) -> dict[str, History]:
-        """Return the histories of the given paths, for every application; paths without one are omitted."""
+        """Return the histories of the given paths, for every application. Paths without requests are omitted."""
         return {name: history for name, history in self.loads.histories.items() if without_application(name) in paths}
 
     async def _show_progress(self, duration_s: float, activity: str) -> None:

@@ -15,13 +15,15 @@ from holdfast.runner.fleet import Connect
 class Environment:
     """A cluster and the means to inject faults into it.
 
+    - ``faults``: the faults that can be injected, by name.
     - ``connect``: opens a connection to a host.
     - ``hypervisor``: None unless Holdfast controls the machines, as it does in a lab.
     - ``secrets``: the vault's secrets, by name.
     - ``secret_names``: maps each secret's value to the name that replaces it in saved journals.
+    - ``ca``: the CA's certificate file.
     - ``say``: prints a line that stays on the screen.
     - ``show_status``: shows a status line, which the next call replaces.
-    - ``maintenance``: the operations that can run during a drill, by name.
+    - ``maintenance``: the operations, such as a switchover, that can run during a drill, by name.
     - ``max_outage_s``: all faults are healed at once if no write has been acknowledged for this long.
     """
 

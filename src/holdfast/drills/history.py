@@ -1,4 +1,4 @@
-"""The history of a run: every request that clients began, and how it ended."""
+"""The history of a drill: every request that clients began, and how it ended."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -28,11 +28,13 @@ class Request:
     """One request of a client; times are seconds of one monotonic clock.
 
     - ``path``: the type of the request, such as ``sql write`` or ``read page``.
-    - ``intended_s``: the scheduled start. Latency counts from here, so that a late client hides no delay.
+    - ``intended_s``: the scheduled start. Latency counts from here, so it includes the time for which a request
+      had to wait before the client could send it.
     - ``tries``: how often the request was sent. Retries use the same ``key`` and must take effect only once.
-    - ``order``: the number of the order that the request placed in the shop, or 0.
+    - ``order``: the number of the order that the request placed in the sample shop application, or 0.
     - ``host``: the host that answered.
     - ``reason``: why the first try failed.
+    - ``session``: the name of the client session that sent the request.
     - ``timeline``: the timeline of the leader that acknowledged the write, if the database reports one.
     """
 

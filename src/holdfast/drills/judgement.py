@@ -31,8 +31,8 @@ from holdfast.drills.record import (
 from holdfast.drills.scenario import SITE_FAILOVER, SITE_SWITCH, Scenario
 
 # A cache with asynchronous replication may lose writes that its primary acknowledged while already failing. An
-# isolated primary refuses writes after at most 3 s: it tolerates a lag of 1 s, rounds the lag to whole seconds, and
-# checks it once a second. The extra half second allows for slow clients and clock errors.
+# isolated primary accepts writes for at most 3 s: it tolerates a replication lag of 1 s, rounds the lag to whole
+# seconds, and checks it once a second. The extra half second allows for slow clients and clock errors.
 CACHE_BOUND_S = 3.5
 # Holdfast's own time limits were measured on an idle computer; a busy one may take twice as long. Limits from the
 # cluster file are applied exactly.
@@ -86,7 +86,8 @@ def build_record(drill: DrillRun, design: Design, start_time: str, repeat_comman
         paths=paths,
         moments=collect_moments(drill),
         points=latency_points(drill),
-        # A planned switch of sites has no election. Any phases in the journals would be those of switching back.
+        # A planned switch of sites has no election, so it has no failover phases. Any phases in the journals would
+        # come from undoing the switch.
         phases_s={}
         if drill.scenario.uses_both_sites and not drill.site_lost_s
         else dict(drill.observations.phases_s),
@@ -147,7 +148,8 @@ def judge_safety(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verd
     is_confirmed, keys_by_path = all(fault.is_confirmed for fault in drill.faults), drill.loads.final_keys
     if not keys_by_path:
         return judge_read_only(reads, is_confirmed, has_clients=bool(drill.loads.active_loads))
-    # A cache may lose writes, so its final read counts only if there is no other write path.
+    # The data must have been read back at the end of the drill. A cache may lose writes, so this is required of the
+    # cache only if clients write nowhere else.
     durable_keys = [keys for path, keys in keys_by_path.items() if without_application(path) in WRITE_PATHS]
     final_keys = durable_keys or list(keys_by_path.values())
     return overall_verdict(
@@ -195,7 +197,7 @@ def judge_recovery_time(
 
 
 def _served_paths(paths: Sequence[PathStatistics], names: Sequence[str]) -> tuple[PathStatistics, ...]:
-    """Return each application's statistics for one path: the first of ``names`` with acknowledged requests."""
+    """Pick the first path in ``names`` that had acknowledged requests; return its statistics for each application."""
     served_paths = [(without_application(path.name), path) for path in paths if path.acknowledged]
     first_name = next((name for name in names if name in dict(served_paths)), "")
     return tuple(path for name, path in served_paths if name == first_name)
@@ -244,7 +246,7 @@ def _edge_tries(requests: Mapping[str, History]) -> tuple[int, int]:
 
 
 def judge_no_loss(paths: Sequence[PathStatistics], safety: Verdict) -> tuple[Promise, ...]:
-    """Judge that no acknowledged write is missing on the paths that must lose nothing, if there are any."""
+    """Judge that no acknowledged write is missing on the `WRITE_PATHS`. Returns no promise if the drill used none."""
     write_paths = [path for path in paths if without_application(path.name) in WRITE_PATHS]
     verified_paths = [path for path in write_paths if path.lost is not None]
     lost, acknowledged = (
@@ -262,7 +264,7 @@ def judge_no_loss(paths: Sequence[PathStatistics], safety: Verdict) -> tuple[Pro
 def judge_recovery_point(
     ledgers: Collection[LedgerHistory], site_lost_s: float, rpo_s: float, safety: Verdict
 ) -> tuple[Promise, ...]:
-    """Compare the writes lost with a site to the promised recovery point. ``safety`` covers all other losses."""
+    """Judge that a failed site lost at most its last ``rpo_s`` of writes. If so, the verdict is ``safety``."""
     if not ledgers:
         return ()
     lost = sum(write.ok for ledger in ledgers for write in lost_tail(ledger, site_lost_s))
@@ -326,22 +328,23 @@ def judge_completion(stop_reason: str) -> tuple[Promise, ...]:
 
 
 def _sql_writes(drill: DrillRun) -> History:
-    """Return the acknowledged writes of the ledger."""
+    """Return the acknowledged writes of the ledger, which is the client that writes to the database directly."""
     writes = drill.loads.ledger.history.writes if drill.loads.ledger else ()
     return tuple(write for write in writes if write.outcome is Outcome.OK)
 
 
 def judge_no_failover(writes: History, fault_s: float) -> tuple[Promise, ...]:
-    """Judge that the database never failed over, by the timelines (or else the hosts) that acknowledged writes.
+    """Judge that the database never failed over, which means that one leader acknowledged all ``writes``.
 
-    In a multi-primary database, all hosts that acknowledged writes before ``fault_s`` count as one leader.
+    A leader is identified by its timeline, or by its host if the database reports no timeline. In a multi-primary
+    database, all hosts that acknowledged writes before ``fault_s`` count as one leader.
     """
     sentence, target = "the database does not fail over", "0 failovers"
     leaders = {write.timeline or write.host for write in writes}
     if not leaders:
         return (Promise(sentence, target, "not reported", Verdict.UNKNOWN),)
-    peers = {write.host for write in writes if write.timeline is None and write.ended_s < fault_s}
-    failovers = len(leaders) - max(1, len(peers))
+    hosts_before_fault = {write.host for write in writes if write.timeline is None and write.ended_s < fault_s}
+    failovers = len(leaders) - max(1, len(hosts_before_fault))
     verdict = Verdict.BROKEN if failovers else Verdict.KEPT
     return (Promise(sentence, target, f"{failovers} failovers", verdict),)
 

@@ -12,10 +12,10 @@ ChangeCallback = Callable[[], None]
 class Maintenance:
     """An operation that an operator performs on a running cluster.
 
-    ``perform`` performs the operation and raises if it cannot finish. It receives a callback, which it calls as soon
-    as it changes anything; repeated calls are harmless. If it returns a string, that describes the outcome. ``undo``
-    restores the cluster's previous state, whether ``perform`` finished, failed or was cancelled. It is None if there
-    is nothing to undo.
+    - ``perform``: performs the operation, and raises if it cannot finish. It may return a string that describes the
+      outcome. It receives a callback, which it must call as soon as it changes anything; repeated calls are harmless.
+    - ``undo``: restores the cluster's previous state, whether ``perform`` finished, failed or was cancelled. It is
+      None if there is nothing to undo.
     """
 
     perform: Callable[[ChangeCallback], Awaitable[object]]

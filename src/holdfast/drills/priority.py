@@ -15,7 +15,8 @@ AUTOGROUP = Path("/proc/self/autogroup")
 def raise_priority(autogroup: Path = AUTOGROUP) -> bool:
     """Raise the priority of the calling thread and its session. Returns False if that is not permitted.
 
-    Children do not inherit the thread's priority. In a lab, the clients share CPUs with the servers they measure.
+    The clients need this in a lab, where they share CPUs with the servers that they measure. Threads and processes
+    that the calling thread starts do not inherit its priority.
     """
     try:
         os.sched_setscheduler(0, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
@@ -29,7 +30,10 @@ def raise_priority(autogroup: Path = AUTOGROUP) -> bool:
 
 @contextmanager
 def raised_priority(autogroup: Path = AUTOGROUP) -> Iterator[bool]:
-    """Raise the priority for the block, then restore the niceness of the session, which the shell shares."""
+    """Call `raise_priority` before the block, and restore the session's niceness after it.
+
+    The niceness must be restored because the operator's shell belongs to the same session.
+    """
     previous_niceness = _read_niceness(autogroup)
     try:
         yield raise_priority(autogroup)

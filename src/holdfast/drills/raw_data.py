@@ -14,12 +14,12 @@ from holdfast.drills.scenario import Scenario
 class DrillRun:
     """The raw data of a drill, from which its verdict is derived. Times are on the drill's clock.
 
-    - ``fault_s``, ``healed_s``: when the faults began, and when the last one was undone.
+    - ``fault_s``, ``healed_s``: when the faults began, and when the last one was undone (the *healing*).
     - ``diagnoses``: for each fault, a sentence that says what an operator should have concluded.
     - ``recovery_s``: the time from healing to recovery, or None if the cluster did not recover.
     - ``stop_reason``: why the drill was stopped early, or "".
     - ``read_errors``: the error for each source whose data could not be read back.
-    - ``site_lost_s``: when the operator abandoned a site, or None.
+    - ``site_lost_s``: when the failover to the other site began, or None if no site was abandoned.
     """
 
     scenario: Scenario

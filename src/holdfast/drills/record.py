@@ -29,7 +29,8 @@ def worst(verdicts: Iterable[Verdict]) -> Verdict:
 class InjectedFault:
     """One fault as it was injected; times are seconds of the drill's clock.
 
-    - ``target``: the name of the target, such as ``leader``. It resolved to ``hosts`` at that moment.
+    - ``target``: the name of the target, such as ``leader``.
+    - ``hosts``: the hosts that the target referred to when the fault was injected.
     - ``evidence``: sentences that show that the fault took effect.
     - ``undone_by_timer``: whether the undo timer on the machine (a dead man's switch) undid the fault before the
       drill did.
@@ -139,11 +140,13 @@ class DrillRecord:
     """The complete record of one drill.
 
     - ``started_at``: the wall-clock time of its start, in ISO 8601.
-    - ``phases_s``: the seconds from the first fault to ``detect``, ``elect``, ``promote`` and ``route``, according to
-      the engines' journals.
+    - ``phases_s``: the seconds from the first fault to each phase of the failover (``detect``, ``elect``, ``promote``
+      and ``route``), according to the engines' journals.
     - ``old_leader_acked_s``: how long after the fault the old leader still acknowledged writes; None if not measured.
-    - ``healthy_after_s``: the time from healing until the cluster was healthy; None if it did not become healthy.
+    - ``healthy_after_s``: the time from undoing the last fault until the cluster was healthy; None if it did not
+      become healthy.
     - ``manual_repair_reason``: why the cluster needs manual repair, or "" if it does not.
+    - ``diagnosis``: what an operator should have concluded from the faults.
     - ``repeat_command``: the command that repeats the drill.
     """
 
@@ -170,7 +173,10 @@ class DrillRecord:
 
 @dataclass(frozen=True, slots=True)
 class Unsupported:
-    """A fault of the catalogue that cannot be injected here, and why."""
+    """A drill or a known disaster that cannot be tested on this cluster, and the reason.
+
+    ``codes`` identifies the known disasters that stay untested, such as ``E7``; see `faults.catalogue`.
+    """
 
     name: str
     title: str

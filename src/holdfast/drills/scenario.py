@@ -19,7 +19,8 @@ class PlannedFault:
     """One fault of a scenario.
 
     - ``target``: a name from `faults.targets`, or "" for the fault's default.
-    - ``at_s``: the delay after the start of the scenario, or after the first change that its maintenance makes.
+    - ``at_s``: the delay before the fault is injected. It counts from the start of the scenario. If the fault is to
+      strike during maintenance, it counts from the first change that the maintenance makes.
     - ``hold_s``: how long the fault lasts, or None for the fault's default.
     """
 
@@ -42,14 +43,14 @@ class PlannedFault:
 class Scenario:
     """The definition of a drill: its faults, and optional maintenance that runs at the same time.
 
-    - ``codes``: the known disasters that the drill simulates; see `faults.catalogue`.
+    - ``codes``: the codes of the known disasters that the drill simulates; see `faults.catalogue`.
     - ``promise``: the condition that must hold.
     - ``maintenance``: the maintenance operation during which the faults are injected, such as `SWITCHOVER`; "" for
       none.
     - ``settle_s``: how long the cluster may take to become healthy after the last fault is undone.
     - ``is_in_fast_suite``: whether the drill belongs to the ten-minute suite.
     - ``must_refuse_writes``: whether the database must refuse writes while the faults last. The promised recovery
-      time then counts from the healing.
+      time then counts from the moment at which the last fault is undone.
     - ``must_keep_leader``: whether the database's leader must remain the same.
     - ``max_pause_s``: the longest pause that maintenance may cause for clients. If it is not 0, it replaces a longer
       promised recovery time, and no request at the edge may fail.

@@ -34,9 +34,9 @@ def success_times(history: Iterable[Request], kind: RequestKind) -> tuple[float,
 
 
 def longest_gap(moments_s: Iterable[float], begin_s: float, end_s: float) -> Gap:
-    """Return the longest gap between moments in an interval. The interval's ends count as moments.
+    """Return the longest gap between the times ``moments_s`` in an interval, whose ends count as such times too.
 
-    Moments outside the interval are ignored, and the first gap wins a tie. Raises ValueError if the interval ends
+    Times outside the interval are ignored, and the first gap wins a tie. Raises ValueError if the interval ends
     before it begins.
     """
     if end_s < begin_s:
@@ -47,7 +47,10 @@ def longest_gap(moments_s: Iterable[float], begin_s: float, end_s: float) -> Gap
 
 
 def is_steady(moments_s: Iterable[float], now_s: float, window_s: float, gap_max_s: float) -> bool:
-    """Return whether no gap between successes exceeded ``gap_max_s`` in the last ``window_s`` seconds."""
+    """Return whether no gap between successes exceeded ``gap_max_s`` in the last ``window_s`` seconds.
+
+    ``moments_s`` are the times of the successes.
+    """
     return longest_gap(moments_s, now_s - window_s, now_s).length_s <= gap_max_s
 
 
@@ -134,11 +137,11 @@ def _round_up_optional(value: float | None) -> float | None:
 def recovery_time_s(
     moments_s: tuple[float, ...], begin_s: float, first_fault_s: float | None, end_s: float
 ) -> float | None:
-    """Return the time from the first fault to the first success after the longest gap that follows the fault.
+    """Return the time from the first fault to the success that ended the longest gap after that fault.
 
-    ``moments_s`` are the times of the successes. Returns 0 if that gap was no interruption: it lasted at most half a
-    second, or at most twice as long as the longest gap before the fault. Returns None if there was no fault, or no
-    success after the gap.
+    ``moments_s`` are the times of the successes. Returns 0 if the gap does not count as an interruption, because it
+    lasted at most `UNINTERRUPTED_S`, or at most twice as long as the longest gap before the fault. Returns None if
+    there was no fault, or no success after the gap.
     """
     if first_fault_s is None or not begin_s <= first_fault_s <= end_s:
         return None

@@ -62,7 +62,7 @@ class StallWatch:
         if any(new - old > rate * idle_s for new, old, rate in zip(activity, self._baseline, MIN_RATES, strict=True)):
             self._baseline, self._baseline_s = activity, now_s
             return False
-        # The totals can drop when a process exits.
+        # The totals can drop when a process exits. Lower the baseline with them, or later work would go unnoticed.
         self._baseline = Activity(*map(min, self._baseline, activity))
         return idle_s >= self._stall.seconds
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from holdfast.host.errors import HostError
 
 LIFETIME = timedelta(days=90)
-# A server renews a certificate this long before it expires. A certificate with less time left was not renewed.
+# A server renews a certificate this long before it expires. If less time is left, the renewal is overdue.
 RENEW_BEFORE = timedelta(days=30)
 # A certificate is valid from this long before it was issued, because the verifier's clock may be behind.
 BACKDATE = timedelta(hours=1)
@@ -28,7 +28,7 @@ def certificate_paths(name: str) -> tuple[Path, Path]:
 def read_mark_value(mark: str) -> str:
     """Return the PEM text that replaces a placeholder in a file of the design. Raises HostError.
 
-    ``mark`` is ``NAME.crt`` for the certificate chain, or ``NAME.key`` for the private key.
+    ``mark`` is the placeholder's name: ``NAME.crt`` for the certificate chain, or ``NAME.key`` for the private key.
     """
     name, _, kind = mark.rpartition(".")
     return read_pem_blocks(certificate_paths(name)[0], private_keys=kind == "key")

@@ -1,5 +1,6 @@
-"""The collectors that most probes use, and the helpers of the others.
+"""The collectors that most probes use, and helpers for the collectors that components define themselves.
 
+A probe is a health check of a member. Its collector is the function that gathers the data on the member's host.
 Nothing here has a timeout, because `host/probe_runner.py` limits the probe as a whole.
 """
 
@@ -25,7 +26,7 @@ from holdfast.host.waiting import FOREVER
 
 Data = dict[str, Any]
 _EMPTY: Mapping[str, Any] = MappingProxyType({})
-# A time in DER, as UTCTime or as GeneralizedTime. The first two in a certificate are its period of validity.
+# A time in DER, as UTCTime or as GeneralizedTime. A certificate's first two times are the limits of its validity.
 _DER_TIME = re.compile(rb"(?:\x17\x0d|\x18\x0f(\d\d))(\d{6})(\d{6})Z")
 
 
@@ -78,10 +79,15 @@ def read_host_state(
     listings: Mapping[str, str] = _EMPTY,
     outputs: Mapping[str, Sequence[str]] = _EMPTY,
 ) -> Data:
-    """Return the Unix time as ``now``, the states of ``units`` under that key, and a value for each other key.
+    """Gather several kinds of data about this host in one dict.
 
-    ``texts`` and ``documents`` map keys to paths for `read_text` and `read_json`, ``listings`` to patterns for
-    `read_mtimes`, and ``outputs`` to arguments for `run_command`.
+    The key ``now`` holds the Unix time. If ``units`` are given, the key ``units`` holds their states. Each of the
+    other parameters maps further keys of the result to the source of their value:
+
+    - ``texts``: a path for `read_text`.
+    - ``documents``: a path for `read_json`.
+    - ``listings``: a pattern for `read_mtimes`.
+    - ``outputs``: a command for `run_command`.
     """
     answer: Data = {"units": read_unit_states(*units)} if units else {}
     answer |= {key: read_text(path) for key, path in texts.items()}
@@ -94,7 +100,8 @@ def read_host_state(
 def parse_validity(certificate_der: bytes) -> list[str]:
     """Return the start and the end of a certificate's validity in ISO 8601. Raises HostError.
 
-    The ssl module decodes only certificates that it has verified, and openssl takes 20 ms for each one.
+    The times are found with a regular expression, because the ssl module decodes only certificates that it has
+    verified, and running openssl would take 20 ms for each certificate.
     """
     times = _DER_TIME.findall(certificate_der)[:2]
     if len(times) < 2:
@@ -152,7 +159,8 @@ def _make_tls_context(ca_file: str | None, identity: str) -> ssl.SSLContext:
 
 
 def _exchange(connection: socket.socket, request: bytes) -> Data:
-    # A server that rejects the client may have closed the connection already. Its reason is still there to read.
+    # A server that rejects the client may have closed the connection already, so that sending fails. The server's
+    # reason for the rejection can still be read.
     with suppress(OSError):
         connection.sendall(request)
     with http.client.HTTPResponse(connection) as response:

@@ -22,7 +22,7 @@ from typing import IO, Any, NamedTuple, TypedDict, Unpack
 from holdfast.host.activity import Stall, StallWatch, process_tree
 from holdfast.host.errors import HostError, TimedOutError
 
-# The exit codes of timeout(1) and of the shell.
+# The exit codes that timeout(1) uses for a timeout, and the shell for a missing command.
 TIMED_OUT, NOT_FOUND = 124, 127
 PIPE, DEVNULL, STDOUT = subprocess.PIPE, subprocess.DEVNULL, subprocess.STDOUT
 # A generous bound on Python's startup time on a server of normal speed.
@@ -31,7 +31,8 @@ USUAL_START_S = 0.05
 MAX_SLOWNESS = 20.0
 # How long to wait for a killed process to exit. One that hangs on a dead disk or mount survives even SIGKILL.
 REAP_TIMEOUT_S = 2.0
-# By default systemctl gives up after 25 s, however slow the server is, and exits as if the answer were negative.
+# The environment that makes systemctl wait for systemd's answer. By default systemctl gives up after 25 s, however
+# slow the server is, and exits as if the answer were negative.
 NO_BUS_TIMEOUT = {"SYSTEMD_BUS_TIMEOUT": "1d"}
 
 Argv = Sequence[str | Path]
@@ -78,7 +79,7 @@ class Result(NamedTuple):
         return f"{self.program}: exit code {self.exit_code}" + (f": {last_lines}" if last_lines else "")
 
     def as_text(self) -> "Result":
-        """Return a copy with Unix line endings, which the parsers of probe output expect even in HTTP headers."""
+        """Return a copy whose output has Unix line endings. Probes expect them, even if the output is HTTP."""
         stdout, stderr = (text.replace("\r\n", "\n").replace("\r", "\n") for text in (self.stdout, self.stderr))
         return self._replace(stdout=stdout, stderr=stderr)
 
@@ -125,7 +126,7 @@ def output(argv: Argv, timeout_s: Limit, *, stdin_data: str | bytes | None = Non
 
 
 def systemctl(*arguments: str, timeout_s: float = 60.0) -> Result:
-    """Run systemctl. A ``start`` or ``stop`` waits for its unit: pass a timeout above that of the unit."""
+    """Run systemctl. ``start`` and ``stop`` wait for the unit, so ``timeout_s`` must exceed the unit's timeout."""
     return run(("systemctl", *arguments), timeout_s)
 
 
@@ -149,7 +150,8 @@ def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options])
 
     ``env`` and ``cwd`` apply to both. Raises TimedOutError, and OSError if the source cannot start.
     """
-    # An in-memory file works on a full disk, and saves every probe from importing tempfile.
+    # The source's stderr goes to an in-memory file, which works on a full disk. It also avoids importing tempfile
+    # into this module, which every probe loads.
     with os.fdopen(os.memfd_create("stderr"), "w+b") as stderr_file:
         with spawn(source, timeout_s, stderr=stderr_file, env=options.get("env"), cwd=options.get("cwd")) as producer:
             assert producer.stdout
@@ -197,7 +199,8 @@ def become_user(user: str) -> None:
 def measure_slowness() -> float:
     """Return how many times slower than normal this host currently is, from 1 to `MAX_SLOWNESS`.
 
-    This measures how long Python takes to start: the load average does not reveal an emulated or throttled processor.
+    This measures how long Python takes to start, because the load average does not reveal an emulated or throttled
+    processor.
     """
     started_s = time.monotonic()
     run((sys.executable, "-I", "-S", "-c", ""), MAX_SLOWNESS * USUAL_START_S)

@@ -1,6 +1,7 @@
 """Tell the comment lines of a configuration file from its settings, so that a changed comment restarts nothing.
 
-Engines have many formats, and users add text of their own. Whatever might be a setting therefore counts as one.
+Engines have many formats, and users add text of their own, so the distinction is not always certain. In case of
+doubt, a line counts as a setting.
 """
 
 import re
@@ -25,7 +26,9 @@ def settings_digest(text: str) -> str:
 def strip_comment_lines(text: str) -> str:
     """Remove blank lines and comment lines, up to the first line that may begin a value of several lines.
 
-    A comment needs a space after its marker, because ``#!`` and ``#include`` have a meaning.
+    From that line on, everything is kept, because what looks like a comment may be part of the value. A file without
+    Holdfast's header is returned unchanged. A line counts as a comment only if no text directly follows the comment
+    marker, because lines such as ``#!`` and ``#include`` have a meaning.
     """
     header = _HEADER.match(text)
     if not header:

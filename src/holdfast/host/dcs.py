@@ -1,7 +1,7 @@
 """A client for the JSON gateway of the dcs.
 
-Each program chooses its own timeout and number of attempts. The renewal of a lease, for example, must give up
-quickly, whereas a restore can afford to wait.
+Each program that uses this client chooses its own timeout and number of attempts. The renewal of a lease, for
+example, must give up quickly, whereas a restore can afford to wait.
 """
 
 import http.client
@@ -31,7 +31,8 @@ class DcsGateway:
 
     - ``endpoints``: the members as host:port, the nearest first.
     - ``path``: the gateway's URL prefix.
-    - ``context``: returns the TLS context. It is called for each connection, so it can reload certificates.
+    - ``context``: a function that returns the TLS context. It is called for each connection, so it can reload
+      certificates.
     - ``keep_alive``: keep the connection open between requests.
     """
 

@@ -19,9 +19,9 @@ from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, UPLOADS_REFUSED_PERCENT
 
 MIB = 2**20
-# With less than FULL_MIB of free space, a database is about to get stuck. To avoid flapping, it may start again only
-# when START_FREE_MIB are free. A dcs member that dies of a full disk releases 61 MiB, so START_FREE_MIB must be
-# larger than that: otherwise the death of that member would look like a repair of the disk.
+# With less than FULL_MIB of free space, a database is about to get stuck. To avoid flapping, a database that has
+# stopped may start again only when START_FREE_MIB are free. A dcs member that crashes on a full disk releases 61 MiB
+# of that disk. START_FREE_MIB must be larger, or such a crash would look as if someone had freed enough space.
 FULL_MIB, START_FREE_MIB = 16, 128
 FULL_INODES = 100
 # A small write is flushed every WRITE_EVERY_S, and counts as quick if it takes less than QUICK_WRITE_S.
@@ -29,7 +29,8 @@ WRITE_EVERY_S, QUICK_WRITE_S = 2.0, 1.0
 # A disk counts as suspect after SUSPECT_AFTER_S without a quick write, and as stalled after STALLED_AFTER_S. A
 # healthy rotating disk can pause for 3 s under the load of a drill.
 SUSPECT_AFTER_S, STALLED_AFTER_S = 4.0, 7.0
-# The most time that one `DiskMonitor.tick` may count, so that a paused machine is not mistaken for a slow disk.
+# The most that one `DiskMonitor.tick` adds to the time without a quick write. The limit keeps a pause of the whole
+# machine from being mistaken for a slow disk.
 MAX_TICK_S = 1.0
 # How often a repository's disk is checked while a backup runs.
 BACKUP_WATCH_INTERVAL_S = 0.5
@@ -54,7 +55,7 @@ def describe_full_disk(folder: Path, min_free_mib: int = START_FREE_MIB) -> str:
     stats = os.statvfs(_find_existing_ancestor(folder))
     if (free_mib := stats.f_bavail * stats.f_frsize // MIB) < min_free_mib:
         return f"its disk is full: {free_mib} MB are left"
-    # Some file systems count no inodes.
+    # A file system without a fixed number of inodes reports 0 in f_files.
     return "its disk is full: no inodes are left" if stats.f_files and stats.f_favail < FULL_INODES else ""
 
 
@@ -144,7 +145,8 @@ class DiskMonitor:
                 with tempfile.TemporaryFile(dir=_find_existing_ancestor(self._folder), buffering=0) as file:
                     self._overwrite(file.fileno())
             except OSError as error:
-                # An I/O error counts as a missed write; other errors do not indicate a slow disk.
+                # After EIO or EROFS, the time without a quick write keeps growing. Other errors, such as a full
+                # disk, do not indicate a slow disk.
                 if error.errno not in (errno.EIO, errno.EROFS):
                     self.slow_for_s = 0.0
 

@@ -1,8 +1,8 @@
 """The only place that creates, replaces, moves and removes files: durably, and without following untrusted links.
 
 **Durability.** When a function here returns, its change survives a power cut. A power cut before that leaves the old
-file or the new one, never a partial file. A rename alone guarantees neither: it may reach the disk before the data,
-or not at all. So the file is flushed first, then renamed, and then its folder is flushed.
+file or the new one, never a partial file. A rename alone gives neither of these guarantees, because it may reach the
+disk before the data, or not at all. So the file is flushed first, then renamed, and then its folder is flushed.
 
 **Links.** A service can write to its own folders, and so can third-party code that a build runs: at any moment a name
 there can become a link to /etc. So a path is opened one folder at a time, and each operation is relative to the open
@@ -58,7 +58,7 @@ def open_path(path: Path, create_folders: bool = False) -> Iterator[int]:
     try:
         while remaining_names:
             name = remaining_names.pop()
-            is_trusted = is_trusted and _is_root_only_writable(current_fd)
+            is_trusted = is_trusted and _is_trusted_folder(current_fd)
             child_fd = _open_child(current_fd, name, create_folders)
             metadata = os.fstat(child_fd)
             if not stat.S_ISLNK(metadata.st_mode):
@@ -94,7 +94,8 @@ def _open_child(folder: int, name: str, create_folders: bool) -> int:
     return os.open(name, flags, dir_fd=folder)
 
 
-def _is_root_only_writable(folder: int) -> bool:
+def _is_trusted_folder(folder: int) -> bool:
+    """Return whether root or the caller owns a folder, and nobody else can write to it."""
     metadata = os.fstat(folder)
     return metadata.st_uid in (0, os.geteuid()) and not metadata.st_mode & 0o022
 
@@ -155,7 +156,7 @@ def open_for_reading(path: Path) -> BufferedReader:
 
 
 def digest_of(path: Path) -> str:
-    """Return the SHA-256 of a file, the `link_mark` of a link, or "" if the path is neither."""
+    """Return the SHA-256 of a file, the text "link to TARGET" for a link, or "" if the path is neither."""
     try:
         with open_path(path.parent) as folder, suppress(OSError):
             return link_mark(os.readlink(path.name, dir_fd=folder))
@@ -166,7 +167,7 @@ def digest_of(path: Path) -> str:
 
 
 def link_mark(target: str) -> str:
-    """Return the text that the ledger stores for a link instead of a digest."""
+    """Return the text that stands for a link instead of a digest, as in the server's ledger (`host/ledger.py`)."""
     return f"link to {target}"
 
 
@@ -225,12 +226,12 @@ def hard_link(path: Path, source: Path) -> None:
     """Create a hard link to a regular file atomically. Raises UnsafePathError for other file types."""
     with (
         open_path(path.parent, create_folders=True) as folder,
-        open_path(source.parent) as other_folder,
+        open_path(source.parent) as source_folder,
         _reserve_draft(folder) as draft,
     ):
-        if not stat.S_ISREG(os.stat(source.name, dir_fd=other_folder, follow_symlinks=False).st_mode):
+        if not stat.S_ISREG(os.stat(source.name, dir_fd=source_folder, follow_symlinks=False).st_mode):
             raise UnsafePathError(f"{source} is not a regular file")
-        os.link(source.name, draft, src_dir_fd=other_folder, dst_dir_fd=folder, follow_symlinks=False)
+        os.link(source.name, draft, src_dir_fd=source_folder, dst_dir_fd=folder, follow_symlinks=False)
         _rename(folder, draft, folder, path.name)
 
 
@@ -262,14 +263,17 @@ def remove_empty_folder(folder: Path) -> None:
 
 
 def move(path: Path, target: Path) -> None:
-    """Flush a file or directory, then rename it within its disk. Replaces a file or empty directory at ``target``."""
-    with open_path(path.parent) as folder, open_path(target.parent) as other_folder:
+    """Flush a file or directory, then rename it to ``target``, which must be on the same file system.
+
+    A file or an empty directory at ``target`` is replaced.
+    """
+    with open_path(path.parent) as folder, open_path(target.parent) as target_folder:
         if stat.S_ISREG(os.stat(path.name, dir_fd=folder, follow_symlinks=False).st_mode):
             with os.fdopen(os.open(path.name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder)) as file:
                 os.fsync(file.fileno())
         else:
             _flush_disk(folder)
-        _rename(folder, path.name, other_folder, target.name)
+        _rename(folder, path.name, target_folder, target.name)
 
 
 def flush(*folders: Path) -> None:
@@ -326,9 +330,9 @@ def _remove(folder: int, name: str) -> None:
         os.unlink(name, dir_fd=folder)
 
 
-def _rename(folder: int, name: str, other_folder: int, new_name: str) -> None:
-    os.rename(name, new_name, src_dir_fd=folder, dst_dir_fd=other_folder)
-    for descriptor in {other_folder, folder}:
+def _rename(folder: int, name: str, target_folder: int, new_name: str) -> None:
+    os.rename(name, new_name, src_dir_fd=folder, dst_dir_fd=target_folder)
+    for descriptor in {target_folder, folder}:
         _fsync_folder(descriptor)
 
 

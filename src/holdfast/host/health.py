@@ -1,4 +1,7 @@
-"""The health of this host's members, for metrics and the patcher. It is also the command ``health``."""
+"""Determine the health of this host's members, for the metrics and the patcher.
+
+This module can also be run on a server, as ``holdfast-node host health``.
+"""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -11,9 +14,10 @@ from holdfast.model.probes import PROBES_FILE, RETRY_TIMEOUT_FACTOR, Call, Probe
 
 
 def collect_readings(probes: Sequence[Mapping[str, Any]], *, scale_timeout: bool = False) -> dict[str, Reading]:
-    """Run the probes of `PROBES_FILE`, and return the worst reading of each member.
+    """Run the probes, and return the worst reading of each member.
 
-    A probe that times out is retried once. With ``scale_timeout``, the probes get more time on a slow server.
+    ``probes`` are entries of `PROBES_FILE`. A probe that times out is retried once. With ``scale_timeout``, the
+    probes get more time on a slow server.
     """
     answers = run_probes(probes, scale_timeout=scale_timeout)
     retries = [

@@ -1,7 +1,8 @@
 """Kill the database's main process and all its children.
 
 The children serve client sessions, and can outlive the main process. They hold its shared memory, so no new database
-process can start on the same data while any of them is alive. A suspended child would never exit by itself.
+process can start on the same data while any of them is alive. They have to be killed, because a child that is
+suspended would never exit by itself.
 """
 
 import os
@@ -13,8 +14,8 @@ from pathlib import Path
 
 from holdfast.host.waiting import holds_within
 
-# A running process is suspended at once, but one that hangs on its disk is not. SUSPEND_TIMEOUT_S is short, so that
-# such a process does not delay the kill.
+# The main process is suspended before it is killed. That takes effect at once, unless the process hangs in disk I/O.
+# SUSPEND_TIMEOUT_S is short, so that a process that hangs does not delay the kill.
 SUSPEND_TIMEOUT_S, KILL_TIMEOUT_S = 0.3, 5.0
 
 
@@ -27,8 +28,8 @@ def describe_debugger(pid: int) -> str:
 def kill_with_children(pid: int, pid_file: Path, wait_s: float = KILL_TIMEOUT_S) -> str:
     """Kill a database process and its children, and return a sentence that describes the outcome.
 
-    Nothing is killed unless the process's working directory is the folder of ``pid_file``: the pid may have been
-    reused.
+    ``pid_file`` is the database's pid file, which lies in its data directory. Nothing is killed unless that folder is
+    the process's working directory, because ``pid`` may have been reused by another program.
     """
     try:
         main_pidfd = os.pidfd_open(pid)

@@ -8,7 +8,8 @@ from typing import Any, NotRequired, TypedDict, cast
 from holdfast.host.files import digest_of, hard_link, replace
 
 LEDGER = Path("/var/lib/holdfast/ledger.json")
-# Every process that changes this server holds this lock. An operator's command writes its owner into the file.
+# Every process that changes this server holds this lock. An operator's command also writes into the lock file who is
+# using the server, and for which command.
 APPLY_LOCK = Path("/run/holdfast-apply.lock")
 # The file beside the ledger that holds its previous version.
 PREVIOUS_LEDGER_NAME = "ledger-before.json"
@@ -37,7 +38,7 @@ class Ledger(TypedDict):
     owed: dict[str, str]
     # The folders of releases, the oldest first.
     archives: list[str]
-    # The packages whose own units must not start.
+    # The packages whose systemd units are masked, so that they do not start automatically.
     masked: list[str]
     # The packages that are being installed. After a power cut, they are installed again.
     installing: list[str]
@@ -46,7 +47,7 @@ class Ledger(TypedDict):
     # The design that was applied last, and the version of Holdfast that applied it.
     design: str
     version: str
-    # The stamp that identifies this server's copy of the cluster's state.
+    # The version of this server's copy of the cluster's state; see `Stamp` in `runner/sealing.py`.
     state: dict[str, Any]
 
 

@@ -1,4 +1,7 @@
-"""Determine this host's memory, and each layer's share of it. It is also a program: ``memory LAYER``."""
+"""Determine this host's memory, and each layer's share of it.
+
+This module can also be run on a server, as ``holdfast-node host memory LAYER``.
+"""
 
 import re
 import sys
@@ -16,7 +19,8 @@ LIMIT_FILES = {
     Path("/sys/fs/cgroup/memory/memory.limit_in_bytes"): 1,
     Path(LIMIT_FILE): 2**20,
 }
-# Holdfast 1.0.0 gave this much to every engine. The hosts that it set up have no `CLAIMS_FILE`.
+# The share of a layer that `CLAIMS_FILE` does not list. Hosts that Holdfast 1.0.0 set up have no such file, and that
+# version gave this much to every engine.
 FALLBACK_MB = 256
 
 

@@ -12,9 +12,11 @@ from contextlib import suppress
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-# Python is started without `site`, which is slow and would add packages that Debian did not install.
+# `main` adds this folder to the import path itself, because Python is started without the module `site`. That module
+# is slow, and would also add packages that Debian did not install.
 DEBIAN_PACKAGES = "/usr/lib/python3/dist-packages"
-# The operator calls these modules by their former names, because hosts with version 1.0 know no others.
+# Maps the former name of a module to its current name. The operator's side still uses the former names, because hosts
+# that run version 1.0 know only those.
 FORMER_NAMES = {"handover": "switchover"}
 
 
@@ -30,7 +32,8 @@ def main(argv: list[str]) -> None:
         sys.exit(f"{__doc__}\n{format_subcommands()}{problem}")
     mark_version_in_use()
     sys.path.append(DEBIAN_PACKAGES)
-    # An isolated Python ignores this variable, which daemons set so that their output reaches the journal at once.
+    # Daemons set PYTHONUNBUFFERED so that their output reaches the journal at once. Python ignores the variable in
+    # isolated mode (-I), in which this program runs, so it is applied here.
     if os.environ.get("PYTHONUNBUFFERED"):
         sys.stdout.reconfigure(line_buffering=True)  # type: ignore[union-attr]
     runpy.run_module(module, run_name="__main__", alter_sys=True)
@@ -68,6 +71,7 @@ def _service_folder(component: str) -> str:
 
 def mark_version_in_use() -> None:
     """Hold a shared lock on this version's folder until the process ends, so that an apply does not remove it."""
-    # Any user can lock the folder. That must neither delay nor prevent a start.
+    # Any user could hold an exclusive lock on the folder. That must neither delay nor prevent the start of a job, so
+    # the lock is tried only once, and a failure is ignored.
     with suppress(OSError):
         fcntl.flock(os.open(ROOT, os.O_RDONLY), fcntl.LOCK_SH | fcntl.LOCK_NB)

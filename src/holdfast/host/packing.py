@@ -6,7 +6,8 @@ from typing import TypeVar
 
 T = TypeVar("T")
 MAX_ATTEMPTS = 3
-# tar's errors for a file that another host has deleted after tar opened it. GlusterFS notices that only at the read.
+# tar's errors for a file that another host has deleted after tar opened it. In a shared folder, unlike on a local
+# disk, reading such a file fails.
 DELETED_FILE_ERROR = re.compile(r"tar: .*(: Stale file handle|: Read error at byte .*: No such file or directory)")
 
 

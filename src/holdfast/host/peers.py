@@ -53,14 +53,17 @@ def open_tls_socket(
 
 
 def send(tls_socket: socket.socket, message: object) -> None:
-    """Send a record as one line. Raises OSError."""
+    """Send a record (see `host/records.py`) as one line of JSON. Raises OSError."""
     tls_socket.sendall(records.to_json(message).encode() + b"\n")
 
 
 def receive(
     kind: type[T], tls_socket: socket.socket, timeout_s: float, max_bytes: int = MAX_LINE_BYTES
 ) -> Iterator[T]:
-    """Yield one record per line. Raises OSError at EOF or after ``timeout_s`` without data, and MalformedError."""
+    """Yield a record of the type ``kind`` for each line received.
+
+    Raises MalformedError for an invalid line, and OSError at EOF or after ``timeout_s`` without data.
+    """
     tls_socket.settimeout(timeout_s)
     with tls_socket.makefile("rb") as lines:
         while line := lines.readline(max_bytes):
@@ -128,7 +131,7 @@ class TlsServer:
         run_in_background(self._accept, socket.create_server(address))
 
     def serve_connection(self, tcp_socket: socket.socket) -> None:
-        """Serve one TCP connection. Its errors are ignored: health checks and audits connect and hang up."""
+        """Serve one TCP connection. Errors are ignored, because health checks and audits connect and hang up."""
         # During a renewal, key and certificate may not match; the previous pair then stays in use.
         with suppress(OSError):
             if self._read_mtimes() != self._mtimes:

@@ -1,13 +1,16 @@
 """Run the collectors of probes, each in a process of its own and under its timeout.
 
+A probe is a health check of a member. Its *collector* gathers data on the server, and its *reader* interprets them.
+
 A probe is given as JSON data with the keys ``key``, ``collect`` (a `Call` of `model/probes.py`) and ``timeout_s``.
 Its answer is the collector's result, or one of these:
 
 - ``{"error": TEXT}`` if the collector raised OSError or HostError. The reader decides what that means.
-- ``{"exception": TEXT}`` if it failed in any other way.
-- `TIMED_OUT` if it did not end in time.
+- ``{"exception": TEXT}`` if the collector failed in any other way.
+- `TIMED_OUT` if the collector did not end in time.
 
-This module imports no reader, because a server compiles every module that a request of the operator carries.
+This module imports no reader, to keep the operator's requests fast: a request carries every module that it imports,
+and the server has to compile them all.
 """
 
 import gc
@@ -27,8 +30,8 @@ from holdfast.host.errors import HostError
 Data = dict[str, Any]
 TIMED_OUT = {"exit_code": commands.TIMED_OUT}
 # One probe per processor, plus one that may be waiting for I/O. More probes would compete for the kernel's locks on
-# shared libraries, which delays the start of every other process, however urgent: by 0.3 s with eight probes on two
-# processors.
+# shared libraries. That delays the start of every other process, whatever its priority. With eight probes on two
+# processors, the delay is 0.3 s.
 MAX_PARALLEL_PROBES = min(8, (os.cpu_count() or 1) + 1)
 # The children that were killed and have not been reaped yet.
 _abandoned_pids: set[int] = set()
@@ -79,7 +82,10 @@ class ForkedCall:
 
 
 def _reap_abandoned_children() -> None:
-    """Reap the killed children that have exited. The patcher may poll for hours, and zombies count as its tasks."""
+    """Reap the killed children that have exited.
+
+    The patcher may run probes for hours, and zombies would count towards the limit on its unit's tasks.
+    """
     for pid in tuple(_abandoned_pids):
         with suppress(ChildProcessError):
             if not os.waitpid(pid, os.WNOHANG)[0]:
@@ -89,7 +95,8 @@ def _reap_abandoned_children() -> None:
 
 def _keep_only_stdout(stdout_fd: int) -> None:
     """Close the parent's descriptors in a child, so that a child that hangs holds no lock and no connection."""
-    # Otherwise the parent's garbage could close a descriptor whose number has been reused.
+    # Keep the garbage collector away from objects inherited from the parent. Collecting a file object would close its
+    # descriptor, whose number the child may have reused by then.
     gc.freeze()
     os.dup2(stdout_fd, 1)
     null_fd = os.open(os.devnull, os.O_RDWR)

@@ -34,8 +34,9 @@ def default_path(data: Path) -> Path:
 def move_in(data: Path, quarantine: Path) -> Path:
     """Move a file or directory into a new entry of a quarantine, and return its new path.
 
-    Raises NoSpaceError, and changes nothing, if a replacement of the same size would not fit on the disk even without
-    the older entries. Raises OSError if the data cannot be moved.
+    The repair is expected to write a replacement of the same size. If that replacement would not fit on the disk even
+    after all older entries were deleted, this raises NoSpaceError and changes nothing. Raises OSError if the data
+    cannot be moved.
     """
     needed_bytes = disk_usage_bytes(data)
     reclaimable_bytes = sum(disk_usage_bytes(entry) for entry in list_entries(quarantine))

@@ -1,7 +1,7 @@
 """Typed records: frozen dataclasses and named tuples, read from JSON and written as JSON.
 
 Unknown keys are ignored, and a missing key takes the field's default. Two versions of a program can therefore read
-each other's files and messages during a rolling change.
+each other's files and messages while hosts are upgraded one at a time.
 """
 
 import dataclasses
@@ -48,7 +48,10 @@ def read(kind: type[T], path: Path) -> T:
 
 
 def read_or(kind: type[T], path: Path, default: T) -> T:
-    """Return the value in a file, or ``default`` if it is missing or malformed. For data that can be recomputed."""
+    """Return the value in a file, or ``default`` if the file is missing or malformed.
+
+    Use this only for data that can be recomputed.
+    """
     try:
         return read(kind, path)
     except (FileNotFoundError, MalformedError):

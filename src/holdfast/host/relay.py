@@ -57,7 +57,7 @@ class PlaintextUpstream:
     async def start_tls(self) -> Stream:
         """Start TLS. Raises ssl.SSLError unless the server presents a certificate of the cluster."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        # Reload for each session, because a rotation replaces the file.
+        # Read the CA file for each session, because a rotation of the CA replaces it.
         context.load_verify_locations(self._ca_file)
         return self._stream(
             *await asyncio.open_connection(sock=self._connection, ssl=context, server_hostname=LOOPBACK)
@@ -68,14 +68,14 @@ class PlaintextUpstream:
         return self._stream(*await asyncio.open_connection(sock=self._connection))
 
     def _stream(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Stream:
-        # The transport closes the socket from now on.
+        # The asyncio transport now owns the socket, so the cleanup must close the writer instead of the socket.
         self._cleanup.pop_all()
         self._cleanup.callback(writer.close)
         return Stream(reader, writer)
 
 
-# A function that performs the start of the protocol with the client and with the server, until the rest can be
-# forwarded unchanged. It returns the server's stream, or raises HostError.
+# A function that exchanges the first messages of the protocol with the client and with the server. All later bytes
+# can be forwarded unchanged. It returns the server's stream, or raises HostError.
 Handshake = Callable[[Stream, PlaintextUpstream], Awaitable[Stream]]
 
 

@@ -10,7 +10,8 @@ from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.stored_keys import stored_keys
 
-# Each test is recorded under the name of its repository. This key records that no repository had a backup to test.
+# Each test is recorded under the name of its repository. If no repository had a backup to test, the failure is
+# recorded under this name instead.
 NO_REPOSITORY = "0"
 ON_LEADER_MESSAGE = "this host is the leader, so a replica tests the backups"
 NO_BACKUP_YET = "there is no backup to test yet"
@@ -85,8 +86,9 @@ def run_next_test(
 ) -> dict[str, RestoreTest]:
     """Test the least recently tested of ``repositories``; return the last test of every repository.
 
-    The weekly timer may fire before the first backup has finished. That is not recorded as a failure, because the
-    failure would be reported for a week, until the next test.
+    ``repositories`` are those that may have a backup. If there are none, a failure is recorded, unless no repository
+    has ever been tested. The reason for this exception is that the weekly timer may fire before the first backup has
+    finished, and the failure would then be reported for a week, until the next test.
     """
     if not repositories and last_tests.keys() <= {NO_REPOSITORY}:
         print(NO_BACKUP_YET)
@@ -99,7 +101,10 @@ def run_next_test(
 
 
 def print_results(results: Iterable[tuple[str, RestoreTest]], since_s: float) -> bool:
-    """Print the subject and result of each test started at or after ``since_s``; return whether none failed."""
+    """Print the result of each test started at or after ``since_s``; return whether none failed.
+
+    Each entry of ``results`` is a label that says what was tested, and the record of the test.
+    """
     new_results = [(subject, result) for subject, result in results if result.started_at >= since_s]
     for subject, result in new_results:
         print(f"{subject}: {result.failure_reason or result.summary}")

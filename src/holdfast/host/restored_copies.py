@@ -27,8 +27,8 @@ STOP_TIMEOUT_S = 3600.0
 def run(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
     """Run a command and return its stdout.
 
-    Raises HostError if it fails. The message has only the last lines of output, where Holdfast's programs print
-    errors.
+    Raises HostError if it fails. The message has only the last lines of the output, because that is where
+    Holdfast's programs print errors.
     """
     # The command may switch to a user who has no access to the current working directory.
     result = commands.run(argv, timeout_s, cwd="/")
@@ -47,10 +47,10 @@ def require_free_space(folder: Path, backup_bytes: int) -> None:
 
 
 def begin_dump(folder: Path, backup_bytes: int) -> None:
-    """Prepare this program for dumping a restored copy into a staging copy.
+    """Prepare this program for restoring a backup and dumping it. The dump will be loaded into a staging database.
 
-    Raises HostError unless there is space for both copies. Also turns SIGTERM into SystemExit, so that the restored
-    copy is removed if the program is stopped.
+    Raises HostError unless the disk of ``folder`` has space for both the restored copy and the staging database. Also
+    turns SIGTERM into SystemExit, so that the restored copy is removed if the program is stopped.
     """
     if reason := disks.find_copy_obstacle(folder, 2 * backup_bytes):
         raise HostError(reason)
@@ -114,13 +114,15 @@ class RestoredCopy:
 
 
 class OutdatedError(HostError):
-    """The other site has, or may have, newer backups than the ones a database would start from."""
+    """The other site has, or may have, newer backups than those from which this site would restore its database."""
 
     EXIT_CODE = 3
 
 
 def refuse_outdated(local_end_s: float, other_end_s: float, folder: str, storage_errors: Iterable[str]) -> None:
-    """Raise OutdatedError if the other site has a newer backup than this site, and so was in charge more recently.
+    """Raise OutdatedError if the other site has a newer backup than this site.
+
+    A newer backup means that the other site was in charge more recently, so this site's backups lack data.
 
     ``local_end_s`` and ``other_end_s`` are the Unix times at which each site's newest backup ended. ``folder`` holds
     the other site's backups. The error is also raised if a storage could not be read, as listed in

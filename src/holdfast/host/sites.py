@@ -1,4 +1,4 @@
-"""Let programs on a server find out which site is in charge, and report on their data to the other site."""
+"""Let programs on a server find out which site is in charge, and tell the other site the state of their data."""
 
 import time
 from pathlib import Path
@@ -11,8 +11,8 @@ from holdfast.model.site_state import FRESH_S, REPORTS_FOLDER, VIEW_FILE, Report
 def read_view() -> SiteView:
     """Return this host's current view of both sites.
 
-    Raises HostError if the view is missing, malformed or older than `FRESH_S`, because the other site may have taken
-    over in the meantime.
+    Raises HostError if the view is missing, malformed or older than `FRESH_S`. An old view cannot be trusted, because
+    the other site may have taken over in the meantime.
     """
     try:
         site_view = records.read(SiteView, Path(VIEW_FILE))

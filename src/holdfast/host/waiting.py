@@ -8,8 +8,8 @@ from typing import TypeVar
 from holdfast.host.errors import TimedOutError
 
 T = TypeVar("T")
-# The timeout of a daemon's main loop, and of a wait that ends when systemd stops the unit. Explain each use in a
-# comment.
+# An infinite timeout. It is meant for a daemon's main loop, or for a wait that ends when systemd stops the unit.
+# Explain each use in a comment.
 FOREVER = math.inf
 
 

@@ -33,8 +33,9 @@ KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 # The prefix that runs a command in a private mount namespace, which ends with the command.
 PRIVATE_MOUNTS = ("unshare", "--mount", "--propagation", "private", "--")
 
-# The start of a script for such a namespace. It mounts cgroup v2, which some computers mount elsewhere or not at all.
-# Options such as nsdelegate apply to the whole system, so the script mounts with the options that are in force.
+# The start of a script that runs in a private mount namespace. It mounts cgroup v2 at /sys/fs/cgroup, because some
+# computers mount it elsewhere or not at all. Mount options such as nsdelegate apply to the whole system, so the
+# script repeats the options of an existing cgroup v2 mount, in order not to change them.
 MOUNT_CGROUPS = """
 set -eu
 if [ ! -w /sys/fs/cgroup/cgroup.subtree_control ]; then
@@ -50,7 +51,7 @@ Say = Callable[[str], None]
 
 
 def run(argv: Sequence[str], stdin: str = "") -> str:
-    """Run a host command and return its stdout. Raises LabError with its error output if it fails."""
+    """Run a command on this computer and return its stdout. Raises LabError with its error output if it fails."""
     result = run_unchecked(argv, stdin)
     if result.returncode != 0:
         error_text = (result.stderr or result.stdout).strip() or f"exit code {result.returncode}"
@@ -59,7 +60,7 @@ def run(argv: Sequence[str], stdin: str = "") -> str:
 
 
 def run_unchecked(argv: Sequence[str], stdin: str = "") -> subprocess.CompletedProcess[str]:
-    """Run a host command without checking its exit code. Raises LabError if the program is missing."""
+    """Run a command on this computer without checking its exit code. Raises LabError if the program is missing."""
     try:
         return subprocess.run(
             argv, input=stdin, capture_output=True, text=True, env=command_environment(), check=False
@@ -100,7 +101,10 @@ def isolated_argv(script: str, *arguments: str) -> tuple[str, ...]:
 
 
 def command_environment() -> dict[str, str]:
-    """Return the environment for host commands: English messages, and sbin on the PATH, where root may lack it."""
+    """Return the environment for commands on this computer.
+
+    It selects English messages, and adds the sbin directories to PATH, because even root's PATH may lack them.
+    """
     path = os.environ.get("PATH", "/usr/bin:/bin")
     return {**os.environ, "PATH": f"{path}:/usr/sbin:/sbin", "LC_ALL": "C.UTF-8"}
 
@@ -119,7 +123,7 @@ def run_main(main: Callable[[Sequence[str]], str | None]) -> None:
 
 
 def find_program(name: str) -> str | None:
-    """Return the path of a host program, or None if it is not installed."""
+    """Return the path of a program on this computer, or None if it is not installed."""
     return shutil.which(name, path=command_environment()["PATH"])
 
 
@@ -174,7 +178,8 @@ def is_lock_held(name: str) -> bool:
 
 
 def _acquire_lock(path: Path, say: Say) -> int:
-    # Only root may enter: the machines' disks hold secrets, and setuid programs that are unsafe outside a machine.
+    # Only root may enter the state directory. The machines' disks in it hold secrets, and also setuid programs that
+    # are unsafe outside a machine.
     STATE.mkdir(mode=0o700, parents=True, exist_ok=True)
     path.parent.mkdir(exist_ok=True)
     while True:

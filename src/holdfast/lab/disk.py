@@ -1,8 +1,8 @@
 """A machine's disk: a file system in an image file, so that filling it never fills this computer's disk.
 
-The disk is mounted in the machine's private mount namespace. When that ends, the kernel releases the loop device.
-Where this is unsupported, the machine uses a plain directory: its disk cannot be filled, and a power cut loses
-nothing.
+The disk is mounted in the machine's private mount namespace. When that namespace ends, the kernel releases the loop
+device. If this computer does not support disk images, the machine uses a plain directory instead. A drill then cannot
+fill the machine's disk, and a power cut loses no data.
 """
 
 import fcntl
@@ -27,6 +27,8 @@ SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, struct.pack("I", 2)
 
 # Runs in the machine's mount namespace, before its root is mounted. Arguments: the machine's directory, then the
 # command to exec. The image must not be attached twice, so wait up to 10 s for the previous boot to release it.
+# The lab prepares a machine's files in the directory "upper" beside the image. The first boot copies all of them onto
+# the disk. Later boots copy only the network configuration and resolv.conf.
 MOUNT_DISK = """
 set -eu
 exec >"$1/console.log" 2>&1 </dev/null
@@ -93,7 +95,7 @@ def overlay_dirs(machine_dir: Path) -> tuple[Path, Path]:
 def plain_dir(machine_dir: Path) -> Path:
     """Return the directory that holds those folders of a machine that bypass the overlay.
 
-    Some engines cannot keep their data on an overlay file system.
+    Such folders are needed because some engines cannot keep their data on an overlay file system.
     """
     return overlay_dirs(machine_dir)[0].parent
 
@@ -105,9 +107,9 @@ def mount_prefix(machine_dir: Path) -> tuple[str, ...]:
 
 @contextmanager
 def open_mount(machine_dir: Path, supervisor: int) -> Iterator[int | None]:
-    """Open a machine's disk in the mount namespace of its nspawn process, whose PID is ``supervisor``.
+    """Open the mount point of a machine's disk, in the mount namespace of the machine's nspawn process.
 
-    Yields a file descriptor, or None if that process has just exited.
+    ``supervisor`` is the PID of that process. Yields a file descriptor, or None if that process has just exited.
     """
     try:
         descriptor = os.open(
@@ -134,7 +136,10 @@ def shut_down(descriptor: int, machine_dir: Path) -> None:
 
 
 def _is_on_machine_disk(descriptor: int, machine_dir: Path) -> bool:
-    """Return whether a file is on the machine's loop device, which cannot be detached while the file is open."""
+    """Return whether an open file is on the machine's loop device.
+
+    The answer stays valid while the file is open, because the device cannot be detached until the file is closed.
+    """
     device_number = os.fstat(descriptor).st_dev
     return (
         machine_dir.is_relative_to(LABS)

@@ -81,7 +81,10 @@ class DelayQueue:
 
 
 def forward_frames(taps: tuple[socket.socket, socket.socket], parent_pipe: int, queue: DelayQueue) -> None:
-    """Forward frames both ways until an interface is gone, or the other end of the pipe ``parent_pipe`` is closed."""
+    """Forward frames both ways until an interface is gone, or the other end of the pipe ``parent_pipe`` is closed.
+
+    ``taps`` are the packet sockets of the two interfaces, as returned by `open_tap`.
+    """
     targets = {taps[0]: taps[1], taps[1]: taps[0]}
     inputs: list[socket.socket | int] = [*taps, parent_pipe]
     with suppress(ConnectionAbortedError):
@@ -109,7 +112,7 @@ def receive_frames(source: socket.socket, target: socket.socket, queue: DelayQue
 
 
 def send_frame(frame: bytes, target: socket.socket) -> None:
-    """Send a frame, or drop it if it does not fit. Raises ConnectionAbortedError if the interface is gone."""
+    """Send a frame, or drop it if the kernel refuses it. Raises ConnectionAbortedError if the interface is gone."""
     try:
         target.send(frame)
     except OSError as error:

@@ -26,7 +26,7 @@ grep frozen cgroup.events
 """
 FROZEN = "frozen 1"
 FREEZE_VALUES = {"freeze": "1", "thaw": "0", "show": ""}
-# nspawn creates these below the cgroup that it was started in.
+# nspawn creates these cgroups below the cgroup that it was started in.
 NSPAWN_SUBGROUPS = ("supervisor", "payload")
 
 
@@ -45,7 +45,7 @@ def run_freezer(verb: str, lab: str, host: str) -> str:
 
 
 def thaw_all(lab: str, hosts: Sequence[str]) -> list[str]:
-    """Thaw all frozen machines among ``hosts``, and return a label for each. Raises LabError."""
+    """Thaw all frozen machines among ``hosts``, and return a description of each fault undone. Raises LabError."""
     frozen = [host for host in hosts if run_freezer("show", lab, host).strip() == FROZEN]
     for host in frozen:
         run_freezer("thaw", lab, host)
@@ -53,7 +53,7 @@ def thaw_all(lab: str, hosts: Sequence[str]) -> list[str]:
 
 
 def machine_cgroup(lab: str, host: str) -> str:
-    """Return a machine's cgroup, or "" if it has none, like a stopped machine under systemd."""
+    """Return a machine's cgroup, or "" if it has none. Under systemd, a stopped machine has none."""
     if not is_systemd_host():
         return f"holdfast/{lab}/{host}"
     machine = find_running_machines(lab).get(host)

@@ -6,12 +6,13 @@ from collections.abc import Iterator
 from holdfast.lab.plan import LabPlan, MachinePlan, Topology
 from holdfast.lab.topology import NetworkInterface, machine_interfaces
 
-# The lab's image has the packages for all topologies, so that they can share it.
+# The packages that any of the topologies needs. Installing all of them lets every topology use the same image.
 PACKAGES = ("cloud-init", "ifupdown", "netplan.io")
 IFUPDOWN_TOPOLOGIES = (Topology.ROUTED, Topology.LAYER2)
 CLOUD_INIT_UNITS = ("cloud-init-main", "cloud-init-local", "cloud-init-network", "cloud-config", "cloud-final")
 CLOUD_INIT_SEED_DIR = "var/lib/cloud/seed/nocloud"
-# Only the modules that change a server at every boot. The lab itself sets up keys, users, interfaces and disks.
+# Only those cloud-init modules are enabled that change a server at every boot. The lab itself sets up keys, users,
+# interfaces and disks.
 CLOUD_CONFIG = """\
 datasource_list: [NoCloud]
 network: {config: disabled}
@@ -37,13 +38,16 @@ def guest_files(plan: LabPlan, machine: MachinePlan) -> dict[str, str]:
 
 
 def guest_symlinks(plan: LabPlan) -> dict[str, str]:
-    """Return the symlinks that enable or mask units, by path. Nearly all units are disabled in an image."""
+    """Return the symlinks that enable or mask units, as a map from path to target.
+
+    Units must be enabled here because the lab's image has nearly all units disabled.
+    """
     symlinks = dict(_wants_symlink("cloud-init.target", unit) for unit in CLOUD_INIT_UNITS)
     if plan.topology in IFUPDOWN_TOPOLOGIES:
         symlinks |= dict(
             _wants_symlink(target, "networking") for target in ("multi-user.target", "network-online.target")
         )
-        # This unit would wait two minutes for an interface managed by networkd.
+        # Mask this unit. It would wait two minutes for an interface that networkd manages, and here there is none.
         symlinks["etc/systemd/system/systemd-networkd-wait-online.service"] = "/dev/null"
     return symlinks
 

@@ -49,8 +49,8 @@ class LabHypervisor:
     def freeze(self, host: str) -> Injection:
         """Freeze a machine like a paused virtual machine; healing thaws it.
 
-        Its frames are dropped too: the machine shares this computer's kernel, which would keep answering for the
-        frozen processes.
+        The machine's network frames are dropped too. It shares this computer's kernel, which would otherwise keep
+        answering packets on behalf of the frozen processes.
         """
         frame_drop = partitions.drop_all_frames(self.plan, host)
         freeze, thaw, check = (self._argv("freezer", verb, host) for verb in ("freeze", "thaw", "show"))
@@ -95,7 +95,7 @@ class LabHypervisor:
         return _make_injection(inject, heal, Evidence(check, lambda output: _describe_oom(output, host)))
 
     def _argv(self, module: str, verb: str, *hosts: str) -> tuple[str, ...]:
-        """Return the command that has a module of the lab act on machines."""
+        """Return the command that runs a module of the lab with the arguments VERB LAB HOST..."""
         return module_argv(module, verb, self.plan.name, *(find_machine(self.plan, host).name for host in hosts))
 
 
@@ -134,7 +134,10 @@ def _memory_obstacle(plan: LabPlan) -> str:
 
 
 def _disk_obstacle(plan: LabPlan) -> str:
-    """Require a disk image for every machine. Without one, a disk fault would hit this computer's disk."""
+    """Return the reason why disk faults are impossible, or "" if they are possible.
+
+    Every machine needs a disk image. Without one, a disk fault would hit this computer's disk.
+    """
     if reason := disk.unsupported_reason():
         return reason
     for machine in plan.machines:
@@ -144,7 +147,10 @@ def _disk_obstacle(plan: LabPlan) -> str:
 
 
 def _nft_obstacle(plan: LabPlan) -> str:
-    """Have the kernel validate a table with all match types that the lab uses, without applying the table."""
+    """Return the reason why nft cannot drop frames on this computer, or "" if it can.
+
+    The kernel validates a table with all match types that the lab uses. The table is not applied.
+    """
     rules = partitions.drop_random_frames(plan, (plan.machines[0].name,), 50).rules
     result = run_unchecked(DropTable(plan.name, "try", rules).check_argv)
     return "" if result.returncode == 0 else f"nft refuses rules for bridges: {result.stderr.strip().splitlines()[0]}"

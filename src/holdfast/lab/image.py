@@ -1,7 +1,7 @@
 """Build and cache images: the Debian root directories that a lab's machines boot from.
 
-There is one base image. Every other image is an overlay layer on the largest image with a subset of its packages, so
-only the additional packages are installed.
+There is one base image. Every other image is an overlay layer on a parent image. The parent is the largest existing
+image whose packages the new image all needs, so only the additional packages are installed.
 """
 
 import hashlib
@@ -31,9 +31,9 @@ BASE_PACKAGES = (
     "systemd",
     "systemd-sysv",
 )
-# Shell patterns for the units that stay enabled. All others are disabled, for three reasons: apply decides what runs;
-# an application's package may start a service on a port that another one needs; and some timers would hold apt's lock
-# during an apply.
+# Shell patterns for the units that stay enabled. All others are disabled, for three reasons. `holdfast apply`
+# decides what runs. An application's package may start a service on a port that another service needs. Some timers
+# would hold apt's lock during an apply.
 ENABLED_UNITS = "ssh*|systemd-*|getty@*|remote-fs.target|dpkg-db-backup.timer|logrotate.timer|lab-writeback.timer"
 HEARTBEAT_S = 5.0
 METADATA_FILE = "image.json"
@@ -69,9 +69,9 @@ printf 'PasswordAuthentication no\n' >"$1/etc/ssh/sshd_config.d/10-lab.conf"
 chroot "$1" systemctl --quiet enable systemd-networkd.service
 """
 
-# A stock kernel writes dirty pages back after 30 s. That setting is system-wide, so the lab must not change it. If
-# this computer waits longer or never writes back, a timer in the machine runs sync instead. Otherwise a power cut
-# would lose more data than on a real server.
+# A stock kernel writes dirty pages back after 30 s. If this computer waits longer or never writes back, a power cut
+# would lose more data than on a real server. The setting is system-wide, so the lab must not change it. Instead, on
+# such a computer, a timer in the machine runs sync.
 WRITEBACK_HOOK = r"""set -eu
 cat >"$1/usr/lib/systemd/system/lab-writeback.service" <<'END'
 [Unit]
@@ -151,7 +151,7 @@ RECIPE_DIGEST = hashlib.sha256(json.dumps([MMDEBSTRAP, LAYER_SCRIPT]).encode()).
 
 @dataclass(frozen=True, slots=True)
 class ImageContents:
-    """The additions of an image to the base: Debian packages, and the results of shell commands."""
+    """What an image adds to the base image: Debian packages, and shell commands that run while it is built."""
 
     packages: frozenset[str] = frozenset()
     commands: frozenset[str] = frozenset()
@@ -181,7 +181,7 @@ def choose_parent(target: ImageContents, built: Iterable[ImageContents]) -> Imag
 
 
 def layers(name: str) -> list[Path]:
-    """Return an image's layer directories in overlayfs order, base last. A removed layer is still listed."""
+    """Return an image's layer directories in overlayfs order, base last. A listed directory may no longer exist."""
     metadata_file = IMAGES / name / METADATA_FILE
     parent = json.loads(metadata_file.read_text())["parent"] if metadata_file.exists() else ""
     return [IMAGES / name / "rootfs", *(layers(parent) if parent else ())]
@@ -278,7 +278,7 @@ def extract_errors(log: str) -> str:
 
 
 def _run_build(argv: Sequence[str], log: Path, say: Say) -> int:
-    """Run a build and return its exit code. Reports each phase, and repeats it while the build is silent."""
+    """Run a build and return its exit code. Reports each phase, and repeats the report while the build is silent."""
     started_s, phase, environment = time.monotonic(), "starting", command_environment()
     with (
         log.open("w", buffering=1) as log_file,

@@ -53,7 +53,7 @@ class Lab:
     def up(self, disk_gb: int = disk.DEFAULT_SIZE_GB) -> None:
         """Create and start any missing machines, and wait until every machine answers SSH.
 
-        ``disk_gb``: the disk size of new machines, in GiB. Existing machines keep theirs.
+        ``disk_gb``: the disk size of new machines, in GiB. Existing machines keep their size.
         """
         started_s = time.monotonic()
         if self.plan.simulates_provider:
@@ -139,7 +139,10 @@ class Lab:
         return [*nsenter, "--", *clean_env, *(command or ("bash", "--login"))]
 
     def outside_argv(self, command: Sequence[str]) -> list[str]:
-        """Wrap a command to run in the network of the operator and the customers. A plain lab needs no wrapper."""
+        """Wrap a command to run in the network of the operator and the customers.
+
+        Only a lab that simulates a provider has such a network. For a plain lab, the command is returned unchanged.
+        """
         require_lab()
         if not machine.machine_names(self.plan.name):
             raise LabError("there is no lab yet: holdfast lab up")
@@ -185,18 +188,19 @@ class Lab:
             raise LabError(f"lab {self.plan.name}: {error}") from error
 
     def _save_layout(self) -> None:
-        """Write the layout to the state file before creating anything. Refuses to change an existing layout."""
+        """Write the lab's networks and addresses (see `layout`) to its state file, before anything is created.
+
+        Raises LabError if they conflict with those of the existing lab.
+        """
         state_file = self._directory() / "lab.json"
         previous_layout: dict[str, str] = {}
         if state_file.exists() and (created_names := machine.machine_names(self.plan.name)):
             # In a plain lab, a stopped machine may get a new address. With a simulated provider, the address is fixed
             # as soon as the machine is created.
-            running_machines = (
-                created_names if self.plan.simulates_provider else find_running_machines(self.plan.name)
-            )
-            stopped_keys = {f"machine {name}" for name in created_names if name not in running_machines}
+            fixed_machines = created_names if self.plan.simulates_provider else find_running_machines(self.plan.name)
+            changeable_keys = {f"machine {name}" for name in created_names if name not in fixed_machines}
             previous_layout = {
-                key: value for key, value in json.loads(state_file.read_text()).items() if key not in stopped_keys
+                key: value for key, value in json.loads(state_file.read_text()).items() if key not in changeable_keys
             }
             refuse_change(self.plan.name, previous_layout, layout(self.plan))
         state = previous_layout | layout(self.plan) | {owner.FOLDER_KEY: self.plan.folder}

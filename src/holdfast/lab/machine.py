@@ -29,7 +29,8 @@ HOST_KEY = "etc/ssh/ssh_host_ed25519_key"
 # The directories below a machine's /var/lib that are outside the overlay.
 PLAIN_DIRS = ("containers", "files")
 
-# Every machine sees all of this computer's memory, but must share it. So engines are sized for this amount.
+# Every machine sees all of this computer's memory, but must share it with the other machines. Engines are therefore
+# sized as if each machine had only this much.
 ASSUMED_MEMORY_MB = 1024
 
 # Runs in a private mount namespace, so the machine's mounts end with the machine.
@@ -64,8 +65,9 @@ exec "$@"
 # Without --private-network, nspawn would not allow the machine to configure its own interfaces.
 OWN_NETWORK_OPTIONS = ("--private-network", "--network-namespace-path=/proc/self/ns/net")
 
-# Argument: the cgroup to remove recursively. A machine counts as off once its processes have lost their command
-# lines, but they leave the cgroup slightly later. So wait up to 5 s for the cgroup to become empty.
+# Argument: the cgroup to remove recursively. The lab recognizes running machines by the command lines in /proc. An
+# exiting process loses its command line slightly before it leaves its cgroup, so a machine that counts as off may
+# still occupy the cgroup. The script therefore waits up to 5 s for the cgroup to become empty.
 REMOVE_CGROUPS = f"""{MOUNT_CGROUPS}
 tries=0
 while [ $tries -lt 250 ] && grep -qs 'populated 1' "/sys/fs/cgroup/$1/cgroup.events"; do
@@ -92,7 +94,8 @@ KeepConfiguration=static
 """
 
 
-# By default, a build in a container requests more open files and processes than this computer may allow.
+# By default, a build in a container requests more open files and processes than this computer may allow. This
+# configuration file makes it request this computer's hard limits instead.
 CONTAINERS_FILE = """[containers]
 default_ulimits = ["nofile={0}:{0}", "nproc={1}:{1}"]
 """
@@ -123,12 +126,12 @@ def create(plan: LabPlan, machine: MachinePlan, image_name: str, disk_gb: int) -
     _write(upper / f"{HOST_KEY}.pub", f"{public_key} root@{host}\n")
     _write(upper / HOST_KEY, private_key, 0o600)
     if plan.simulates_provider:
-        _provision(upper, plan, machine)
+        _write_provider_files(upper, plan, machine)
     disk.create_image(draft, disk_gb)
     draft.rename(machine_dir)
 
 
-def _provision(upper: Path, plan: LabPlan, machine: MachinePlan) -> None:
+def _write_provider_files(upper: Path, plan: LabPlan, machine: MachinePlan) -> None:
     for path, text in guest.guest_files(plan, machine).items():
         _write(upper / path, text, 0o600)
     for path, target in guest.guest_symlinks(plan).items():

@@ -19,7 +19,7 @@ CGROUPS = Path("/sys/fs/cgroup")
 # Two files in a machine's directory. CGROUP_FILE has the path of its memory cgroup, if this computer uses cgroup v1
 # for memory. BASELINE_FILE exists while a limit is set, and has the counters from before the limit was set.
 CGROUP_FILE, BASELINE_FILE = "memory-cgroup", "memory-limited"
-# The headroom under the limit: less than a new Python process needs.
+# The limit is set this far above the machine's current use. That is less than a new Python process needs.
 SPARE_BYTES = 4 * 2**20
 REMOVAL_TIMEOUT_S = 10.0
 JOIN_CGROUP_SCRIPT = 'echo $$ >"$1/cgroup.procs" && shift && exec "$@"'
@@ -28,8 +28,8 @@ JOIN_CGROUP_SCRIPT = 'echo $$ >"$1/cgroup.procs" && shift && exec "$@"'
 def cgroup_prefix(lab: str, host: str) -> tuple[str, ...]:
     """Create a machine's v1 memory cgroup, and return the argv prefix that runs a command in it.
 
-    The cgroup is nested in the caller's, whose limits still apply. With cgroup v2 the machine needs no separate
-    memory cgroup, and the prefix is empty.
+    The cgroup is nested in that of the calling process, whose limits still apply. With cgroup v2 the machine needs no
+    separate memory cgroup, and the prefix is empty.
     """
     remove_group(lab, host)
     for line in Path("/proc/self/cgroup").read_text().splitlines():
@@ -47,7 +47,7 @@ def remove_group(lab: str, host: str) -> None:
     """Remove the v1 cgroup of a machine that is off."""
     lift_limit(lab, host)
     if (group_file := machine_directory(lab, host) / CGROUP_FILE).exists():
-        # Its last process may still be exiting. If that takes too long, the next start reuses the cgroup.
+        # The machine's last process may still be exiting. If that takes too long, the next start reuses the cgroup.
         with suppress(OSError):
             if (group := Path(group_file.read_text())).exists():
                 retry_call(group.rmdir, (OSError,), REMOVAL_TIMEOUT_S, 0.05)
@@ -96,7 +96,7 @@ def _read_counters(limit_file: Path) -> tuple[int, int]:
 
 
 def _allow_swap(limit_file: Path, *, allowed: bool) -> None:
-    """Allow or forbid swapping. A limited machine would otherwise keep running on this computer's swap."""
+    """Allow or forbid swapping. If it could swap, a limited machine would keep running on this computer's swap."""
     name, default = ("memory.swap.max", "max") if _is_version_2(limit_file) else ("memory.swappiness", "60")
     if limit_file.with_name(name).exists():
         limit_file.with_name(name).write_text(default if allowed else "0")
@@ -129,7 +129,7 @@ def lift_limit(lab: str, host: str) -> bool:
 
 
 def lift_all_limits(lab: str, hosts: Sequence[str]) -> list[str]:
-    """Lift the memory limits of ``hosts``, and return a label for each that had one."""
+    """Lift the memory limits of ``hosts``, and return a description of each fault undone."""
     return [f"lack of memory on {host}" for host in hosts if lift_limit(lab, host)]
 
 

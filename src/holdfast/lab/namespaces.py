@@ -19,7 +19,10 @@ CLONE_NEWNET = 0x40000000
 
 
 def provider_namespace(lab: str) -> str:
-    """Return the name of the namespace with the provider's bridges, routes and API. All machines link to it."""
+    """Return the name of the namespace with the provider's bridges, routes and API.
+
+    The network links of all machines end in this namespace.
+    """
     return f"holdfast-provider-{short_hash(lab)}"
 
 
@@ -49,7 +52,10 @@ def provider_prefix(lab: str) -> tuple[str, ...]:
 
 
 def links_prefix(lab: str) -> tuple[str, ...]:
-    """Return the argv prefix for commands on the links of an existing lab. It is empty for a plain lab."""
+    """Return the argv prefix for commands on the network links of an existing lab.
+
+    It is empty for a plain lab, which simulates no provider and has its links in this computer's own namespace.
+    """
     return provider_prefix(lab) if exists(provider_namespace(lab)) else ()
 
 

@@ -52,7 +52,7 @@ def remove(lab: str, say: Say) -> None:
 
 
 def set_links_down(lab: str, hosts: Sequence[str]) -> None:
-    """Set the links of machines down, all within about a millisecond. Deleting a link takes far longer."""
+    """Set the links of machines down, all within about a millisecond. Deleting them would take far longer."""
     _run_on_links(lab, hosts, "link set {} down\n")
 
 
@@ -119,7 +119,10 @@ def _ensure_bridge(plan: LabPlan) -> None:
 
 
 def uplink_mtu() -> int:
-    """Return the uplink's MTU in bytes. With a larger MTU, the machines would lose big packets."""
+    """Return the MTU of this computer's default route in bytes, but at most `DEFAULT_MTU`.
+
+    If the machines had a larger MTU, they would lose big packets.
+    """
     routes = json.loads(run(["ip", "-json", "-4", "route", "show", "default"]))
     mtus = [int(INTERFACES_DIR.joinpath(route["dev"], "mtu").read_text()) for route in routes if "dev" in route]
     return min([DEFAULT_MTU, *mtus])
@@ -166,7 +169,10 @@ table ip {table} {{
 
 
 def _open_forwarding(bridge: str) -> None:
-    """Accept traffic on the lab's bridge. Docker and ufw drop forwarded packets by default, even between machines."""
+    """Make iptables accept forwarded traffic on the lab's bridge, if its policy is to drop such traffic.
+
+    Docker and ufw set that policy, and it would drop even the packets between machines.
+    """
     if not find_program("iptables") or "-P FORWARD DROP" not in run_unchecked(["iptables", "-S", "FORWARD"]).stdout:
         return
     _close_forwarding(bridge)

@@ -14,7 +14,8 @@ FOLDER_KEY = "folder"
 def lab_name(cluster: str, folder: Path, authorized_key: str) -> str:
     """Return the name of a folder's existing lab, or else the name that a new lab would get.
 
-    If a lab's folder was moved, the lab belongs to the folder whose SSH key is authorized on its machines.
+    ``authorized_key`` is the folder's public SSH key. If the folder recorded for a lab no longer exists, for example
+    because it was moved, the lab belongs to the folder whose key is authorized on the lab's machines.
     """
     try:
         names = [lab_dir.name for lab_dir in sorted(LABS.glob("*")) if _belongs_to(lab_dir, folder, authorized_key)]
@@ -27,8 +28,8 @@ def lab_name(cluster: str, folder: Path, authorized_key: str) -> str:
 def uses_public_addresses(folder: Path) -> bool:
     """Return whether a folder's lab simulates a provider, so that its machines are reached at public addresses.
 
-    For such a lab, raises LabError unless this thread is in the lab's outside network namespace. Anywhere else, those
-    addresses would reach real hosts on the internet.
+    For such a lab, raises LabError unless this thread is in the *outside* (see `lab/namespaces.py`). Anywhere else,
+    those addresses would reach real hosts on the internet.
     """
     lab = lab_name("", folder, "")
     if read_topology(lab) is Topology.PLAIN:

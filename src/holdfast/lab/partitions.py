@@ -96,12 +96,12 @@ def bridge_prefix(plan: LabPlan) -> tuple[str, ...]:
 
 
 def fault_prefix(lab: str) -> str:
-    """Return the common name prefix of a lab's fault tables."""
+    """Return the common name prefix of a lab's fault tables, which are the nft tables that `DropTable` installs."""
     return f"{lab_table(lab)}_"
 
 
 def remove_all(lab: str) -> list[str]:
-    """Remove all fault tables of a lab, and return a label for each. Raises LabError."""
+    """Remove all fault tables of a lab, and return a description of each fault undone. Raises LabError."""
     namespace_prefix = namespaces.links_prefix(lab)
     # This fails on a kernel without bridge tables, which then has no fault tables either.
     tables = parse_fault_tables(lab, run_unchecked([*namespace_prefix, "nft", "list", "tables", "bridge"]).stdout)
@@ -131,7 +131,10 @@ def describe_dropped_frames(output: Output) -> str:
 
 
 def cut_links(plan: LabPlan, directions: Sequence[tuple[str, str]]) -> DropTable:
-    """Drop frames from the first host of each pair to the second. Raises LabError for an unknown machine."""
+    """Return a table that drops frames from the first host of each pair to the second.
+
+    In a pair, "" stands for all other hosts and clients. Raises LabError for an unknown machine.
+    """
     rules = Rules()
     for source, target in sorted(set(directions)):
         rules += _drop_rules(plan, source, target)
@@ -155,8 +158,8 @@ def _drop_rules(plan: LabPlan, source: str, target: str) -> Rules:
 def _router_drop_rules(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
     """Drop the frames that are routed from ``source`` to ``target`` at another site.
 
-    Only its source address identifies the sender of a routed frame, so the rule also matches the floating addresses
-    of the sender's site.
+    A routed frame no longer arrives on the sender's bridge port, so only its source address identifies the sender.
+    The sender may use a floating address, so the rule also matches the floating addresses of the sender's site.
     """
     floating_addresses = [
         address for address in plan.reserved if IPv4Address(address) in IPv4Network(find_network(plan, source))
@@ -166,7 +169,11 @@ def _router_drop_rules(plan: LabPlan, source: MachinePlan, target: MachinePlan) 
 
 
 def _provider_drop_rules(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
-    """Drop frames both to and from the provider's router, because either end may use a floating address."""
+    """Drop the frames that pass through the provider's router from ``source`` to ``target``.
+
+    Each rule recognizes one machine by its bridge port and the other by its own addresses. Either machine may use a
+    floating address instead, so one rule applies on the way to the router and another on the way from it.
+    """
     return Rules(
         input=(f"{_match_from(plan, source)} ip daddr {_addresses(plan, target)} counter drop",),
         output=(f"{_match_to(plan, target)} ip saddr {_addresses(plan, source)} counter drop",),
@@ -200,7 +207,8 @@ def drop_all_frames(plan: LabPlan, host: str) -> DropTable:
 def drop_random_frames(plan: LabPlan, hosts: Sequence[str], percent: int) -> DropTable:
     """Drop ``percent`` of the frames to and from ``hosts``. Raises LabError unless ``percent`` is from 1 to 100.
 
-    A frame from one of these hosts to another is dropped with the same probability as any other frame.
+    A frame from one of these hosts to another is subject to only one rule, so that it is dropped with the same
+    probability as any other frame.
     """
     if not 0 < percent <= 100:
         raise LabError(f"cannot lose {percent} % of all frames: the percentage must be from 1 to 100")
@@ -214,7 +222,10 @@ def drop_random_frames(plan: LabPlan, hosts: Sequence[str], percent: int) -> Dro
 
 
 def _ssh_input_rules(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
-    """Accept replies to the operator's SSH, and the ARP that they need, for the machine's own addresses only."""
+    """Accept a machine's replies to the operator's SSH, and the ARP frames that those replies need.
+
+    The rules match only the machine's own addresses, not a floating one.
+    """
     origin, (operator, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
     link = _match_from(plan, machine)
     return (

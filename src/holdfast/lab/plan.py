@@ -122,7 +122,7 @@ def table_name(lab: str) -> str:
 
 
 def machine_id(lab: str, host: str) -> str:
-    """Return a machine ID that is unique across labs.
+    """Return an ID for a machine that is unique across labs. It is unrelated to /etc/machine-id.
 
     It is short because nspawn names the machine's network link `vb-ID`, and would truncate a longer name.
     """
@@ -187,7 +187,11 @@ def find_network(plan: LabPlan, machine: MachinePlan) -> str:
 
 
 def gateway(plan: LabPlan, network: str = "") -> str:
-    """Return the first free address of a network (default: the first site's). Raises LabError if there is none."""
+    """Return the gateway's address in ``network``, which defaults to the network of the first site.
+
+    The gateway gets the first address that is neither a machine's nor a floating one. Raises LabError if there is
+    none.
+    """
     network = network or plan.network
     used_addresses = {address for machine in plan.machines for address in (machine.address, machine.public)}
     used_addresses.update(plan.reserved)

@@ -1,4 +1,4 @@
-"""A standalone command with which faults cut the power: `python -m holdfast.lab.power VERB LAB HOST...`.
+"""The command that drills run to cut machines' power: `python -m holdfast.lab.power VERB LAB HOST...`.
 
 The verb "off" cuts the power. "snapshot" and "revert" do that too, and then save or reset the disks. "show" changes
 nothing. Each verb prints "off" if all the machines are off, and otherwise "on".

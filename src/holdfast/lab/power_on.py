@@ -1,7 +1,8 @@
-"""A standalone command with which faults restore the power: `python -m holdfast.lab.power_on PLAN HOST...`.
+"""The command that drills run to restore machines' power: `python -m holdfast.lab.power_on PLAN HOST...`.
 
-PLAN is the output of `serialize_plan`, so that the undo timer of a fault can run this without the cluster file.
-Machines that have been removed in the meantime are skipped.
+PLAN is the output of `serialize_plan`, so the command needs no cluster file. It can therefore also be run by the
+timer that undoes a fault after a drill was killed. Machines that have been removed in the meantime are
+skipped.
 """
 
 from collections.abc import Sequence

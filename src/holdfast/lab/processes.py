@@ -25,7 +25,7 @@ class Processes:
 class ProcessStatus:
     """The relevant fields of /proc/PID/status.
 
-    - ``inner_pid``: the PID inside the process's own PID namespace, or 0 if it has none.
+    - ``inner_pid``: the PID inside the process's own PID namespace, or 0 if it is in this computer's namespace.
     - ``has_program``: whether a program is loaded. That is false for kernel threads and exiting processes.
     """
 
@@ -75,7 +75,7 @@ def host_from_argv(argv: Sequence[bytes], lab: str) -> str | None:
 
 
 def _identify_processes(pids: Sequence[int], table: dict[int, ProcessStatus]) -> Processes:
-    # nspawn's child looks like nspawn until it becomes PID 1.
+    # nspawn's child has the same command line as nspawn until it executes init, so ``pids`` may contain both.
     supervisor = next(pid for pid in pids if table[pid].parent_pid not in pids)
     inits = [pid for pid, status in table.items() if status.parent_pid == supervisor and status.inner_pid == 1]
     return Processes(supervisor, inits[0] if inits else None)

@@ -4,8 +4,9 @@
                                 │    │
                           machines' interfaces
 
-The provider is a network namespace with bridges, routes and an API; the outside is another. This computer only gives
-the provider outbound access, as it does a machine of a plain lab. It gets no address or route of the lab.
+The provider is a network namespace with bridges, routes and an API. The outside is another network namespace, in
+which the operator and the customers are. Through the uplink, this computer gives the provider the same outbound
+access that a machine of a plain lab has. This computer has no address in the simulated networks, and no route there.
 """
 
 import os
@@ -21,8 +22,8 @@ from holdfast.lab.plan import LabPlan, bridge_mac, bridge_name, link_name, route
 from holdfast.lab.provider_rules import OUTSIDE_LINK, UPLINK
 
 # New namespaces inherit some settings from this computer, so set them explicitly. proxy_arp is needed because a
-# machine expects all addresses of its public block to be on its link. Without it, the machine could not reach a real
-# host in that block, such as a package mirror.
+# machine expects all addresses in the /24 of its public address to be on its link. Without proxy_arp, the machine
+# could not reach a real host in that range, such as a package mirror.
 SYSCTL_SCRIPT = """
 set -eu
 cd /proc/sys/net
@@ -39,8 +40,8 @@ def ensure(plan: LabPlan, say: Say) -> None:
     for name in (provider_netns, outside_netns):
         if not namespaces.exists(name):
             run(["ip", "netns", "add", name])
-    # A caller in the outside namespace cannot configure this computer's network. It need not, because the lab and its
-    # uplink exist already if the caller could enter that namespace.
+    # A caller in the outside namespace cannot configure this computer's network. There is no need to: that
+    # namespace could only be entered if the lab and its uplink exist already.
     if not namespaces.is_current(outside_netns):
         _ensure_uplink(plan, say)
     mac = bridge_mac(plan.name)

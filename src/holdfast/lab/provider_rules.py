@@ -86,8 +86,8 @@ def site_route_commands(plan: LabPlan) -> list[str]:
 def render_firewall(plan: LabPlan) -> str:
     """Return the provider's nftables rules.
 
-    The outside cannot reach private addresses, simulated addresses never reach the internet, and machines can send
-    only from their own addresses.
+    The outside cannot reach private addresses, packets for the lab's public addresses never reach the internet, and
+    machines can send only from their own addresses.
     """
     private_set, private_bridge = _render_set(private_networks(plan)), bridge_name(plan.name)
     forward_rules = [
@@ -126,7 +126,10 @@ def render_firewall(plan: LabPlan) -> str:
 
 
 def _anti_spoofing_rules(plan: LabPlan) -> Iterator[str]:
-    """Yield rules that limit each interface to its assigned addresses and any untranslated floating addresses."""
+    """Yield rules that let each interface send only from its assigned addresses.
+
+    A public interface may also send from the floating addresses, unless the provider translates those addresses.
+    """
     if plan.topology is Topology.LAYER2:
         return
     for machine in plan.machines:

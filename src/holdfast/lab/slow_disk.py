@@ -1,6 +1,6 @@
 """Throttle the disk of a lab machine: `python -m holdfast.lab.slow_disk VERB LAB HOST`.
 
-- "slow" limits the disk to the number of writes per second that follows HOST.
+- "slow" limits the writes per second. The limit is an additional argument after HOST.
 - "show" prints the current limit (0 for none), and the seconds that a small synchronous write took.
 - "hang" blocks all writes.
 - "hangs" prints "yes" if all writes are blocked, and otherwise "no".
@@ -18,7 +18,7 @@ from holdfast.lab.computer import isolated_argv, run, run_main, run_unchecked
 from holdfast.lab.plan import LabError
 from holdfast.lab.processes import find_running_machines, machine_directory
 
-# Runs in a private mount namespace: on some computers the hierarchy is mounted elsewhere, or not at all.
+# Runs in a private mount namespace: on some computers the blkio cgroup hierarchy is mounted elsewhere, or not at all.
 MOUNT_SCRIPT = """
 set -eu
 while umount -l /sys/fs/cgroup 2>/dev/null; do :; done
@@ -109,8 +109,8 @@ def main(arguments: Sequence[str]) -> str:
     if verb == "show":
         return measure_disk(lab, host)
     if verb == "hangs":
-        hanging_limits = run(isolated_argv(LIST_BPS_SCRIPT)).split()
-        return "yes" if disk.loop_device_number(machine_directory(lab, host)) in hanging_limits else "no"
+        byte_limits = run(isolated_argv(LIST_BPS_SCRIPT)).split()
+        return "yes" if disk.loop_device_number(machine_directory(lab, host)) in byte_limits else "no"
     if verb == "free":
         unthrottle_disk(lab, host)
     else:

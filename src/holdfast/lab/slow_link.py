@@ -2,8 +2,10 @@
 
 A veth pair is inserted between the machine's link and the bridge, and a process relays the frames (`lab/frames.py`).
 This works on every kernel, whereas many lack netem. The relay runs as two processes: if either dies, the other
-reconnects the machine to the bridge. `python -m holdfast.lab.slow_link VERB LAB HOST` takes the verbs "start" (with
-delay and jitter in milliseconds), "stop", and "show", which prints the number of frames relayed.
+reconnects the machine to the bridge.
+
+The command is `python -m holdfast.lab.slow_link VERB LAB HOST`. The verb "start" takes two more arguments, the delay
+and the jitter in milliseconds. "stop" removes the delay. "show" prints the number of frames relayed.
 """
 
 import os
@@ -82,7 +84,10 @@ def count_frames(lab: str, host: str) -> int:
 
 
 def run_relay(lab: str, host: str, delay_ms: int, jitter_ms: int) -> None:
-    """Fork, relay frames until either process exits, and then reconnect the machine to the bridge."""
+    """Relay a machine's frames in a child process, while this process waits for the child.
+
+    When either process exits, the other one reconnects the machine to the bridge.
+    """
     machine_link, relay_link = link_name(lab, host), relay_link_name(lab, host)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     pipe_read, pipe_write = os.pipe()

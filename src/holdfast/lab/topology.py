@@ -1,4 +1,8 @@
-"""The provider networks that a lab can simulate: the interfaces and addresses of each machine. Pure."""
+"""The provider networks that a lab can simulate: the interfaces and addresses of each machine. Pure.
+
+docs/how-to/provider-lab.md says which provider each topology imitates. Some providers translate a floating address to
+an additional address of the machine that holds it. That additional address is called the machine's *anchor address*.
+"""
 
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
@@ -142,9 +146,10 @@ def simulated_addresses(plan: LabPlan) -> tuple[str, ...]:
 
 
 def plan_uplink(plan: LabPlan) -> LabPlan:
-    """Return a plain lab whose only machine is the provider's router. This gives the router outbound access.
+    """Return the plan of a plain lab whose only machine is the provider's router.
 
-    Its addresses are link-local, so they conflict with no network of this computer.
+    Setting up the network of that plan gives the router outbound access. The plan's addresses are link-local, so they
+    conflict with no network of this computer.
     """
     network_address = IPv4Address("169.254.1.0") + 4 * (int(short_hash(plan.name), 16) % 8192)
     return LabPlan(

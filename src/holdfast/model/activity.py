@@ -23,7 +23,10 @@ class Activity:
 
 @dataclass(frozen=True, slots=True)
 class ActivityProbe:
-    """A command that samples sessions for a few seconds, as root on the member's host; ``read`` parses its output."""
+    """A command that samples an engine's sessions for a few seconds.
+
+    ``argv`` runs as root on the member's host, and ``read`` parses its output.
+    """
 
     argv: tuple[str, ...]
     read: Callable[[Output], tuple[Activity, ...]]

@@ -21,8 +21,8 @@ class Alert:
     - ``remedy``: what the recipient should do.
     - ``for_s``: how long the expression must have a result before the alert fires.
     - ``urgent``: whether customers are affected, or will be within hours.
-    - ``muted_by_dead_host``: whether the alert is suppressed while a host is dead, because a dead host makes it
-      fire on the other hosts.
+    - ``muted_by_dead_host``: whether the alert is suppressed while a host is dead. Set it for an alert that fires
+      on the surviving hosts merely because another host has died.
     - ``topic_label``: a label whose value names the alert's section of the runbook. By default the section is named
       after the alert. Write that section in the component's ``alerts.md``.
     """

@@ -6,7 +6,8 @@ The command line accepts them without listing them. Locks, tasks and the history
 
 from collections.abc import Sequence
 
-# In a key, NAME stands for a positional argument that is now an option.
+# In a key, NAME stands for a positional argument that is now an option. A key that ends in -f gives that short
+# option another meaning than the usual --file. `expand_alias` skips both sorts of key; the CLI handles them itself.
 ALIASES = {
     "audit": "check security",
     "console": "show console",

@@ -17,7 +17,7 @@ from holdfast.model.fields import (
 
 # On an edge host, this file is rewritten whenever the host gains or loses the floating address.
 HOLDER_FILE = "/run/holdfast-vip/holder"
-# This file contains 1 while the host can reach no other edge host.
+# On an edge host, this file contains 1 while the host can reach no other edge host.
 ALONE_FILE = "/run/holdfast-vip/alone"
 # The URL at which a lab imitates a provider's API. It is the only endpoint to which a token may be sent without TLS,
 # because link-local addresses are not routed.

@@ -47,7 +47,7 @@ def parse_full_backup(record: Mapping[str, Any]) -> Backup:
 class BackupListing:
     """The backups of one database in one repository, oldest first.
 
-    - ``database``: the name of the database's members, as in `Member.component`.
+    - ``database``: the name of the database, as it appears in `Member.component`.
     - ``location``: where the repository is: a host, or an off-site storage.
     - ``restorable_until``: the latest time that can be restored; None if nothing can be restored.
     - ``gaps``: the (from, to) ranges of time that cannot be restored, because their WAL or binlog is missing.
@@ -114,16 +114,17 @@ class Inventory:
     argv: tuple[str, ...]
     read: Callable[[Output], tuple[BackupListing, ...]]
     expected_databases: frozenset[str]
-    # Long enough to list the whole archive of a distant repository. The program gives up much sooner on a repository
-    # that does not respond.
+    # Long enough to list the whole archive of a distant repository. The command itself gives up much sooner on a
+    # repository that does not respond.
     timeout_s: float = 600.0
 
 
 def listing_options(thorough: bool, folder: str) -> tuple[str, ...]:
     """Return the command-line options for the program that an `Inventory` runs.
 
-    ``thorough``: also test that new WAL or binlog reaches the repositories. ``folder``: list the off-site backups in
-    this folder, which belongs to another site.
+    - ``thorough``: whether the program also tests that new WAL or binlog reaches the repositories.
+    - ``folder``: another site's folder in the off-site storages, or "". If it is set, the program lists the backups
+      in that folder, and ``thorough`` is ignored.
     """
     if folder:
         return ("--from", folder)
@@ -132,13 +133,13 @@ def listing_options(thorough: bool, folder: str) -> tuple[str, ...]:
 
 @dataclass(frozen=True, slots=True)
 class InspectableCopy:
-    """A copy of a database that ``task`` restores beside production. Root runs ``open_argv`` to connect to it."""
+    """A copy of a database that ``task`` restores beside production. ``open_argv``, run as root, connects to it."""
 
     task: Task
     open_argv: tuple[str, ...]
 
 
-# The folder for the temporary files and the target of a `StateCopy`, on a server that is not yet in the cluster.
+# The folder that holds the ``files`` and the ``target`` of a `StateCopy`, on a server that is not yet in the cluster.
 STATE_FETCH_FOLDER = "/run/holdfast-storage"
 
 

@@ -10,8 +10,9 @@ WEEK_S = 7 * DAY_S
 SKEW_S = HOUR_S
 # The longest normal pause between two backups, which are made at least daily.
 MAX_PAUSE_S = DAY_S + HOUR_S
-# The timeout for work whose progress cannot be watched, such as waiting for a lock or for an SQL statement. It allows
-# a day for each terabyte. A command whose progress can be watched gets `DATA_STALL` of `host/activity.py` instead.
+# The timeout for work whose progress cannot be watched, such as waiting for a lock or for an SQL statement. At a rate
+# of one terabyte a day, it suffices for seven terabytes. A command whose progress can be watched gets `DATA_STALL` of
+# `host/activity.py` instead.
 DATA_TIMEOUT_S = 7 * DAY_S
 # After a failed retry, the pause before the next one is this multiple of the failed retry's duration. Retries thus
 # take at most a tenth of the host's time.
@@ -38,7 +39,11 @@ def is_backup_due(now: float, schedule: str, newest_begun_at: float) -> bool:
 
 
 def is_due(now: float, last_run: float, period_s: float) -> bool:
-    """Return whether a periodic job is due. It is due slightly early, so that timer jitter cannot skip a run."""
+    """Return whether a periodic job is due.
+
+    The job is due slightly early, so that timer jitter cannot skip a run. It is also due if ``last_run`` lies far in
+    the future, because a wrong clock has then recorded that time.
+    """
     return now - last_run > period_s - min(period_s / 6, HOUR_S) or last_run > now + SKEW_S
 
 

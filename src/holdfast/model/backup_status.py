@@ -85,8 +85,8 @@ def state_upload_problem(repository: str, upload: Mapping[str, Any]) -> str:
     repository belongs to a cluster with another vault.
     """
     if upload.get("foreign"):
-        # `holdfast join` fetches the state from a repository only if no server has one, so the advice is to
-        # reinstall the servers first.
+        # `holdfast join` fetches the state from a repository only if no server has a copy of the state. These servers
+        # have one, so the advice is to reinstall them first.
         return (
             f"{repository} has the backups and the state of another vault, which are left alone: to keep using them, "
             "reinstall the servers and run holdfast join in a fresh folder; to start over, use another repository"

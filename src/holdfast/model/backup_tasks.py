@@ -39,7 +39,8 @@ def partial_restore_task(
 ) -> Task:
     """Return the task that restores one database or table into the running server.
 
-    ``part`` holds the name of the database and the name of the table; the latter is empty for a whole database.
+    ``database`` names the server. ``part`` says what is restored: it holds the name of a database in that server,
+    optionally followed by the name of a table. For ``fact``, see `data_task`.
     """
     description = f"{'.'.join(filter(None, part))} is restored into the running {database} on {member.host}"
     reason = "it is taken from a temporary copy beside the database; nothing is overwritten"
@@ -47,7 +48,7 @@ def partial_restore_task(
 
 
 def open_copy_task(member: Member, argv: Argv, database: str, fact: str, requested_at: datetime) -> Task:
-    """Return the task that restores a copy of the database for inspection."""
+    """Return the task that restores a copy of the database for inspection. For ``fact``, see `data_task`."""
     description = f"a copy of {database} is restored on {member.host}, beside the database"
     reason = "it does not affect production or its backups; it is removed after a week, or when a new one is made"
     return data_task(member, argv, description, reason, fact, requested_at, low_priority=False)

@@ -13,6 +13,7 @@ _WORD = re.compile(rf"(?:{_QUOTED}|\S)+")
 _OPERATOR = re.compile(r"&&|&$|[|;<>]+|^~/|/\*$|(^|/)\*\.\w+$")
 # Shell expansions, which also apply inside double quotes.
 _EXPANSION = re.compile(r"\$[A-Z_]+\b|\$\{[A-Z_]+\}|\$(?=[A-Za-z_{(])|`")
+# Matches a call of a shell, such as `sh -c`, whose next word is a script. Shell syntax is intended in that word.
 _SCRIPT_FOLLOWS = re.compile(r"(^|[/ ])(ba|da|z)?sh( -\S+| pipefail)* -[a-z]*c$")
 
 
@@ -23,7 +24,7 @@ def command_findings(line: str, location: str) -> Iterator[Finding]:
         is_script = _SCRIPT_FOLLOWS.search(" ".join(tokens[max(index - 5, 0) : index]))
         expansion = not is_script and _EXPANSION.search(re.sub(r"\\.|'[^']*'", "", token))
         if shell_syntax := expansion or _OPERATOR.search(re.sub(_QUOTED, "_", token)):
-            # Quote only the shell syntax, because the rest of the word may be a secret.
+            # The message shows only the shell syntax, because the rest of the word may be a secret.
             message = (
                 f"no shell runs the command: the program gets {quote_input(shell_syntax[0])} as a literal argument"
             )
@@ -34,8 +35,11 @@ def command_findings(line: str, location: str) -> Iterator[Finding]:
 
 
 def script_findings(script: str, location: str) -> Iterator[Finding]:
-    """Yield the likely syntax errors of a shell script. They are only findings, because only a shell can be sure."""
-    # Here-documents and quoted substitutions follow other quoting rules.
+    """Yield a finding for a likely syntax error in a shell script.
+
+    The script is not rejected, because this check is a heuristic: only a shell can parse a script reliably.
+    """
+    # Skip a script with a here-document or with $(…) inside double quotes, because those follow other quoting rules.
     if "<<" in script or re.search(r'"[^"]*\$\([^)]*"', script):
         return
     unquoted = re.sub(rf"(?s){_QUOTED}|(?<!\S)#[^\n]*", "_", script).strip()

@@ -16,7 +16,7 @@ Protocol = Literal["tcp", "udp", "vrrp"]
 TUNNEL_INTERFACE = "wg-holdfast"
 # When a host finds its firewall flushed and reloads it, it also loads the files *.nft in this folder.
 FIREWALL_TABLES = "/etc/holdfast/firewall.d"
-# The largest packet that the tunnel sends between public addresses: the smallest MTU that providers have.
+# The largest packet that the tunnel sends between public addresses. It equals the smallest MTU that providers use.
 TUNNEL_PACKET_BYTES = 1400
 T = TypeVar("T", bound=Terms)
 T_co = TypeVar("T_co", bound=Terms, covariant=True)
@@ -77,8 +77,8 @@ class Peer:
 
     - ``twice``: whether each small packet is sent twice, for messages that cannot wait for a TCP retransmission.
     - ``sender``: if it is set, only the packets of this system user are sent twice.
-    - ``transient``: whether the port is open only at times, and then treats any client as a peer. Such a port must
-      not be probed.
+    - ``transient``: whether diagnostics must not probe the port, because a test connection has side effects. For
+      example, the port may be open only at times, and then treat any client as a peer.
     - ``between_sites``: whether members at the other site connect too. The connection must then be encrypted.
     - ``outside``: whether the connection is made outside the WireGuard tunnel, between the hosts' public addresses.
       It must then be encrypted.
@@ -109,9 +109,9 @@ class Declaration:
 
     - ``user``: the system user that makes the member's outgoing connections; "" for root, or if it does not matter.
     - ``untrusted_users``: the system users under which the member runs untrusted programs.
-    - ``identities``: the purposes (kinds of offer) for which the member authenticates with a certificate. Its host
-      then gets ``pki/PURPOSE/HOST.crt`` and ``.key``. A server that admits only such clients trusts only
-      ``pki/ca/PURPOSE.crt``.
+    - ``identities``: the kinds of service to which the member authenticates with a client certificate. Such a kind is
+      called the *purpose* of the certificate. For each purpose, the member's host gets ``pki/PURPOSE/HOST.crt`` and
+      ``.key``. To admit only these clients, a server trusts no other CA than ``pki/ca/PURPOSE.crt``.
     """
 
     offers: tuple[Offer[Terms], ...] = ()
@@ -175,13 +175,13 @@ class Flow:
 class Context:
     """All the information available to a member's `build` and `probes`.
 
-    - ``spec``: the spec of the member's own site. ``layer`` and ``peers`` also have only the hosts of that site.
+    - ``spec``: the spec of the member's own site. ``layer`` and ``peers`` are limited to that site as well.
     - ``layer``: the layer that the member serves.
     - ``peers``: all hosts that run the member's component, including its own.
     - ``accounts``: the account names of those clients that keep data of their own at the member.
     - ``flows``: the connections that are allowed to the member's host.
     - ``egress``: the rules for outgoing connections of programs on that host.
-    - ``identities``: the purposes for which the members of that host need certificates.
+    - ``identities``: the `Declaration.identities` of all members on that host.
     """
 
     spec: Spec

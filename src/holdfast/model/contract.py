@@ -37,14 +37,14 @@ class Rules:
 
     - ``check``: returns the errors in a layer.
     - ``weaknesses``: returns the findings in a layer that has no errors.
-    - ``outage``: the effect on customers when several members fail at once, by the engine's own failover rules.
+    - ``outage``: returns the effect on customers when several members fail at once, given how the engine fails over.
     - ``files``: the user's small text files, such as certificates, as option → path. Their contents are not part of
       the design.
     - ``check_files``: validates the contents of those files, which it gets as option → text.
     - ``dropped_in_lab``: the options that `holdfast lab copy` omits, because they refer to services outside the lab
       or fit real servers only.
     - ``dropped_on_survivor``: the options that `holdfast restore --survivor` removes, as they need several hosts.
-    - ``guarantees``: a database's guarantees, from which `components/databases.py` derives rules.
+    - ``guarantees``: a database's guarantees, from which `components/databases.py` derives what `check` says.
     """
 
     check: Callable[[Spec, Layer], Iterable[Problem]] = lambda _spec, _layer: ()
@@ -73,7 +73,8 @@ class Leading:
     - ``irreplaceable_reason``: given the readings of all other members, the reason why a member cannot be replaced
       by an empty one now (the quorum or the last copy of the data would be lost); "" if it can.
     - ``begin_term``: the command that tells one host which site is in charge from now on.
-    - ``open_gate``: the command that lets a host serve without asking other hosts, once the other site is gone.
+    - ``open_gate``: the command that lets a host serve without waiting for other hosts to confirm that its site is in
+      charge. It is run when the other site is removed from the cluster.
 
     With two sites, ``violations`` and ``irreplaceable_reason`` receive the members of one site.
     """
@@ -100,12 +101,12 @@ class Membership:
     - ``archives``: the hosts and off-site storages that hold the engine's `History`: its backups, logs or metrics.
     - ``history``: the files that are copied when that history moves to a new host.
     - ``expel(context, host)``: the idempotent command by which a member removes a host from the group.
-    - ``forget(context, host)``: the idempotent command that undoes what a stopped member has done to keep out a host
-      that has since been removed, such as fencing it.
+    - ``forget(context, host)``: the idempotent command that lifts a member's block, such as a fence, against a host
+      that has since been removed. The command must work although the member is stopped.
     - ``rebuild``: the idempotent command by which a non-leader quarantines its data and copies it from the others.
       The command may exit before the copy is complete, provided that the member is not reported healthy until then.
       It is empty for a member that only votes.
-    - ``survive``: how the last remaining member continues alone; None if a new configuration is enough.
+    - ``survive``: how the last remaining member continues alone; None if it only needs a new configuration for that.
     - ``leaves_first``: whether the member stops before the other members of its host, because it directs visitors to
       that host.
     - ``forget_sites``: the idempotent command that removes the traces of a second site from the member's data.
@@ -126,14 +127,14 @@ class Membership:
 
 @dataclass(frozen=True, slots=True)
 class Releases:
-    """How a directory of the user becomes a release: `holdfast release`, `holdfast app run`.
+    """How the user's application directory becomes a release: `holdfast release`, `holdfast app run`.
 
     - ``source``: the path of that directory; "" if the layer has none.
     - ``recipe``: the build recipe, given a function that reads the directory's files; None if no build is needed.
     - ``prepared_query``: the query for the releases whose migrations have run on the application's data.
     - ``command``: wraps a command so that it runs as the member would run it.
-    - ``host_command``: wraps a program of the host so that it works on the member's files. It is needed if the member
-      cannot see the host's programs, as in a container.
+    - ``host_command``: wraps a command whose program is installed on the host, so that it works on the member's
+      files. It is needed if the member cannot see the host's programs, as in a container.
     - ``weaknesses``: findings in the files of the directory.
     - ``purge_cache``: the command that deletes the pages cached by the previous release; () for none.
     """
@@ -158,11 +159,15 @@ class BackupTasks:
     - ``test_restore(context, requested_at)``: the task that runs a restore test on this host.
     - ``start_due``: the command that starts due backups ahead of their timer. It does not wait for them.
     - ``open_copy(context, database, target, requested_at)``: a copy to inspect, restored to the recovery ``target``.
-    - ``restore_part(context, database, target, part, requested_at)``: restores a table or database in place.
-    - ``dump(context, database, target, name)``: the command that prints one database of a restored copy as SQL.
+    - ``restore_part(context, database, target, part, requested_at)``: restores one table or database into the
+      running server. For ``part``, see `partial_restore_task`.
+    - ``dump(context, database, target, name)``: the command that restores a copy, and prints its database ``name``
+      as SQL.
     - ``restore_files(context, layer, target, only_missing, requested_at)``: restores an application's files.
     - ``state_copies``: the off-site copies of the cluster's state.
     - ``storage_keys``: the folder with a member's credentials for off-site storages, in files named NUMBER.OPTION.
+
+    The argument ``database`` names a whole database server, as in `Member.component`.
 
     The functions that take a single context return None if that member has nothing to do.
     """
@@ -211,8 +216,8 @@ class Diagnostics:
 
     - ``symptoms``: the meaning of the engine's journal lines.
     - ``activity(context, seconds)``: the probe that samples what the engine's sessions are doing.
-    - ``migration_stall(database)``: for an engine in which a schema change stops all writes, a `command` probe that
-      says how long the writes would stop.
+    - ``migration_stall(database)``: a probe that estimates how long a migration of that database would stop all
+      writes. Its collector must be `probes.command`. Only an engine in which a schema change stops all writes has it.
     """
 
     symptoms: tuple[Symptom, ...] = ()
@@ -224,7 +229,8 @@ class Diagnostics:
 class Monitoring:
     """The hooks of an engine that monitors other members.
 
-    - ``monitor_neighbours(context, neighbours)``: additional parts, given all members on the host in start order.
+    - ``monitor_neighbours(context, neighbours)``: returns additional parts for the monitoring member. ``neighbours``
+      are all members on its host, in start order.
     - ``alert_commands``: the commands that list alerts and send a test alert (`holdfast alert`).
     - ``log_search``: how to search the stored logs (`holdfast logs`).
     - ``web_console``: where the engine serves the console page.
@@ -252,7 +258,8 @@ class Component:
     - ``aliases``: other names that users may try. They are rejected, but the error suggests this engine.
     - ``default``: whether it serves its kind unless the cluster file names another engine.
     - ``allows_several_layers``: whether more than one layer may use it.
-    - ``two_sites``: whether it may be used with two sites: its data is copied to the standby site, or need not be.
+    - ``two_sites``: whether it may be used with two sites. That requires that it either copies its data to the
+      standby site, or has no data that must be copied.
     - ``options``: the model of the keys of its layer.
     - ``beside_kind``: a kind of layer that another engine serves. The component runs beside each such layer.
     - ``vital``: whether customers depend on it. A non-vital component makes a cluster degraded at worst, never down,

@@ -1,6 +1,7 @@
 """Quarantine of data that a power cut has damaged, so that the engine can start with the rest.
 
-Use it only for engines whose data also exists on another server. `components/base` installs the program everywhere.
+Use it only for engines whose data also exists on another server. `PROGRAM` moves the damaged entries of a data
+folder into FOLDER.damaged. `components/base` installs that program on every host.
 """
 
 from functools import partial

@@ -35,7 +35,7 @@ class Symptom:
 
     - ``pattern``: a regular expression for the message. Its named groups can be used in ``description``. The group
       ``host`` names the affected host, if that is not the host that wrote the line.
-    - ``description``: the meaning of the line. In it, ``{host}`` and ``{unit}`` stand for the line's origin.
+    - ``description``: the meaning of the line. In it, ``{host}`` and ``{unit}`` stand for the line's host and unit.
     - ``remedy``: advice for the operator; "" for none.
     - ``unit``: if it is set, only lines of this systemd unit match.
     - ``reports_silent_host``: whether the line says that a host does not respond. That host's own journal shows
@@ -75,7 +75,7 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """The events of an outage, divided by their part in it. Each group is in the order of time."""
+    """The events of an outage, grouped into causes and effects. Each group is in chronological order."""
 
     first_cause: Event | None
     other_failures: tuple[Event, ...] = ()

@@ -22,7 +22,8 @@ TRIAL_SUFFIX = "-trial"
 TRUNCATED_MESSAGE = "the dump is truncated: its last lines are missing. Export or copy it again"
 _BLANK = re.compile(rb"\s*+")
 Rows: TypeAlias = tuple[tuple[Any, ...], ...]
-# Returns whether a text fits into a column. Dumps turn strict mode off, so a longer text is silently truncated.
+# Returns whether a text fits into a column. The database would silently truncate a text that is too long, because
+# dumps turn strict mode off.
 FitsColumn: TypeAlias = Callable[[bytes], bool]
 # Takes a table name, a text from one of its rows, and the column's `FitsColumn`; returns the text to load.
 EditText: TypeAlias = Callable[[str, bytes, FitsColumn], bytes]
@@ -68,6 +69,7 @@ class Statement:
 
 Answer: TypeAlias = Rows | Refusal
 SqlScript: TypeAlias = Generator[Query, Answer, T]
+# The type of `Dumps.load`.
 Load: TypeAlias = Callable[[Iterable[bytes], str, bool], SqlScript[SqlScript[tuple[str, ...]]]]
 
 
@@ -76,8 +78,8 @@ class DumpContents:
     """A summary of a dump, filled in while the dump is read.
 
     - ``rows``: the row count of each table.
-    - ``changes``: for each description of a change, the objects that are loaded with that change. The inner dict is
-      an ordered set: ``{"became InnoDB tables": {"orders": None}}``.
+    - ``changes``: the objects that are not loaded verbatim, grouped by a description of what changes. The inner dict
+      is an ordered set: ``{"became InnoDB tables": {"orders": None}}``.
     - ``size_bytes``: the uncompressed size of the dump.
     - ``views``: the names of views, in the same format as table names.
     """
@@ -100,9 +102,9 @@ class DumpContents:
 class Dumps:
     """An engine's functions for importing dumps.
 
-    The scripts of ``load`` and ``count`` run in the database that they get as an argument. That is the application's
-    own database, or that of a temporary account with the same name as its database. The other scripts run as the
-    application.
+    The scripts of ``load`` and ``count`` run in the database that they get as an argument. That is either the
+    application's own database or a temporary one. A temporary database belongs to a temporary account of the same
+    name. The other scripts run under the application's account.
 
     - ``recognizes``: returns whether the first bytes of a file are those of one of the engine's dumps.
     - ``format_description``: describes the accepted format, for messages.
@@ -114,13 +116,14 @@ class Dumps:
     - ``server_address``: a query for the address of the member that a session is connected to.
     - ``existing_tables``: lists the existing tables and views. Raises DumpError if they could not be replaced.
     - ``load(dump, database, replace)``: loads the dump where the application does not see it, and returns a second
-      script that puts it in place. That second script is short, and should not be interrupted. Its result is the
-      optional parts of the dump that the database rejected. Raises DumpError.
+      script that puts it in place. That second script is short, and should not be interrupted. It returns a list of
+      the optional parts of the dump that the database rejected. With ``replace``, it also removes the application's
+      existing objects. Raises DumpError.
     - ``count(database, tables)``: counts the loaded rows of each table before they are put in place. The count is
       None for a missing table. Tables that ``load`` skips on purpose are omitted.
     - ``clean(database)``: removes the leftovers of an interrupted load; None if the engine leaves none.
-    - ``load_target(database)``: the temporary database into which a real import is loaded; None if the engine loads
-      it in a transaction in the application's database.
+    - ``load_target(database)``: the temporary database into which a dump is loaded, unless the import is a trial.
+      It is None if the engine loads the dump straight into the application's database, in a transaction.
     - ``texts(dump, table)``: yields the text values in a table's rows.
     - ``load_with_edits``: returns a variant of ``load`` that edits the text values.
     """
@@ -171,8 +174,8 @@ def _join_inserts(inserts: list[Statement], prefix: bytes, suffix: bytes) -> Sta
 class DumpBuffer:
     """A buffer over a text that arrives in pieces and is consumed from the front.
 
-    The unconsumed text starts at the index ``position`` of ``buffer``, which is on line ``line`` of the dump. The
-    offsets that methods take and return count from there.
+    The unconsumed text starts at the index ``position`` of ``buffer``, and on line ``line`` of the dump. The offsets
+    that methods take and return count from ``position``.
     """
 
     def __init__(self, pieces: Iterable[bytes]) -> None:

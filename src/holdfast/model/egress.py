@@ -11,10 +11,10 @@ class UntrustedUser:
 
     Within the cluster it may reach only public ports, the member's ports, and some services that the member needs.
 
-    - ``allowed_kinds``: the kinds of those services.
+    - ``allowed_kinds``: the kinds of service that it may reach, among those that the member needs.
     - ``ids``: the first and last UID of a range of additional users, without names, that run the same code.
     - ``layer``: the layer that the code belongs to.
-    - ``blocked_ports``: TCP ports that it may not reach outside the cluster either.
+    - ``blocked_ports``: TCP ports that it may not reach anywhere, not even outside the cluster.
     """
 
     user: User

@@ -28,7 +28,10 @@ class KnownError(Exception):
     exit = Exit.ERROR
 
     def faults(self) -> list[dict[str, Any]]:
-        """Return each error as JSON data with the key "text", and if known "file", "line", "column" and "hint"."""
+        """Return the individual errors that this exception reports, as JSON data.
+
+        Each has the key "text". A subclass may add the keys "file", "line", "column" and "hint".
+        """
         return [{"text": str(self)}]
 
 

@@ -100,7 +100,7 @@ class Hypervisor(Protocol):
         """Block all writes to a host's disk. They complete when the fault is healed."""
 
     def limit_memory(self, host: str) -> Injection:
-        """Leave a host no more memory than its processes hold: it thrashes, and the OOM killer acts."""
+        """Limit a host's memory to what its processes hold now, so that it thrashes and the OOM killer acts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +113,7 @@ class Fault:
     - ``promise``: one sentence that says what must hold despite the fault.
     - ``diagnosis``: the correct diagnosis afterwards, as one sentence with ``{hosts}``.
     - ``injections(targets, hypervisor)``: its injections. ``hypervisor`` is None if Holdfast has SSH access only.
-    - ``codes``: its entries in the catalogue of faults (``A1``).
+    - ``codes``: the codes of the known disasters that it simulates, such as ``A1``; see docs/reference/faults.md.
     - ``hold_s``: how long it stays active; a drill may override this.
     - ``needs``: the hypervisor capabilities that it uses. If there are none, SSH access is enough to inject it.
     - ``is_drill``: whether it is offered as a drill even if it has no ``codes``.

@@ -32,7 +32,7 @@ _SIZE_PREFIXES = "kmgt"
 class Section(BaseModel):
     """Base of every mapping in the cluster file. Unknown keys are errors."""
 
-    # A validator is built on first use: a command needs only those of the engines in its cluster file.
+    # Pydantic builds each model's validator on first use, because most engines do not occur in a given cluster file.
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
 
@@ -234,9 +234,10 @@ def size_validator(example: str, units: tuple[str, ...], special_value: str = ""
         if (special_value and text == special_value) or re.fullmatch(f"[1-9][0-9]{{0,5}}({'|'.join(units)})", text):
             return text
         match = re.fullmatch(rf"([0-9]{{1,15}}(?:\.[0-9]+)?) *(?:([{_SIZE_PREFIXES}])(?:i?b?))?", text.lower())
-        # Echo the value only if it looks like a size.
+        # The message repeats the value only if it looks like a size.
         suffix = f", not {quote_input(text)}" if match else ""
-        # A short number without a unit gets the unit of the example. A long one probably counts bytes, and gets none.
+        # For the hint, a short number without a unit is assumed to have the unit of the example. A long number
+        # probably counts bytes, so no unit is assumed for it.
         unit = match and (match[2] or (example.lstrip("0123456789") if len(text) < 5 else ""))
         equivalent = _convert_size(float(match[1]), unit, units) if match and unit else ""
         general_hint = f"give a whole number above 0 and one of the units {', '.join(units)}"
@@ -281,7 +282,7 @@ def check_sub_folder(value: str) -> str:
 
 
 def check_document_root(value: str) -> str:
-    """Validate a document root: a path inside the application's directory, or where a package installs it."""
+    """Validate a document root: a path inside the application's directory, or a folder that a package installs."""
     root = next((prefix for prefix in ("/usr/share/", "/var/lib/") if value.startswith(prefix)), "")
     if folder := _normalize_relative_path(value.removeprefix(root)):
         return root + folder

@@ -27,7 +27,7 @@ class Finding:
 
     - ``location``: where the problem is, such as a key of the cluster file. If it is empty, ``hosts`` says where.
     - ``check``: the name of the check that found the problem.
-    - ``subject``: identifies the problem from one run of that check to the next.
+    - ``subject``: a stable key by which a later run of that check recognises the same problem.
     """
 
     message: str

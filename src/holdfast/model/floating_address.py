@@ -26,8 +26,8 @@ def _is_reachable(site: Spec) -> bool:
     """Return whether visitors can reach the floating address, or the site has no such address.
 
     An address outside the cluster's network must lie in the same block as the public addresses of the edge hosts. The
-    file does not give the size of that block, so /24 is assumed. With a larger block, the user may have to set the
-    option ``interface``.
+    cluster file does not give the size of that block, so /24 is assumed. A user with a larger block can set the
+    option ``interface``, which turns this check off.
     """
     edge = site.edge
     if not edge.vip or edge.moved_by_provider or edge.interface or IPv4Address(edge.vip) in site.network:

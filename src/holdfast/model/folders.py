@@ -41,8 +41,9 @@ def shared_folder_paths(spec: Spec, application: Layer) -> dict[str, str]:
     layers_by_folder = (
         application.options.shared_files(spec) if isinstance(application.options, ApplicationOptions) else {}
     )
-    # The folder that has the same name as the files layer is stored under the application's name. Any other folder
-    # is stored as APPLICATION+FOLDER, which is unambiguous because no name can contain a plus sign.
+    # The main folder is the one that has the same name as the files layer. Under the mount point it is stored as
+    # APPLICATION. Any other folder is stored as APPLICATION+FOLDER, which is unambiguous because no name can contain
+    # a plus sign.
     main_folder = next(
         (folder for folder, layer in layers_by_folder.items() if folder.rpartition("/")[2] == layer), ""
     )

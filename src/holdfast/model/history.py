@@ -15,9 +15,10 @@ class History:
     - ``keys``: files that hold the encryption keys for their directory tree. If such a file differs between the two
       hosts, catching up copies nothing in that tree.
     - ``lock``: the path to lock with flock(2) in order to block the member's own maintenance.
-    - ``backfill_argv``: an idempotent command for the old host. It sends the data that cannot be copied as files.
-    - ``unit``: a service that keeps the files open. It is stopped on the new host before seeding, because it may
-      still run there if that host has just handed the history over.
+    - ``backfill_argv``: an idempotent command for the old host. It sends the new member the data that cannot be
+      copied as files.
+    - ``unit``: a service that keeps the files open. It is stopped on the new host before seeding. The service may
+      still be running there if the history moves back to a host that held it a short time ago.
     """
 
     folder: str
@@ -32,7 +33,7 @@ class History:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """A move of history from one host to another, for a component and all other components of its layer."""
+    """A move of history from one host to another. It covers ``component`` and all other components of its layer."""
 
     component: str
     source: str

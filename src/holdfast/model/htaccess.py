@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+# Matches the variable by which a rule tests whether the request came over HTTPS.
 HTTPS = re.compile(r"(?i)%\{HTTPS\}")
 # PHP settings that the cluster controls: sessions are in the cache, errors go to the journal, and the systemd unit
 # confines the application.
@@ -31,8 +32,8 @@ class Line:
 class Setting:
     """A `php_value` or `php_flag` directive, with the number of its line.
 
-    ``is_conditional``: whether a section such as `<Files>` limits it to some requests, which PHP's own settings
-    cannot express.
+    ``is_conditional``: whether a section such as `<Files>` limits the directive to some requests. PHP's own
+    configuration cannot express such a condition.
     """
 
     line_number: int

@@ -8,13 +8,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 CLAIMS_FILE = "/usr/local/lib/holdfast/memory.json"
-# Prints the share of a layer in MiB; without an argument, all shares.
+# This program prints the share of the given layer, in MiB. Without an argument it prints all shares.
 PROGRAM = "/usr/local/lib/holdfast/memory"
-# If this file exists, it caps the host's memory in MiB. Lab machines need it, because they see the memory of
-# the whole computer.
+# If this file exists, it holds an upper limit for the host's memory, in MiB. Lab machines need it, because they see
+# the memory of the whole computer.
 LIMIT_FILE = "/etc/holdfast-memory-mb"
-# SYSTEM_MB is reserved for the system and the small services. The layers share BUDGET_PERCENT of the remainder, and
-# the rest is left for sessions and the page cache.
+# SYSTEM_MB is reserved for the system and the small services. The budget, which the layers share, is BUDGET_PERCENT
+# of the remaining memory. Whatever is not in the budget is left for sessions and the page cache.
 SYSTEM_MB, BUDGET_PERCENT = 1024, 70
 # Shares are rounded down to a multiple of this size.
 STEP_MB = 64
@@ -28,7 +28,7 @@ class MemoryOptions:
         return 0
 
     def memory_percent(self, _host: str) -> int:
-        """Return the share of a host's memory that the layer claims; 0 if it gets exactly `memory_bytes`."""
+        """Return the percentage of a host's memory that the layer claims; 0 if it gets exactly `memory_bytes`."""
         return 0
 
 

@@ -85,8 +85,8 @@ class MetricsTerms(Terms):
     - ``records``: recording rules, which give expressions engine-neutral names that other components can use.
     - ``charts`` and ``limits``: how the console displays the metrics.
     - ``job``: the name of the scrape job, if that is not the member's name.
-    - ``no_client_certificate``: whether the scraper must not present its certificate, because the engine requires
-      none and would reject it.
+    - ``no_client_certificate``: whether the scraper must connect without its certificate. Set it for an engine that
+      requires no client certificate, and would reject the scraper's.
     """
 
     kind: ClassVar[str] = "metrics"

@@ -13,7 +13,7 @@ Scalar = bool | int | float | str
 
 @dataclass(frozen=True, slots=True)
 class ParameterProblem:
-    """An error in a parameter, and what to write instead. ``on_key``: the name is wrong, not the value."""
+    """An error in a parameter, and what to write instead. ``on_key`` is true if its name is wrong."""
 
     message: str
     hint: str = ""
@@ -31,7 +31,8 @@ def suggest_spelling(text: str, candidates: Iterable[str]) -> str:
 class Risk:
     """Parameter values that are valid but harmful.
 
-    ``name_pattern`` matches the names of the parameters, and ``applies`` returns whether a value is harmful.
+    ``name_pattern`` matches the names of the parameters, and ``applies`` returns whether a value is harmful. ``harm``
+    is the message of the resulting finding.
     """
 
     name_pattern: str

@@ -28,7 +28,7 @@ LAB_KEY = "ssh/lab"
 # A value that is empty at first, and changes whenever a server is replaced or secrets are rotated. After a change,
 # the servers no longer trust the keys that they have exchanged among themselves.
 GENERATION = "vault/generation"
-# The name of the mark for a literal @.
+# The mark with this name, @@=@@, stands for a literal @.
 _AT_SIGN = "="
 _REFERENCE = re.compile(rf"@@({_AT_SIGN}|[a-z0-9][a-z0-9./_-]*)@@")
 
@@ -53,7 +53,7 @@ class Effect(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Package:
-    """A Debian package that must be installed (any version of the release).
+    """A Debian package that must be installed, in any version that the server's Debian release offers.
 
     - ``unit``: the unit that runs the package's program. After an update it is restarted, on one host at a time.
     - ``masked``: whether the package's own services are masked, because one of Holdfast's units runs the program.
@@ -120,9 +120,10 @@ class File:
 class Archive:
     """The content of the `Source` named ``source``, unpacked once and atomically into a directory.
 
-    - ``beside``: the path of another archive. Its directories are linked into this one, unless their name is taken.
-    - ``unit``: the unit to restart if the archive is unpacked again while a `Link` points to it. That happens when
-      its files are damaged.
+    - ``beside``: the path of another archive, such as the dependencies of a release. The directories of that archive
+      are linked into this one, except where this one has an entry of the same name.
+    - ``unit``: the unit to restart if the archive is unpacked again while a `Link` points to it. An archive is
+      unpacked again when its files are damaged.
     """
 
     path: str
@@ -136,7 +137,7 @@ class Archive:
 class Program:
     """Holdfast's own program in the version ``digest``, behind the link ``path``. See `model/programs.py`.
 
-    It is installed before all files, and its change interrupts nothing.
+    It is installed before all files. Replacing it with another version interrupts no service.
     """
 
     path: str
@@ -160,8 +161,8 @@ class Unit:
     - ``verify``: a command that must succeed after files change, and before a link changes or a unit restarts. If
       it fails, the files are rolled back.
     - ``timeout_s``: the time limit for a restart.
-    - ``loads_data``: whether the start takes longer with more data. The limit then counts only the time in which the
-      unit's processes are idle.
+    - ``loads_data``: whether the start takes longer with more data. If so, only the time in which the unit's
+      processes are idle counts towards ``timeout_s``.
     """
 
     name: str
@@ -178,8 +179,8 @@ class Step:
     If ``argv`` names a file of the design, a change of that file also puts the step into the plan. A step with an
     interrupting ``effect`` runs after the member's other changes, and only if it is still needed then.
 
-    A step with ``needs_only_packages`` runs before the member's files are written and its units are started. It is
-    already applied in the image of a lab's machines.
+    A step with ``needs_only_packages`` runs before the member's files are written and its units are started. In a
+    lab, such a step has already been run in the image from which the machines are made.
 
     The output of ``argv`` is shown to the operator. Exit code 75 (EX_TEMPFAIL) means that the member must receive all
     of its data first; the step is run again after that.
@@ -197,15 +198,15 @@ class Step:
 class Once:
     """A command that runs once for all members of a component, on one of them, before any of them changes.
 
-    When the command starts, that host already has the parts that interrupt nobody: archives, and files that no unit
-    reads. The host's units keep running, and it stays in use. The output of ``argv`` is forwarded while it runs, and
-    its last message is shown as the result. The command continues if the operator disconnects, and is ended after
-    ``timeout_s``.
+    When the command starts, its host already has the parts that interrupt nobody: archives, and files that no unit
+    reads. The host's units keep running, and the host stays in use. The output of ``argv`` is forwarded to the
+    operator while it runs, and its last message is shown as the result. The command continues if the operator
+    disconnects, and is ended after ``timeout_s``.
 
-    - ``unless``: a command that exits with 0 on a host where the run is recorded.
+    - ``unless``: a command that exits with 0 if its host has a record that ``argv`` has run, there or elsewhere.
     - ``mark``: a command that records on a host that another host has run ``argv``.
-    - ``required_files``: the paths of files that must be written first, although a unit reads them. That unit is
-      restarted only when its member is changed.
+    - ``required_files``: the paths of files that must be written before ``argv`` runs, although a unit reads them.
+      That unit is restarted only later, together with the other changes of its member.
     """
 
     name: str
@@ -275,8 +276,8 @@ class KeyPair:
 
     - ``name``: the name of the value that holds the public keys. It begins with `PUBLIC_KEY_PREFIX`. The value is
       empty until the keys exist.
-    - ``generate_argv``: generates missing keys; it may need packages and early files. Its additional arguments are
-      the hosts that an apply leaves out, because those will not learn of a new key.
+    - ``generate_argv``: generates missing keys; it may need packages and early files. An apply appends the names of
+      the hosts that it leaves out, so that the command knows which hosts would not learn of a new key.
     - ``show_argv``: prints the public keys, separated by whitespace.
     """
 
@@ -342,7 +343,7 @@ def fill_variables(text: str, secret: Secret, values: dict[str, str]) -> str:
 
 
 def unescape_content(text: str) -> str:
-    """Return the content of a `File` for display: user text is unescaped, and values stay marks."""
+    """Return the content of a `File` for display. This undoes `escape_marks`, and leaves all other marks unfilled."""
     return text.replace(value_mark(_AT_SIGN), "@")
 
 

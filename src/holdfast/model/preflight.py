@@ -22,7 +22,8 @@ class Identity:
     - ``instance``: an ID of the running machine, which differs even between clones.
     - ``vault``: identifies the vault with which the machine was set up; "" before the setup.
     - ``slowness``: the factor by which time limits are extended on this machine.
-    - ``fenced_endpoints``: TCP ports of other hosts, as ``address:port``, that Holdfast blocks for this machine.
+    - ``fenced_endpoints``: TCP ports of other hosts, as ``address:port``, that this machine cannot reach because
+      Holdfast has fenced them.
     """
 
     instance: str
@@ -76,7 +77,7 @@ class PackageState:
     """The state of apt and dpkg.
 
     - ``missing``: the required packages that are not installed.
-    - ``queried_sources``: whether apt's sources were queried, which needs some free disk space.
+    - ``queried_sources``: whether apt's sources were queried. The query is skipped without enough free disk space.
     - ``releases``: the code names of the official Debian sources that responded.
     - ``source_errors``: the errors of ``apt-get update``. ``update_fails`` says whether they were fatal.
     - ``install_error``: the error of a simulated installation of the missing packages.
@@ -158,7 +159,7 @@ class PreflightFacts:
     - ``filters``: the nftables tables of other software that drop packets.
     - ``masked_units``: the units that an engine claims, and that are masked.
     - ``used_data_folders``: the data folders that already contain files.
-    - ``modes``: the modes of those public paths that exist.
+    - ``modes``: the permission bits of each path in `Inspection.public_paths` that exists.
     """
 
     container: bool

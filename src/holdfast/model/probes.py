@@ -16,8 +16,9 @@ APPLY_REMEDY = "holdfast apply"
 # programs of that version go on reading their own format until an apply has replaced them.
 PROBES_FILE = "/etc/holdfast/health.json"
 
-# The JSON data that a probe's collector returns. If the service or a file that it needs is unavailable, the only key
-# is "error", which gives UNKNOWN unless the reader handles it. `host/probe_runner.py` has the details.
+# The JSON data that a probe's collector (`Probe.collect`) returns. If the collector cannot reach the service or read
+# a file, the only key is "error". The state is then UNKNOWN, unless the probe's reader (`Probe.read`) handles that
+# key. `host/probe_runner.py` has the details.
 Answer = Mapping[str, Any]
 
 
@@ -64,15 +65,16 @@ class Reading:
     """A probe's parsed result: the health, the role (leader, replica, holder, …; "" for none) and the reason.
 
     - ``warnings``: problems that will arise unless somebody acts. The member is still healthy, so gates ignore them.
-    - ``remedy``: advice, if the parser has any. It names a command only if that fixes exactly this problem.
+    - ``remedy``: advice, if the reader has any. It names a command only if that command fixes exactly this problem.
     - ``is_full_copy``: whether the member is receiving a full copy of its data, which may take hours and may pause
       for minutes.
     - ``restart_waits_s``: for each running activity, such as a job, how long a restart waits for it to end.
     - ``available``: False if this host has nothing to examine. Gates do not wait for such a reading, but it does not
       count as healthy either.
-    - ``timed_out``: whether a probe timed out. A role, a fact or a job may then exist although it is missing here.
-    - ``minor_failed_units``: failed units that no customer depends on, if nothing else is wrong. They do not block
-      security updates.
+    - ``timed_out``: whether a probe timed out. The member may then have a role, a fact or a running job that this
+      reading does not show.
+    - ``minor_failed_units``: failed units that no customer depends on. They are listed only if nothing else is wrong.
+      Such failures do not block security updates.
     - ``progress``: set while the member does work that grows with the data. Gates wait as long as it advances.
     """
 
@@ -137,8 +139,8 @@ def own_collector(package: str, **options: object) -> Call:
 class Probe:
     """A health check of a member.
 
-    - ``collect``: the function that gathers the data. It runs as root on the member's host, and must have no timeout
-      of its own, because only ``timeout_s`` is extended on a slow host.
+    - ``collect``: the function that gathers the data. It runs as root on the member's host. It must have no timeout
+      of its own: on a slow host Holdfast extends ``timeout_s``, but could not extend such a timeout.
     - ``read``: the pure function that interprets the data. It is not called after a timeout or an exception.
     - ``units``: the systemd units whose journal explains a bad reading.
     """
@@ -152,7 +154,10 @@ class Probe:
 
 @dataclass(frozen=True, slots=True)
 class WatchSample:
-    """One sample of a watch: whether the member has the role now, and in which ``tenure``, such as "timeline 4"."""
+    """One sample of a `Watch`: whether the member has the role now.
+
+    ``tenure`` identifies the period for which the member holds the role, such as "timeline 4".
+    """
 
     has_role: bool
     tenure: str = ""
@@ -178,7 +183,7 @@ class Watch:
 
 
 # The remedy for unparsable output. The probe programs on the servers come from the version of Holdfast that made the
-# last apply, which may be older than the parsers.
+# last apply, which may be older than the version whose readers interpret their output.
 _OUTDATED_PROBE_REMEDY = "after an update of Holdfast, holdfast apply brings the servers up to date"
 
 
@@ -240,6 +245,6 @@ def merge_readings(readings: tuple[Reading, ...]) -> Reading:
     role = next((reading.role for reading in readings if reading.role), "")
     facts = {key: text for reading in readings for key, text in reading.facts.items()}
     warnings = by_code(warning for reading in readings for warning in reading.warnings.items())
-    busy = {activity: seconds for reading in readings for activity, seconds in reading.restart_waits_s.items()}
+    waits = {activity: seconds for reading in readings for activity, seconds in reading.restart_waits_s.items()}
     timed_out = any(reading.timed_out for reading in readings)
-    return replace(most_severe, role=role, facts=facts, warnings=warnings, restart_waits_s=busy, timed_out=timed_out)
+    return replace(most_severe, role=role, facts=facts, warnings=warnings, restart_waits_s=waits, timed_out=timed_out)

@@ -1,10 +1,12 @@
 """Holdfast's program for servers: its sources, the launchers that start it, and the digests that restart daemons.
 
-All servers get the same program, with the code of every component. An apply switches to it before anything else, and
-a member that the apply is about to remove must still find its code until it has stopped.
+All servers get the same program, with the code of every component, even of those that the design does not use. The
+reason is that an apply switches to the new program before anything else. A member that the apply is about to remove
+is still running then, and must find its code until it has stopped.
 
-A *subcommand* is the name of a component, followed by the name of a module in its ``service/`` unless that is
-``__main__``: ``"postgres guard"``. `host/node.py` runs it, and `runner/onhost/program.py` installs the program.
+A *subcommand*, such as ``"postgres guard"``, names a component and a module in its ``service/`` folder. The name of
+the module is left out if it is ``__main__``. `host/node.py` runs subcommands, and `runner/onhost/program.py` installs
+the program.
 """
 
 import json
@@ -32,7 +34,8 @@ _SERVER_MODULES = ("holdfast/host/*.py", "holdfast/components/*/service/*.py", "
 _IMPORT = re.compile(r"\nfrom (holdfast[\w.]*|\.\w*) import (\([^)]*\)|.*)")
 _LONG_STRING = r'"""(?:[^"\\]++|\\[\s\S]|"(?!""))*+"""'
 _SHORT_STRING = r""""(?:[^"\\\n]++|\\.)*+"|'(?:[^'\\\n]++|\\.)*+'"""
-# Text that a match does not capture is no code. Strings are captured, so that nothing in them counts as a comment.
+# `strip_comments` deletes whatever this pattern matches, except for the text in its groups. Strings are matched in a
+# group, so that they are kept and nothing in them counts as a comment.
 # This is much faster than `tokenize`, but it relies on the layout that ruff enforces.
 _NOT_CODE = re.compile(
     rf"(:)(?:  \#.*)?\n *r?{_LONG_STRING}"  # a docstring
@@ -40,8 +43,8 @@ _NOT_CODE = re.compile(
     r"|\n *+(?:\#.*)?(?=\n)"  # a blank line, or a line with only a comment
     r"|  \#.*"
 )
-# Python is configured by options instead of environment variables. An engine that the program starts would inherit
-# PYTHONPATH and PYTHONSAFEPATH, which would break the engine's own Python scripts.
+# A launcher configures Python by options instead of by PYTHONPATH and PYTHONSAFEPATH. An engine that the program
+# starts would inherit those environment variables, and they would break the engine's own Python scripts.
 _LAUNCHER_HEAD = f"""#!/usr/bin/python3 -BIS
 {MANAGED_HEADER}import os, sys
 # The link is resolved only once, so that a process never mixes two versions.
@@ -63,7 +66,8 @@ def program_part() -> Program:
 def program_sources() -> Mapping[str, str]:
     """Return the text of each file of the program, by its relative path.
 
-    No ``__init__.py`` has any code, because that of a component imports the operator's side.
+    Every ``__init__.py`` is replaced by one without code. The real ``__init__.py`` of a component imports modules
+    that run only on the operator's computer.
     """
     paths = (path for pattern in _SERVER_MODULES for path in _SOURCE_ROOT.glob(pattern) if path.stem != "__init__")
     names = _in_dependency_order(".".join((*path.parts[len(_SOURCE_ROOT.parts) : -1], path.stem)) for path in paths)
@@ -76,8 +80,10 @@ def program_sources() -> Mapping[str, str]:
 def launcher_file(path: str, subcommand: str = "", *arguments: str, unit: str = "") -> File:
     """Return an executable that runs ``holdfast-node`` with a subcommand, ``arguments``, and its own arguments.
 
-    Running engines and other hosts know launchers by their paths, so those must not change. With ``unit``, the
-    launcher replaces a program of version 1.0 only together with that unit's settings, and restarts the unit.
+    Running engines and other hosts know launchers by their paths, so those paths must not change.
+
+    ``unit`` is for upgrades from version 1.0, which had a separate program at ``path``. If it is set, the launcher is
+    written only together with that unit's settings, and the unit is then restarted.
     """
     leading_argv = json.dumps([*subcommand.split(), *arguments])
     content = f"{_LAUNCHER_HEAD}main({leading_argv} + sys.argv[1:])\n"
@@ -108,7 +114,7 @@ def code_digest(name: str, settings: str = "") -> str:
 @cache
 def strip_comments(source: str) -> str:
     """Return Python source without its comments, docstrings and blank lines."""
-    # The colon makes the docstring of the module look like that of a function.
+    # `_NOT_CODE` recognises a docstring by the colon before it, so a colon is put before the module's docstring.
     return "".join(filter(None, _NOT_CODE.split(f":\n{source}"))).removeprefix(":")
 
 

@@ -6,10 +6,10 @@ from dataclasses import dataclass
 
 from holdfast.model.stored_keys import stored_keys
 
-# An engine that is only waiting, or is in a restart loop, writes less than this.
+# The lowest rate that counts as progress. An engine that is only waiting, or is in a restart loop, writes less.
 MIN_BYTES_PER_S = 200_000
-# How often a counter may start again from zero, as it does in each phase of a recovery. Without a limit, a crash loop
-# would count as progress for ever.
+# How often `Progress.done_bytes` may start again from zero, as it does in each phase of a recovery. Without a limit,
+# a crash loop would count as progress for ever.
 MAX_RESTARTS = 5
 # A queue of files makes progress if its length changes by this much. Growth counts too, because copying a directory
 # adds the directory's entries to the queue.
@@ -26,9 +26,9 @@ _UNITS = ("B", "kB", "MB", "GB", "TB")
 class Progress:
     """The progress of some work.
 
-    - ``done_bytes``: a counter that rises with the work. If an engine has none, gates use the disk traffic of the
-      member's units instead.
-    - ``remaining``: the amount that is still to do, if known. It counts bytes, unless ``unit`` names another unit.
+    - ``done_bytes``: a counter that rises with the work. If an engine has none, health gates use the disk traffic of
+      the member's systemd units instead.
+    - ``remaining``: the amount that is still to do, if known. It counts bytes, unless ``unit`` says what it counts.
     """
 
     done_bytes: int | None = None
@@ -57,7 +57,8 @@ class ProgressMeter:
             return has_done_more
         has_less_remaining = self._has_less_remaining(progress.remaining)
         if not progress.unit:
-            # Ignore ``done_bytes`` here, because it also rises on a replica that falls ever further behind.
+            # The remaining bytes are known, so they alone decide. ``done_bytes`` would mislead, because it also rises
+            # on a replica that falls ever further behind.
             return has_less_remaining
         return self._has_queue_moved(progress.remaining) or has_done_more or has_less_remaining
 
@@ -115,7 +116,8 @@ class ProgressMeter:
 class GateClock:
     """The clock of a health gate. It restarts whenever a member that the gate waits for makes progress.
 
-    While a member receives a full copy of its data, the limit is at least `COPY_STALL_S`.
+    ``idle_s`` is the time since the last progress, and the gate times out when it exceeds ``limit_s``. While a member
+    receives a full copy of its data, that limit is at least `COPY_STALL_S`.
     """
 
     def __init__(self, timeout_s: float, now_s: float) -> None:

@@ -28,7 +28,7 @@ def systemd_word(text: str) -> str:
 
 
 def shell_argv(script: str, *arguments: str) -> tuple[str, ...]:
-    """Return the argv of a constant shell script. ``arguments`` become ``$1`` …, never part of the script."""
+    """Return the argv of a constant shell script. The ``arguments`` are passed separately, as ``$1``, ``$2``, …"""
     return ("sh", "-c", script, "drill", *arguments)
 
 

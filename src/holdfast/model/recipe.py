@@ -23,8 +23,8 @@ class Recipe:
       share their dependencies.
     - ``finish``: commands that run afterwards in the release directory, and may add files to it.
     - ``environment``: the variables for the ``finish`` commands.
-    - ``secrets``: the operator-set variables that all these commands may read. The others are hidden, because
-      dependencies run commands of their own while they are installed.
+    - ``secrets``: the operator-set variables that ``install`` and ``finish`` may read. All other operator-set
+      variables are hidden, because dependencies run commands of their own while they are installed.
     - ``on_server``: whether the commands run as root on the server itself. This is for commands that create their own
       clean system, such as the build of a container image.
     - ``what``: a description of the kind of project that was detected in the directory.

@@ -8,7 +8,8 @@ from holdfast.model.errors import KnownError
 from holdfast.model.probes import Output
 
 # Recovery targets other than a time: the newest state, the state before the last restore, and the state before
-# something was dropped. For another site's backups, a time or "latest" is written TARGET@FOLDER.
+# the last DROP or TRUNCATE. A time or "latest" may be followed by @FOLDER, which selects the backups of another site
+# by their folder in the off-site storage.
 LATEST, UNDO, BEFORE_DROP = "latest", "undo", "before-drop"
 
 
@@ -41,7 +42,8 @@ class RecoveryTarget:
 class PreparedReleasesQuery:
     """A command, run as root on an application's host, that lists the releases whose migrations have run.
 
-    - ``data_component``: the component that stores the data. If the data is files, it is the application's own.
+    - ``data_component``: the component that stores the migrated data. This is the database, or the application's own
+      component if the data consists of files.
     - ``read``: parses the output into release → time of its migrations, or returns None if that is unknown.
     """
 
@@ -54,8 +56,8 @@ class PreparedReleasesQuery:
 class TargetSearch:
     """A command, run as root on a member's host, that finds the requested recovery target.
 
-    ``read`` returns the target of an unfinished restore, if any, and the requested target, if it can be determined.
-    It raises NoRecoveryTargetError.
+    ``read`` parses the command's output into at most two targets: that of an unfinished restore, if there is one, and
+    the requested target, if it can be determined. It may raise NoRecoveryTargetError.
     """
 
     argv: tuple[str, ...]

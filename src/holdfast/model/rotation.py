@@ -34,15 +34,16 @@ class Phase(StrEnum):
         return phases[(phases.index(self) + 1) % len(phases)]
 
     def accepted_passwords(self, secret: str) -> tuple[str, ...]:
-        """Return the marks of all passwords that a server must accept for a secret."""
+        """Return a placeholder (see `value_mark`) for each password that a server must accept for a secret."""
         names = (old_value_name(secret), new_value_name(secret)) if self.overlaps else (secret,)
         return tuple(map(value_mark, names))
 
     @property
     def comment(self) -> str:
-        """A comment line for a configuration file that is present only while two CAs are trusted.
+        """A comment line for a configuration file while two CAs are trusted; "" at all other times.
 
-        It makes the file change with the CAs, and so restarts a unit that reads them only at startup.
+        Some units read the CAs only at startup. With this line, such a unit's configuration file changes whenever the
+        set of trusted CAs does, and that change restarts the unit.
         """
         return "# A rotation is under way: two CAs are trusted.\n" if self.overlaps else ""
 

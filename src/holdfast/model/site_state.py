@@ -22,7 +22,7 @@ GATE_PROGRAM = "/usr/local/lib/holdfast/site-gate"
 # The keys of the facts in a reading that describe the two sites.
 TERM_FACT, SITE_FACT, WRITING_FACT, NOT_READY_FACT = "term", "site in charge", "layers that write", "not ready"
 NOT_WRITING_FACT = "layers that do not write"
-# Facts that exist for each layer have a key that consists of one of these prefixes and the layer's name.
+# Some facts are reported once for each layer. Their key is one of these prefixes, followed by the layer's name.
 BEHIND_PREFIX, COMPLETE_UNTIL_PREFIX = "seconds behind of ", "complete until of "
 TRANSACTIONS_PREFIX = "transactions of "
 
@@ -31,7 +31,7 @@ TRANSACTIONS_PREFIX = "transactions of "
 class Term:
     """A period in which one site is in charge. Of two terms, the one with the higher number is in force.
 
-    ``lost`` is true if the operator gave the other site up as lost when the term began.
+    ``lost`` is true if the operator declared the other site lost when the term began.
     """
 
     number: int

@@ -47,7 +47,7 @@ class Options(Section, MemoryOptions):
 
     @property
     def needs_dcs(self) -> bool:
-        """Whether the layer's hosts use a dcs to agree on which of them leads, or runs something."""
+        """Whether the layer's hosts use a dcs to elect a leader, or to choose the host that runs a program."""
         return False
 
     @property
@@ -180,7 +180,7 @@ class Host:
 
     - ``address``: the only address that engines use.
     - ``public``: its internet address; "" if unknown. Behind 1:1 NAT, no interface of the server has that address.
-    - ``ssh``: the address that the operator connects to; "" for the default.
+    - ``ssh``: the address that the operator connects to. If it is "", ``public`` is used, or else ``address``.
     - ``host_key``: the fingerprint of its SSH host key, if the cluster file gives one.
     """
 
@@ -202,7 +202,7 @@ class Host:
 class Layer:
     """One layer of the stack: its name, kind, engine and hosts, and the engine's options.
 
-    ``owner`` is the only application that uses the layer, if `design.cache_per_app` has made the layer for it.
+    ``owner`` is set for a cache layer that `design.cache_per_app` has made for one application, and names it.
     """
 
     name: str
@@ -214,7 +214,7 @@ class Layer:
 
     @property
     def name_in_file(self) -> str:
-        """The layer's name as written in the cluster file."""
+        """The layer's name as written in the cluster file: ``cache`` for the per-application layer ``cache.news``."""
         return self.name.partition(".")[0]
 
     def with_vip(self, vip: str) -> "Layer":
@@ -224,7 +224,7 @@ class Layer:
         return replace(self, options=self.options.model_copy(update={"vip": vip or None}))
 
     def name_hash(self, limit: int) -> int:
-        """Return a hash of the layer's name below ``limit``. Adding or removing other layers does not change it."""
+        """Hash the layer's name to a number below ``limit``. Adding or removing other layers does not change it."""
         return crc32(self.name.encode()) % limit
 
 
@@ -261,11 +261,11 @@ class Spec:
     - ``wireguard``: whether the hosts' addresses lie inside a tunnel between their public addresses.
     - ``sources``: the directories that layers refer to.
     - ``secret_variables``: for each layer, the names of the variables that operators have set.
-    - ``imported_layers``: the applications that an import has opened to visitors.
+    - ``imported_layers``: the applications that no longer wait for an import, and are therefore open to visitors.
     - ``sites``: either none or two; the standby is the last.
-    - ``site`` and ``other_site``: set in the spec of one site (see `at`), which is the spec that components get.
-    - ``site_number``: the number of this site; in the spec of both sites, the number of the first. Unlike
-      `Site.standby`, it stays the same when the other site is removed, so use it in the names of stored data.
+    - ``site`` and ``other_site``: set only if `at` has narrowed the spec to one site. Components get such a spec.
+    - ``site_number``: the number of this site, or of the first site if the spec covers both. Use the number in the
+      names of stored data: unlike `Site.standby`, it stays the same when the other site is removed.
     - ``standby_number``: the number of the standby site.
     """
 

@@ -57,7 +57,11 @@ class SqlLogin:
 
 @dataclass(frozen=True, slots=True)
 class Migrations:
-    """The ``subcommand`` that runs migrations safely and records their release, and the Debian package it needs."""
+    """How an application's migrations are run safely.
+
+    - ``subcommand``: the subcommand of Holdfast's program that runs them, and records for which release they ran.
+    - ``client_package``: the Debian package that the subcommand needs.
+    """
 
     subcommand: str
     client_package: str
@@ -109,7 +113,8 @@ class SqlTerms(Terms):
       it; each application has a database and a user of its own instead.
     - ``secret_prefix``: the prefix of the names of the secrets that hold the users' passwords.
     - ``dialect``: the SQL for drills.
-    - ``relay``: the subcommand that adds TLS to the connections of clients that lack it; see `host/relay.py`.
+    - ``relay``: the subcommand of Holdfast's program that adds TLS to the connections of clients that do not use TLS
+      themselves; see `host/relay.py`.
     - ``dumps``: support for `holdfast app import`; None if there is none.
     - ``dump_command``: a command that prints the database named by its argument as SQL. Root runs it on the leader's
       host.
@@ -118,7 +123,8 @@ class SqlTerms(Terms):
       that account; after a trial import it also removes the database.
     - ``migrations``: the program that runs migrations; None if the database cannot record which release ran them.
     - ``max_sessions``: the limit on concurrent sessions per server.
-    - ``all_write``: whether several servers may report that they lead. Each client should then prefer the nearest.
+    - ``all_write``: whether every server takes writes. Several servers may then pass the ``leader`` check, and each
+      client should prefer the nearest.
     - ``standalone_program``: the program for the single server of a staging copy. With ``load FOLDER ACCOUNT
       PASSWORD_FILE`` it creates the server from the output of `BackupTasks.dump`. With ``serve FOLDER PORT PREFIX``
       it runs the server, which uses the certificate PREFIX.crt and the key PREFIX.key.

@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from holdfast.model.terms import Terms
 
-# The vault key prefix; the name of an application's layer follows.
+# A staging copy's key in the vault is this prefix, followed by the name of the application's layer.
 STAGING_PREFIX = "vault/staging/"
 # The user name with which visitors log in.
 VISITOR_USER = "staging"
@@ -39,7 +39,7 @@ class StagingTerms(Terms):
     """A staging copy served under ``domain``.
 
     - ``secret``: the name of the secret with the visitors' password.
-    - ``production_domains``: the domains of the original, which links in the copy's data still contain.
+    - ``production_domains``: the domains of the production application. Links in the copied data still point to them.
     """
 
     kind: ClassVar[str] = "staging"

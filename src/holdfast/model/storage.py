@@ -27,7 +27,7 @@ class OffsiteStorage(Section):
 
     @property
     def files(self) -> Mapping[str, str]:
-        """The paths of the user's files, by option."""
+        """The paths of the key and certificate files that the cluster file names for this storage, by option."""
         raise NotImplementedError
 
 
@@ -111,7 +111,7 @@ class BackupOptions(Options):
 class Repository:
     """A repository: a complete set of backups, either on a ``host`` or in an off-site storage.
 
-    ``number`` identifies the repository to the engines at its site.
+    Engines refer to the repository by its ``number``, which is unique within its site.
     """
 
     number: int
@@ -177,8 +177,8 @@ def _default_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
 def exposed_hosts(spec: Spec) -> frozenset[str]:
     """Return the hosts that visitors or applications can reach and that run no database.
 
-    The cluster file has separated these hosts from the databases. A repository on one of them would undo that,
-    because a database trusts the host that keeps its backups.
+    The cluster file keeps the databases off these hosts, which are the most likely to be attacked. A repository on
+    one of them would undo that protection, because a database trusts the host that keeps its backups.
     """
     databases = spec.hosts_of("database")
     reachable_hosts = (host for kind in ("edge", "app", "cache", "files") for host in spec.hosts_of(kind))
@@ -190,8 +190,8 @@ def repositories_served_by(
 ) -> tuple[Repository, ...]:
     """Return the repositories into which a host writes backups.
 
-    Each host serves its own repository. The first host with a repository also serves the off-site ones. If no host
-    has a repository, the last of ``candidate_hosts`` by name serves them.
+    Each host writes into its own repository. The first host that has a repository also writes into the off-site ones.
+    If no host has a repository, the last of ``candidate_hosts`` in alphabetical order does that.
     """
     all_repositories = repositories(spec, layer)
     first_host = next((repository.host for repository in all_repositories if repository.host), "")

@@ -1,4 +1,7 @@
-"""Give a record's fields other names than its keys in JSON, which other versions of Holdfast read and write."""
+"""Let a field of a record have a name that differs from its key in JSON.
+
+The keys must not change, because other versions of Holdfast read and write the same JSON.
+"""
 
 from collections.abc import Callable, Mapping
 from typing import TypeVar
@@ -21,7 +24,7 @@ def stored_keys(**keys_by_field: str) -> Callable[[type[T]], type[T]]:
 
 
 def find_stored_key(record_class: type, field_name: str) -> str:
-    """Return the JSON key of a field, which may be inherited. By default it is the field's name."""
+    """Return the JSON key that the class or a base class declares for a field, or else the field's name."""
     for base in record_class.__mro__:
         if key := _KEYS_BY_CLASS.get(base, {}).get(field_name):
             return key

@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-# The prefixes of the vault keys for each host's lock-out token, and for each `LostHost`.
+# The prefixes of the vault keys for each host's lock-out token (see `LostHost`), and for each `LostHost` record.
 TOKEN_PREFIX, LOST_HOST_PREFIX = "lockout/", "vault/lost/"
 
 
@@ -23,12 +23,13 @@ class Survival:
 
 @dataclass(frozen=True, slots=True)
 class LostHost:
-    """A host that was given up. The field names are keys in the vault.
+    """A host that was given up. It is stored in the vault as JSON, so its fields must not be renamed.
 
     - ``address``: where other hosts reach it without a tunnel.
-    - ``tokens``: its lock-out tokens; there are several during a rotation. A token is a secret between the host and
-      the vault until the host is given up. It is then published, which proves to that machine that an operator has
-      given it up. A new machine with the same name and address is not affected, because it gets another token.
+    - ``tokens``: its lock-out tokens; there are several during a rotation. Only the host and the vault know a token
+      until the host is given up. The token is then published to the other hosts. If the lost machine returns, the
+      token proves to it that an operator has given it up, and it takes itself out of service. A new machine with the
+      same name and address is not affected, because it gets another token.
     - ``since``: the Unix time at which it was given up.
     """
 

@@ -18,8 +18,8 @@ class Task:
     - ``description``: the action, naming the member.
     - ``reason``: why the action is needed, and why it is done in this way.
     - ``interruption``: the effect on clients; "" for none. The operator sees these three texts before the task runs.
-    - ``pending``: returns the members of this component that have not yet reached the task's result. If there are
-      none, the task is done: it is not run (again), and the next task may begin.
+    - ``pending``: returns the members of ``member``'s component whose readings do not yet show the task's result. If
+      there are none, the task is done: it is not run (again), and the next task may begin.
     - ``timeout_s``: the command is ended after this time.
     - ``low_priority``: whether it runs at lower priority than everything that serves customers.
     - ``always_runs``: whether it runs even if no member is pending. This is needed if the readings may show a result
@@ -55,5 +55,8 @@ def possible_leaders(readings: Mapping[Member, Reading], roles: tuple[str, ...])
 
 
 def until_done(member: Member, fact: str, requested_at: datetime) -> Pending:
-    """Return a condition that keeps ``member`` pending until the Unix time in ``fact`` reaches ``requested_at``."""
+    """Return a condition that keeps ``member`` pending until it has done something at or after ``requested_at``.
+
+    ``fact`` is the key under which the member's reading gives the Unix time at which it last did that.
+    """
     return lambda readings: [member] if float(readings[member].facts.get(fact, 0)) < requested_at.timestamp() else []

@@ -67,7 +67,7 @@ def render(package: str, template: str, **values: object) -> str:
 def program_source(package: str, name: str) -> str:
     """Return ``service/NAME.py`` of a package, with `MANAGED_HEADER`. Raises OSError if there is none.
 
-    This is for the few modules that run outside the program of `model/programs.py`.
+    This is for the few modules that run on servers without being part of Holdfast's program (`model/programs.py`).
     """
     return MANAGED_HEADER + (files(package) / "service" / f"{name}.py").read_text()
 

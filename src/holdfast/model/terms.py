@@ -1,4 +1,8 @@
-"""Terms: for each kind of service, the details that its clients need. Engines never name each other."""
+"""Terms: for each kind of service, the details that its clients need.
+
+A member provides a service as an `Offer`, which consists of a port and these terms. A client requests the service by
+its kind, so engines never have to name each other.
+"""
 
 from dataclasses import dataclass
 from typing import ClassVar
@@ -12,7 +16,7 @@ class Terms:
 
     @property
     def extra_ports(self) -> tuple[int, ...]:
-        """Ports that clients use besides that of the offer."""
+        """The ports that clients use in addition to the port of the `Offer`."""
         return ()
 
 
@@ -20,7 +24,7 @@ class Terms:
 class DcsTerms(Terms):
     """A store in which servers agree on a leader. Any client can write every key, and so take over the databases.
 
-    - ``protocol``: the protocol's name, as clients call it.
+    - ``protocol``: the name of the protocol, as it is written in the configuration of clients.
     - ``client_package``: Debian's package with the Python client for that protocol.
     - ``gateway``: the base path of the JSON API.
     """
@@ -113,7 +117,7 @@ class HttpTerms(Terms):
 class BalancerTerms(Terms):
     """The load balancer on every edge host, which picks an application server for each request.
 
-    - ``sockets``: the location of the Unix sockets to which the edge on the same host connects.
+    - ``sockets``: the path prefix of the Unix sockets to which the edge on the same host connects.
     - ``changing``: the path of a file that exists while application servers are being changed one by one.
     """
 
@@ -199,16 +203,17 @@ class KeptFilesTerms(Terms):
 
 
 class SavedFilesTerms(Terms):
-    """An application's files are in place, restored from a backup if necessary."""
+    """A service that puts an application's files in place, and restores them from a backup if necessary."""
 
     kind = "saved-files"
 
 
 @dataclass(frozen=True, slots=True)
 class StoreTerms(Terms):
-    """Repositories for a database on the same host that makes its own backups: full copies, and the log after them.
+    """Backup repositories for a database that runs on the same host and makes its own backups.
 
-    ``repositories`` has their names. Root runs ``program`` with these subcommands:
+    The database stores full backups there, and the log that it has written since. ``repositories`` has the names of
+    the repositories. Root runs ``program`` with these subcommands:
 
     - ``keep REPOSITORY OWNER full|log NAME [KEY=VALUE…] -- COMMAND…`` stores a command's stdout, unless it fails.
     - ``kept OWNER`` lists the contents of each repository as JSON.
@@ -230,9 +235,10 @@ class SharedFolderTerms(Terms):
     For paths and owners, see `model/folders.py`.
 
     - ``unit``: the unit that mounts the folder at ``mount_point``.
-    - ``bulk_load``: a command for root that copies many files faster than the mount does. Its arguments are a local
-      directory that only root can change, and a new name at the top of an application's folder. It prints the bytes
-      copied so far. If it fails, it leaves nothing under that name, and the caller copies through the mount.
+    - ``bulk_load``: a command for root that copies many files faster than the mount does. Its arguments are the
+      source and the destination. The source is a local directory that only root can change. The destination is a path
+      directly inside an application's folder that does not exist yet. The command prints the number of bytes copied
+      so far. If it fails, it leaves nothing at the destination, and the caller copies through the mount.
     - ``local_copy``: a plain directory on this host's disk with the same files, if the host has one. It is much
       faster to walk, and must only be read. Its inodes, link counts and times differ from those in the mount.
     - ``is_current_argv``: a command for root. If it succeeds, the local copy has every change that was acknowledged

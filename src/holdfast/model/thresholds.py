@@ -13,5 +13,5 @@ CERTIFICATE_WARN_DAYS = 25
 
 
 def connection_limit(max_connections: int) -> int:
-    """Return how many connections one application may have if several share a database: 80 % of the maximum."""
+    """Return the connection limit of each application if several share a database: 80 % of ``max_connections``."""
     return max_connections * 4 // 5

@@ -49,8 +49,8 @@ class PatchOrder:
     - ``run_id``: an ID shared by all hosts that are patched together.
     - ``package_versions``: the versions to install, as ``name=version``.
     - ``scheduled``: whether the timer gave the order. The host then selects the updates itself.
-    - ``roll_back``: whether the host returns to the versions that it had before its last turn.
-    - ``timeout_s``: how long a gate waits, and how long an installation may produce no output.
+    - ``roll_back``: whether the host returns to the versions that it had before it was last patched (see `Turn`).
+    - ``timeout_s``: the time limit of a health gate. It also limits how long an installation may run without output.
     - ``ignored_applications``: the applications whose health is ignored.
     """
 
@@ -67,6 +67,7 @@ class Phase(StrEnum):
 
     INSTALLING = "installing"
     RESTARTING = "restarting"
+    # The host is returning to service.
     RETURNING = "returning"
     DONE = "done"
     FAILED = "failed"
@@ -85,8 +86,8 @@ class Turn:
 
     - ``is_rollback``: whether the ``updates`` are being rolled back.
     - ``rebooted``: whether the updates required a reboot.
-    - ``ignored_members``: the members that were already unhealthy, so that no gate waits for them. An entry of the
-      form ``MEMBER UNIT`` excuses only one unit of the member.
+    - ``ignored_members``: the members that were already unhealthy before the turn. No health gate waits for them. An
+      entry of the form ``MEMBER UNIT`` ignores only that one unit of the member.
     - ``standby_counts``: for each component, how many members its leader could rely on before the turn.
     - ``unhealthy_applications``: the applications that were already unhealthy on some host. Gates accept them as
       degraded on every host, because a broken worker may move from one host to another.

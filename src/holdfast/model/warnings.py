@@ -76,6 +76,7 @@ class Code(Enum):
     BACKUP_OVERDUE = "the newest backup is too old"
     BACKUP_TIMER_STALLED = "the program that makes backups has not run for too long"
     BACKUP_SHRUNK = "the newest backup of an application has far fewer files than an earlier one"
+    # This is about sparse files, whose apparent size can exceed the size of the disk that holds them.
     BACKUP_INCOMPLETE = "backups of an application leave out a file that is larger than its disk"
     ARCHIVING_FAILING = "a repository is not receiving the database's WAL or binlog"
     RESTORE_TEST_FAILED = "a backup failed its restore test"

@@ -10,6 +10,7 @@ _SLASH = rb"(?P<slash>\\{0,7}/|%2F)"
 _LENGTH_PREFIXED = re.compile(rb'(?P<head>s:|C:\d+:"[\w\\]+":)(?P<size>\d{1,9})(?P<open>:["{])')
 _CLOSE = {b':"': b'";', b":{": b"}"}
 _SERIALIZED = re.compile(rb'a:\d+:\{|[sOC]:\d+:"')
+# Serialized data that was escaped or URL-encoded afterwards. Its length prefixes cannot be corrected.
 _ESCAPED_SERIALIZED = re.compile(rb's:\d+:(?:\\+"|&quot;)|s%3A\d+%3A%22')
 # Binary formats contain lengths and offsets too, which a replacement would break.
 _BINARY = re.compile(rb"\A%PDF-|\x00")
@@ -17,12 +18,16 @@ _MAX_DEPTH = 20
 
 
 class Relocation:
-    """Replaces old addresses (``host[:port]``, with or without www) and old folders; the new address has HTTPS."""
+    """Replaces a site's old addresses and old folders in a text.
+
+    An old address is ``host[:port]``, with or without www. A URL that had a scheme gets the scheme https.
+    """
 
     def __init__(self, old_hosts: Iterable[str], new_host: str, old_folders: Iterable[str], new_folder: str) -> None:
         names = sorted({old_host.lower().removeprefix("www.").encode() for old_host in old_hosts})
         paths = sorted((old_folder.encode().split(b"/")[1:] for old_folder in old_folders), key=len, reverse=True)
-        self._markers = (*names, *(parts[-1].lower() for parts in paths))
+        # A text that contains none of these words needs no change, and is not searched with the slower patterns.
+        self._search_words = (*names, *(parts[-1].lower() for parts in paths))
         address = (
             rb"(?:(?P<scheme>https?)(?P<colon>:|%3A)|(?<![:\\/])(?<!%3A))" + _SLASH + rb"(?P=slash)(?:www\.)?"
             rb"(?:" + b"|".join(map(re.escape, names)) + rb")(?::80|:443)?(?![\w@-]|\.\w|:\d)"
@@ -35,7 +40,7 @@ class Relocation:
     def __call__(self, text: bytes) -> bytes | None:
         """Return the text rewritten for the new site, or None if the required change would corrupt it."""
         lowered = text.lower()
-        if not any(marker in lowered for marker in self._markers) or self._apply_rules(text) == text:
+        if not any(word in lowered for word in self._search_words) or self._apply_rules(text) == text:
             return text
         return self._replace_serialized(text, _MAX_DEPTH)
 
@@ -53,6 +58,7 @@ class Relocation:
         while match := _LENGTH_PREFIXED.search(text, position):
             position, end = match.end(), match.end() + int(match["size"])
             if not text.startswith(_CLOSE[match["open"]], end):
+                # The length is wrong. In serialized data that means damage; in other text the match was an accident.
                 if _SERIALIZED.match(text):
                     return None
                 continue

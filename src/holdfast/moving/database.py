@@ -1,7 +1,8 @@
 """Import a dump into an application's database.
 
-A dump is untrusted code. A trial loads it through a temporary account that cannot reach the application's data. A
-real import uses such an account too, or else the application's account in a transaction that the dump cannot end.
+A dump is untrusted code. A trial import, which only tests the dump, loads it through a temporary account that cannot
+reach the application's data. Depending on the engine, a real import uses either such an account or the application's
+own account. In the latter case, the dump runs inside a transaction that it cannot end.
 """
 
 import asyncio
@@ -28,7 +29,8 @@ from holdfast.wire.sql import BulkSession, SqlAddress
 
 T = TypeVar("T")
 LOGIN_TIMEOUT_S, CLEAN_TIMEOUT_S, ACCOUNT_TIMEOUT_S = 20.0, 20.0, 600.0
-# The tables, their indexes, and the log with its archive are each estimated to take as much space as the dump.
+# Three things are each estimated to take as much space as the dump: the tables, their indexes, and the database's log
+# together with its archive.
 SPACE_PER_DUMP_BYTE = 3
 NOTHING_CHANGED = "No data was changed: run the same command again"
 OUTCOME_UNKNOWN = "The dump may or may not have been imported: run the same command to find out"
@@ -110,7 +112,10 @@ def read_dump_contents(source: InputFile, database: Database) -> DumpContents:
 
 
 async def require_free_space(fleet: Fleet, database: Database, dump_bytes: int) -> None:
-    """Raise DumpError if importing a dump would leave a disk nearly full; all members' disks would fill together."""
+    """Raise DumpError if importing a dump would leave the disk of any database host nearly full.
+
+    The data is replicated, so an import that is too large would fill the disks of all members at the same time.
+    """
     needed_bytes = SPACE_PER_DUMP_BYTE * dump_bytes
     for host in sorted(database.folders.keys() & fleet.wires.keys()):
         result = await fleet.wires[host].run(("df", "--block-size=1", "--output=used,avail", database.folders[host]))
@@ -156,7 +161,10 @@ class Access:
 
     @asynccontextmanager
     async def as_temporary_account(self, name: str) -> AsyncIterator[BulkSession]:
-        """Yield a session on the leader that reaches only the database ``name``. Raises WireError, DumpError."""
+        """Create the temporary account ``name`` on the leader, yield a session of it, and drop the account again.
+
+        The account can access only the database of the same name. Raises WireError, DumpError.
+        """
         async with self.as_application() as session:
             address = await run_script(session, _query_server_address(self.database.dumps))
         host, port = self.database.servers[address]
@@ -236,7 +244,8 @@ def _describe_location(query: Query) -> str:
 async def load(access: Access, source: InputFile, tables: Iterable[str], replace: bool, is_trial: bool) -> LoadResult:
     """Load a dump completely or not at all. Raises DumpError, WireError.
 
-    A trial only tests whether the dump loads, and leaves the application's data unchanged.
+    The data is first loaded where the application cannot see it. That step returns a *switch script*, which then puts
+    the data in place. A trial omits the switch, and so leaves the application's data unchanged.
     """
     dumps, name = access.database.dumps, access.database.name
 
@@ -279,7 +288,7 @@ async def _put_in_place(
     try:
         return LoadResult(rows, await asyncio.shield(switch_task))
     except asyncio.CancelledError:
-        # Finish despite the cancellation: a partial switch would be worse than a complete one or none.
+        # Finish despite the cancellation: it would be worse to put only a part of the data in place than all or none.
         with suppress(DumpError, WireError):
             await switch_task
         raise

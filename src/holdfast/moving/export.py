@@ -12,8 +12,8 @@ from holdfast.moving.uploads import UploadFolder
 from holdfast.wire.base import Wire, single_chunk
 
 DUMP_FILE, FILES_FILE = "database.sql.gz", "files.tar.gz"
-# The data are sent in base64, because `Wire.lines` carries only text. They are compressed at gzip's fastest level and
-# with low priority, because most uploads are compressed already, and visitors need the CPU.
+# The data are sent in base64, because `Wire.lines` carries only text. gzip uses its fastest level, because most
+# uploads are compressed already. It runs with low priority, so that it does not slow down the site.
 _SEND_SCRIPT = 'set -o pipefail; "$@" | nice gzip --fast | base64 --wrap=65536'
 # This script runs as the application. Each folder is given as FOLDER/. so that tar follows the link to a shared
 # folder. tar's exit code 1 is accepted: it means only that a file changed while it was read.
@@ -29,7 +29,10 @@ def pack_command(upload_folder: UploadFolder, folders: Sequence[str]) -> tuple[s
 
 
 def make_portable(dumps: Dumps, path: Path) -> DumpContents:
-    """Make a downloaded dump portable in place; return its contents. Raises DumpError if unsafe or truncated."""
+    """Rewrite a downloaded dump in place so that it has no client commands, and return a summary of its contents.
+
+    Raises DumpError if the dump is unsafe or truncated.
+    """
     if rewritten := dumps.make_portable(InputFile(path).pieces()):
         with files.replacing(path) as file, gzip.open(file, "wb", compresslevel=1) as gzip_file:
             gzip_file.writelines(rewritten)

@@ -31,7 +31,10 @@ Inventory = Mapping[str, Entry]
 
 
 async def read_inventory(wire: Wire, folder: UploadFolder) -> Inventory:
-    """List a folder. A shared one is read from the host's own copy if that is current. Raises WireError."""
+    """List a folder at any depth. Raises WireError.
+
+    A shared folder is read from its copy on the host's own disk, which is faster, provided that the copy is current.
+    """
     argv = folder.command_inside(_FIND)
     if local_copy := folder.local_copy:
         freshness = await wire.run(local_copy.freshness_check, timeout_s=FRESHNESS_TIMEOUT_S)
@@ -74,11 +77,13 @@ def _select_flattened(
 ) -> frozenset[str]:
     """Return the changed files whose folder exists on the server, and whose base name is unique.
 
-    These files are staged without their folders. In a shared folder, creating, listing and removing a staging folder
-    would take longer than copying the file.
+    An import first copies the files into a staging folder on the server. The files returned here are *flattened*:
+    they are put directly into that folder, without their own folders. In a shared folder, creating, listing and
+    removing those subfolders would take longer than copying the files.
     """
     existing_folders = {name.rpartition("/")[0] for name in inventory} - {""}
-    # The name must be unique among all files, changed or not, because an interrupted import may have staged any.
+    # The name must be unique among all files, changed or not, because an interrupted import may have staged any of
+    # them. It must also differ from all top-level names, which share the staging folder with the flattened files.
     occurrences = Counter(name.rpartition("/")[2] for name in wanted_files)
     occurrences.update({name.partition("/")[0] for name in wanted_files})
 

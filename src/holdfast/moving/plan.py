@@ -1,4 +1,7 @@
-"""Estimate how long moving a site in takes: from assumed rates at first, and from a rehearsal once there is one."""
+"""Estimate how long it takes to move an existing site into the cluster.
+
+The estimate is based on assumed rates until an import has been rehearsed, and then on the duration of that rehearsal.
+"""
 
 from dataclasses import dataclass
 
@@ -6,8 +9,8 @@ from dataclasses import dataclass
 LINK_BYTES_PER_S = 5e6
 # This rate was measured; see "Real data sizes" in docs/measured.md. The rate for dumps is defined by each engine.
 FILES_PER_S = 300.0
-# The assumed time to export and download the data, as a fraction of the time to import them. An export is faster,
-# because it builds no indexes and waits for no replica.
+# The assumed time to export the data on the old server and download them, as a fraction of the time to import them.
+# An export is faster, because it builds no indexes and waits for no replica.
 FETCH_SHARE = 0.5
 # Time to check the new site, and to wait for DNS records with a TTL of five minutes.
 SWITCH_S = 900.0

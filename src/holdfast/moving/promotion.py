@@ -1,4 +1,4 @@
-"""Bring code back from a staging copy into the user's source folder.
+"""Promotion: bring code back from a staging copy into the user's source folder.
 
 The code is untrusted: anything that ran on the copy could choose every name, size and byte. Only regular files are
 accepted, never hidden ones (.git/hooks or .envrc would run on the operator's computer), and no link is followed.
@@ -31,7 +31,7 @@ _RUNTIME_FILES = re.compile(r"(^|/)(wp-content/upgrade(-temp-backup)?/|error_log
 class Listing:
     """The files of a staging copy, each with its digest and size.
 
-    - ``baseline``: the files as they were copied from production, or last promoted.
+    - ``baseline``: the files as they were when they were copied from production, or when they were last promoted.
     - ``current``: the files as they are now.
     - ``obstacle``: the reason why the copy cannot run, or "".
     """
@@ -105,8 +105,9 @@ def _find_exclusion_reason(name: str, digests: Iterable[str], size_bytes: int) -
 def find_conflicts(source: Path, changes: Sequence[Change], private_files: FileIds, is_built: bool) -> Iterator[str]:
     """Yield a message for each change that would destroy local data.
 
-    ``private_files`` identifies the cluster file and its keys. ``is_built`` means that a build adds files to each
-    release, so a file that is missing from ``source`` need not have been removed by the user.
+    ``private_files`` has the device and inode numbers of the cluster file and its key files. ``is_built`` means that
+    a build adds files to each release. A file that is missing from ``source`` may then come from the build, so it
+    does not count as removed by the user.
     """
     removed_paths = {source / change.name for change in changes if not change.new_digest}
     for change in (item for item in changes if item.new_digest or os.path.lexists(source / item.name)):
@@ -137,14 +138,18 @@ def _local_digest(path: Path) -> str:
 
 
 def require_free_space(source: Path, changes: Sequence[Change]) -> None:
-    """Raise RunError if the changes are too large to be code, or for the free disk space."""
+    """Raise RunError if the changes are too large to be code, or would take over half of the free disk space."""
     size_bytes = sum(change.size_bytes for change in changes)
     if size_bytes > min(ALL_BYTES_MAX, shutil.disk_usage(source).free // 2):
         raise RunError(f"the changes have {size_bytes >> 20:,} MB, which is too much: name the folders that you want")
 
 
 async def receive(lines: AsyncIterable[str], changes: Sequence[Change], folder: Path) -> None:
-    """Save the received files in ``folder``, named by digest. Raises RunError unless they match the listing."""
+    """Save the files that a staging copy sends in ``folder``, each under its digest.
+
+    The files arrive in the order of ``changes``. Each consists of lines of base64, followed by a line with a single
+    dot. Raises RunError if a file is missing, or does not have the digest that its change states.
+    """
     pending_changes, content = [*reversed(changes)], bytearray()
     async for line in lines:
         try:

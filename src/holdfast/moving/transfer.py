@@ -1,10 +1,10 @@
 """Copying an old site's files into a folder of the application, with rsync.
 
-Only files whose size or time differs are sent. They are staged in a hidden folder, so an interrupted import can
-resume, and `service/publish.py` puts them in place once all have arrived.
+Only files whose size or time differs are sent. They are staged in the hidden subfolder `INCOMING`, so that an
+interrupted import can resume. Once all have arrived, `service/publish.py` puts them in place.
 
 Creating files in a shared folder is slow. Files for a shared folder are therefore first sent to a *spool* on the
-host's own disk, and a bulk load creates the hidden folder from that.
+host's own disk. A *bulk load* (see `SharedFolderTerms`) then creates `INCOMING` from the spool.
 """
 
 import asyncio
@@ -33,7 +33,8 @@ from holdfast.wire.base import Wire, WireError, single_chunk
 MAX_STREAMS, FILES_PER_STREAM = 6, 50
 STALL_TIMEOUT_S = 300
 SLOW_COPY_NOTICE = "the files are copied one by one, which is slower"
-# rsync's remote shell. It sends the server's command line over an inherited socket, then connects rsync to that.
+# The script that rsync runs in place of ssh. It writes the command line of rsync's server side to an inherited
+# socket, and then relays rsync's data through that socket. `_run_server` has the other end.
 _REMOTE_SHELL = 'link=$0; shift; printf "%s\\n" "$*" >&"$link"; cat <&0 >&"$link" & exec cat <&"$link"'
 # A line of --itemize-changes about a file, with its name.
 _ITEM = re.compile(rb"[<.]f.{7,9} \| (.*)\n")
@@ -44,7 +45,8 @@ _ESCAPE = re.compile(rb"\\#([0-7]{3})")
 class Reporter:
     """How a transfer informs the operator.
 
-    ``progress`` takes the name of a phase and its size in bytes, and yields a function for the bytes done so far.
+    ``progress`` takes the name of a phase and its size in bytes. Its context manager yields a function, which the
+    transfer calls with the number of bytes done so far.
     """
 
     progress: Callable[[str, int], AbstractContextManager[Callable[[int], None]]]
@@ -78,10 +80,10 @@ async def require_space(fleet: Fleet, imports: Sequence[tuple[UploadFolder, File
 
 
 async def deliver(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Reporter) -> None:
-    """Copy files into the folder for incoming files, with a bulk load if possible. Raises WireError."""
+    """Copy files into the subfolder `INCOMING`, with a bulk load if possible. Raises WireError."""
     if folder.bulk_load:
         spool_path = f"{folder.bulk_load.spool}/{Path(folder.bulk_load.target).name}"
-        # If an interrupted import left files in the folder itself, resume there instead.
+        # If an interrupted import has left INCOMING in the shared folder, resume there and skip the bulk load.
         is_fresh = (await wire.run(folder.command_inside(("test", "-e", INCOMING)))).exit_code != 0
         is_loaded = is_fresh and tree.sizes and await _bulk_load(wire, folder, spool_path, tree, reporter)
         await _run_to_end(wire, ("rm", "-rf", spool_path))
@@ -95,7 +97,7 @@ async def _bulk_load(wire: Wire, folder: UploadFolder, spool_path: str, tree: Fi
     assert folder.bulk_load
     await _run_to_end(wire, ("install", "-d", "-m", "700", folder.bulk_load.spool, spool_path))
     spool = UploadFolder(folder.member, ".", lambda argv: ("env", f"STATE_DIRECTORY={spool_path}", *argv))
-    # The spool and this host's copy of the shared folder may be on one disk.
+    # Twice the size is needed, because the spool and this host's copy of the shared folder may be on one disk.
     if await free_bytes(wire, spool) < 2 * tree.size.size_bytes:
         reporter.notice(f"{SLOW_COPY_NOTICE}: {folder.member.host} has no space for a temporary copy")
         return False
@@ -114,7 +116,7 @@ async def _bulk_load(wire: Wire, folder: UploadFolder, spool_path: str, tree: Fi
 
 
 async def send(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Reporter) -> None:
-    """Copy files into the folder for incoming files, skipping files that an earlier run has copied.
+    """Copy files into the subfolder `INCOMING`, skipping files that an earlier run has copied.
 
     Raises WireError.
     """
@@ -128,7 +130,7 @@ async def send(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Repor
                 done_bytes += staged_sizes.get(name, 0)
                 on_progress(done_bytes)
 
-    # If two rsync processes create the folder at the same time, one fails.
+    # Create the folder first: if two rsync processes created it at the same time, one would fail.
     await _run_to_end(wire, folder.command_inside(("mkdir", "-p", INCOMING)))
     stream_count = MAX_STREAMS if folder.is_shared else 1
     batch_size = max(FILES_PER_STREAM, len(names) // stream_count + 1)
@@ -165,12 +167,13 @@ def _format_list_entry(tree: FileTree, name: str) -> bytes:
 
 
 async def _rsync(wire: Wire, folder: UploadFolder, tree: FileTree, names: Sequence[str]) -> AsyncGenerator[str]:
-    """Copy files into the folder for incoming files, and yield the staged name of each. Raises WireError."""
+    """Copy files into the subfolder `INCOMING`, and yield the staged name of each. Raises WireError."""
     local_end, rsync_end = socket.socketpair()
     with local_end, rsync_end, TemporaryFile() as listing, TemporaryFile() as stderr:
         listing.writelines(_format_list_entry(tree, name) for name in names)
         listing.seek(0)
-        # --inplace saves a rename. An unfinished file has the wrong time, so the next run continues it.
+        # --inplace saves a rename for each file. It is safe after an interruption: an unfinished file does not have
+        # the source's modification time yet, so the next run sends it again.
         argv = (
             *("rsync", "--times", "--omit-dir-times", "--force", "--chmod=Du=rwx,Dgo=rx,Fu=rw,Fgo=r", "--inplace"),
             *("--files-from=-", "--from0", "-ii", "--out-format=%i | %n", f"--timeout={STALL_TIMEOUT_S}"),

@@ -33,12 +33,13 @@ OnSkip = Callable[[str], None]
 # The path components and size of each file.
 Listing = list[tuple[list[str], int]]
 _HEADER_BYTES_MAX = 2**24
-# The Unix time of 1981. Zip archives cannot store dates before 1980.
-_NO_TIME_UNTIL_S = 347155200
+# The start of 1981. An earlier file time counts as unknown, since 1980 is the earliest year of a zip archive.
+_MIN_PLAUSIBLE_TIME_S = 347155200
 # The subfolder of the application's folder that holds the files of an unfinished import.
 INCOMING = ".import-new"
-# These scripts run as the application, in its folder. Arguments: a random token, and the host's name. Each host
-# creates a marker and prints "marked", unless it finds another host's marker: then the two share the folder.
+# The three scripts below run as the application, in its folder. Arguments: a random token, and the host's name.
+# The first creates a marker and prints "marked". If it finds another host's marker instead, the two hosts share the
+# folder, and it prints nothing.
 _MARK_SCRIPT = """for mark in ".import-$1-"*; do [ ! -e "$mark" ] || exit 0; done
 mkdir ".import-$1-$2"
 echo marked
@@ -107,7 +108,7 @@ class FileTree:
 class BulkLoad:
     """The settings for fast loading into a shared folder.
 
-    ``wrap_command`` (see `SharedFolderTerms`) loads files from the local folder ``spool`` into the shared ``target``.
+    ``command`` is `SharedFolderTerms.bulk_load`. It copies from the local folder ``spool`` to the shared ``target``.
     """
 
     command: tuple[str, ...]
@@ -117,7 +118,7 @@ class BulkLoad:
 
 @dataclass(frozen=True, slots=True)
 class LocalCopy:
-    """A copy of a shared folder on the host's own disk. See `SharedFolderTerms` for ``freshness_check``."""
+    """A copy of a shared folder on the host's own disk. ``freshness_check``: `SharedFolderTerms.is_current_argv`."""
 
     path: str
     freshness_check: tuple[str, ...]
@@ -135,12 +136,12 @@ class UploadFolder:
     local_copy: LocalCopy | None = None
 
     def command_inside(self, argv: Sequence[str]) -> tuple[str, ...]:
-        """Return the command that runs a program of the system, never one of the release, in the folder."""
+        """Return the command that runs ``argv`` in the folder. Its PATH excludes the programs of the release."""
         script = 'cd "$STATE_DIRECTORY/$0" && PATH=/usr/bin:/bin exec "$@"'
         return self.wrap_command(("sh", "-c", script, self.folder, *argv))
 
     def script_command(self, script: str, mark: str = "") -> tuple[str, ...]:
-        """Return the command that runs a script in the folder."""
+        """Return the command that runs a script in the folder, with ``mark`` and the host's name as its arguments."""
         return self.command_inside(("sh", "-euc", script, "import", mark, self.member.host))
 
 
@@ -175,16 +176,17 @@ def find_upload_folders(design: Design, application: str, folder: str) -> tuple[
 def assign_to_folders(path: Path, folders: Sequence[str]) -> dict[str, OldUploads]:
     """Assign the files in ``path`` to the application's ``folders``. Raises the errors of `examine_uploads`.
 
-    Returns {} unless each file lies in one of these folders, or all lie in a folder with the name of one of them.
+    This succeeds if the path of each file begins with one of ``folders``. It also succeeds if all files lie in a
+    directory that has the base name of exactly one of ``folders``. Otherwise the result is {}.
     """
-    listing, links = _list_files(path)
+    listing, skipped = _list_files(path)
     prefixes = sorted((Path(folder).parts for folder in folders if folder != "."), key=len, reverse=True)
     sizes: dict[tuple[str, ...], list[int]] = {}
     for parts, size in listing:
         sizes.setdefault(next((prefix for prefix in prefixes if _is_below(parts, prefix)), ()), []).append(size)
     if () not in sizes:
         return {
-            "/".join(prefix): OldUploads(path, Size(len(file_sizes), sum(file_sizes)), prefix, links)
+            "/".join(prefix): OldUploads(path, Size(len(file_sizes), sum(file_sizes)), prefix, skipped)
             for prefix, file_sizes in sizes.items()
         }
     parent_names = (path.resolve().name,) if path.is_dir() else _find_common_prefix(listing)
@@ -201,11 +203,11 @@ def examine_uploads(path: Path, folder: str) -> OldUploads:
 
     Raises OSError, and DumpError if the archive cannot be read, or has no file (an import would empty the folder).
     """
-    listing, links = _list_files(path)
+    listing, skipped = _list_files(path)
     common_parts, folder_name = _find_common_prefix(listing), Path(folder).name
     has_prefix = folder_name in common_parts and not path.is_dir()
     prefix = common_parts[: common_parts.index(folder_name) + 1] if has_prefix else ()
-    return OldUploads(path, Size(len(listing), sum(size for _, size in listing)), prefix, links)
+    return OldUploads(path, Size(len(listing), sum(size for _, size in listing)), prefix, skipped)
 
 
 def measure_archive(path: Path) -> Size:
@@ -239,7 +241,7 @@ def open_uploads(old_files: OldUploads) -> Iterator[Iterator[Upload]]:
 
 
 class _Header(tarfile.TarInfo):
-    """A stricter header: `tarfile` treats a missing or damaged one as the end, and reads names of any size."""
+    """A strict tar header. `tarfile` takes a missing or damaged header for the end, and reads names of any size."""
 
     @classmethod
     def fromtarfile(cls, archive: tarfile.TarFile) -> Self:
@@ -356,14 +358,15 @@ def _unpack(upload: Upload, path: Path) -> int:
     path.parent.mkdir(parents=True, exist_ok=True)
     with upload.open() as content, path.open("wb") as file:
         shutil.copyfileobj(content, file)
-    # Some programs give all files in an archive the earliest possible time. Such files must not look unchanged.
-    if upload.modified_s > _NO_TIME_UNTIL_S:
+    # Some programs give all files in an archive the earliest possible time. Such files keep the current time instead,
+    # or else the next import would take a changed file of the same size for unchanged.
+    if upload.modified_s > _MIN_PLAUSIBLE_TIME_S:
         os.utime(path, (upload.modified_s, upload.modified_s))
     return upload.size_bytes
 
 
 async def find_distinct_folders(fleet: Fleet, folders: tuple[UploadFolder, ...]) -> list[UploadFolder]:
-    """Return the folders, keeping only one of each group that is shared between hosts. Raises WireError."""
+    """Return the folders, but only one host's entry for a folder that several hosts share. Raises WireError."""
     mark, distinct_folders = secrets.token_hex(8), list[UploadFolder]()
     for folder in folders:
         if folder.member.host not in fleet.wires:

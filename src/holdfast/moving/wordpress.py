@@ -43,6 +43,7 @@ _REDIRECT = re.compile(
     r"(?im)(?:^[ \t]*RewriteCond\b.*\n(?:[ \t\r]*(?:#.*)?\n)*+)++"
     r"[ \t]*RewriteRule\s+\S+\s+\"?https?\\?:(?:\\?/){2}(?P<host>www\.%\{HTTP_HOST}|[\w.\\-]+).*"
 )
+# A condition that is true for every host name except a given one.
 _OTHER_NAMES = re.compile(r"(?im)^\s*RewriteCond\s+\"?%\{(HTTP_HOST|SERVER_NAME)}\"?\s+\"?!")
 # A rule that tests more than host name and scheme, or matches only some paths, may be an access restriction.
 _ACCESS_RESTRICTION = re.compile(
@@ -50,7 +51,8 @@ _ACCESS_RESTRICTION = re.compile(
     r"|%\{REQUEST_URI}\s+!)|RewriteRule\s+\S*\w)"
 )
 _THEME = re.compile(r"wp-content/themes/.*\.(css|html|js|json|php)")
-# Matches the site's folder on the old server. Its first path component tells it apart from the path of a URL.
+# Matches the site's folder on the old server. The path must begin with a usual top-level directory, such as /home or
+# /var, so that the path of a URL is not taken for a folder.
 _FOLDER = re.compile(
     rb"(?<![\w/.-])(/(?:bitnami|customers|data|home\w*|hosting|kunden|mnt|nas|opt|srv|usr|var|web\w*|www)"
     rb"(?:/[\w.@-]+)+?)/(?:wp-content\b|wp-load\.php|wordfence-waf\.php)"
@@ -82,7 +84,7 @@ class OldSite:
 
     @property
     def code_files(self) -> tuple[str, ...]:
-        """The files that belong in a release. The object cache is omitted: it would use the old hoster's server."""
+        """The files that belong in a release. The object cache is omitted: it would use the old cache server."""
         data_prefixes = tuple(f"{folder}/" for folder in self.data_folders)
         candidates = (name for name in self.names if not name.startswith(data_prefixes) and name != OBJECT_CACHE)
         return tuple(name for name in candidates if not _TOOL_FILE.match(name) and not is_site_backup(name))
@@ -99,13 +101,20 @@ class OldSite:
         return tuple(sorted({match[0] for match in map(_TOOL_FILE.match, self.names) if match}))
 
     def has_files_to_import(self, folder: str) -> bool:
-        """Return whether a folder has files to import. Caches contain the old address, and are regenerated."""
+        """Return whether a folder has files to import.
+
+        A cache folder is never imported, because its files contain the old address and the site regenerates them.
+        """
         return not folder.endswith("cache") and any(name.startswith(f"{folder}/") for name in self.names)
 
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """A site's old addresses as ``host[:port]``, with the current one first, and its folders on the old servers."""
+    """Where a site ran before the move.
+
+    - ``hosts``: its old addresses as ``host[:port]``. The first is the one that the old site is configured to use.
+    - ``folders``: the paths of its folder on the old servers.
+    """
 
     hosts: tuple[str, ...]
     folders: tuple[str, ...]
@@ -171,6 +180,7 @@ def find_origin(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
     """Find a site's old addresses and folders. Raises KnownError for another site's dump, or a site in a subpath."""
     assert dumps.texts
     table, urls, folders = f"{site.table_prefix}options", dict[bytes, str](), set[bytes]()
+    # In each row of the options table, the option's name is directly followed by its value.
     for name, text in pairwise(dumps.texts(dump.pieces(), table)):
         folders.update(_FOLDER.findall(text))
         if name in (b"home", b"siteurl") and text.startswith(b"http"):
@@ -229,9 +239,10 @@ def _rewrite_settings(site: OldSite, origin: Origin, name: str) -> str:
 
 
 def without_canonical_redirect(text: str, hosts: Iterable[str]) -> str:
-    """Comment out the `.htaccess` rules that redirect all other names to one of ``hosts``, or to www.
+    """Comment out the `.htaccess` rules that redirect visitors from all other host names to the site's own name.
 
-    They would redirect away from a new address or a staging copy. WordPress redirects to its own name anyway.
+    The site's own name is one of ``hosts``, or the requested name with "www." in front. Such rules would send the
+    visitors of a new address or of a staging copy away. WordPress redirects to its configured address anyway.
     """
     targets = {*hosts, "www.%{http_host}"}
 

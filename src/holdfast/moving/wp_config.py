@@ -39,7 +39,10 @@ def table_prefix(text: str) -> str | None:
 
 
 def rewrite_config(text: str) -> str:
-    """Rewrite a configuration to take database and address from the environment. Keys, salts and the rest stay."""
+    """Rewrite a wp-config.php so that it takes the database settings and the site's address from the environment.
+
+    Keys, salts and the other settings are kept.
+    """
     code = _mask_non_code(text)
     for name, start, _, end in reversed(list(_find_definitions(text))):
         if _REPLACED.fullmatch(name):
@@ -81,7 +84,7 @@ def _mask_non_code(text: str) -> str:
 
 
 def _find_definitions(text: str) -> Iterator[tuple[str, int, int, int]]:
-    """Yield each call of `define`: the constant's name, and the offsets of the call, its value and its end."""
+    """Yield each call of `define`: the constant's name, and the offsets of the call's start, value and end."""
     code = _mask_non_code(text)
     for match in _DEFINE.finditer(code):
         depth = 1

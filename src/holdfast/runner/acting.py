@@ -53,7 +53,8 @@ async def act_on_hosts(
 async def install_program(ctx: RunContext, hosts: Iterable[str]) -> None:
     """Install this version of Holdfast's program on those of the reachable ``hosts`` that lack it. Raises RunError.
 
-    The hosts are asked first, because a plan for a single component does not cover the program.
+    Each host is asked whether it has this version. The plan cannot be used for that, because a plan that is limited
+    to one component does not include the program.
     """
 
     async def install_on_host(member: Member, program: Program) -> None:

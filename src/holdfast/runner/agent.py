@@ -1,4 +1,7 @@
-"""Call the helper modules that run on a server, with one round trip per request."""
+"""Call a *helper* on a server, with one round trip per request.
+
+A helper is a module of `runner/onhost/`. Its source is sent along with each request.
+"""
 
 import base64
 import json
@@ -40,7 +43,8 @@ class HelperError(KnownError):
 def _required_modules(helper: str, collectors: tuple[str, ...] = ()) -> list[tuple[str, str]]:
     """Return the name and source of each module that a helper and the modules in ``collectors`` need.
 
-    No other modules are sent, because requests are frequent and must be cheap. Packages are sent empty.
+    ``collectors`` are the modules whose functions collect the data for the request's probes. No other modules are
+    sent, because requests are frequent and must be cheap. Parent packages are sent as empty modules.
     """
     roots = (*collectors, f"{_PACKAGE}.{helper}", f"{_PACKAGE}.entry")
     needed = dict.fromkeys(name for root in roots for name in with_imports(root))
@@ -56,7 +60,7 @@ def read_helper_source(name: str) -> str:
 def encode_request(helper: str, request: Data, keep_running: bool = False) -> bytes:
     """Encode a request as one line for the server's stdin.
 
-    With ``keep_running``, the helper then waits for another one.
+    With ``keep_running``, the helper waits for another request after it has answered this one.
     """
     collectors = {probe["collect"]["function"].partition(":")[0] for probe in request.get("probes", ())}
     modules = _required_modules(helper, tuple(sorted(collectors)))
@@ -94,7 +98,7 @@ async def ask(wire: Wire, helper: str, request: Data, stream: AsyncIterable[byte
 
 
 async def run_data_command(wire: Wire, argv: Sequence[str], stdin: str = "") -> Output:
-    """Run a command whose time grows with the data, until it ends or stalls. Raises WireError."""
+    """Run a command whose duration depends on the amount of data, until it ends or stalls. Raises WireError."""
     try:
         answer = await ask(wire, "data_command", {"argv": list(argv), "stdin": stdin})
     except HelperError as error:

@@ -1,4 +1,7 @@
-"""The cluster's certificate authorities, and the name-constrained issuers with which servers renew certificates."""
+"""The cluster's certificate authorities (CAs), and the issuers with which servers renew their certificates.
+
+An *issuer* is an intermediate CA that can sign only the names and addresses of one certificate.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -42,7 +45,10 @@ def new_authority(cluster: str, now: datetime, purpose: str = "") -> CertifiedKe
 
 
 def new_successor_authority(authority: CertifiedKey, now: datetime) -> CertifiedKey:
-    """Return a replacement CA with a new key. Its name gets a random number, as clients look CAs up by name."""
+    """Return a replacement CA with a new key.
+
+    Clients look CAs up by name, so the two CAs need different names. A random number is added to the new one's name.
+    """
     subject = _load_certificate(authority.certificate).subject
     number = x509.NameAttribute(NameOID.SERIAL_NUMBER, f"{x509.random_serial_number():x}"[:8])
     name = x509.Name([*subject.get_attributes_for_oid(NameOID.COMMON_NAME), number])

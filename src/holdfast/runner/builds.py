@@ -44,8 +44,9 @@ class BuildInputs:
 
 
 async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, report: EventCallback) -> None:
-    """Build and store those outputs that the store lacks: the release itself, its dependencies, or both.
+    """Run a build on ``host``, and save its outputs in the local store ``releases``.
 
+    A build has two outputs: the release itself and its dependencies. Only those that the store lacks are requested.
     On failure, nothing is stored, and RunError is raised with the last lines of the build's output.
     """
     release_digest, dependencies_digest = split_release_name(job.release)
@@ -85,8 +86,9 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
         for output_name, file in files.items():
             file.flush()
             path = Path(file.name)
-            # Every host of a release, including the build server, receives the pieces that the release lists. A
-            # compromised server could thus obtain another application's files by listing their pieces.
+            # A release may list only its application's earlier pieces and those just received. Every host that runs
+            # the release, including the build server, is sent the listed pieces. Without this check, a compromised
+            # build server could obtain another application's files by listing their pieces.
             allowed_pieces = job.known_pieces | files.keys() if output_name == "release" else frozenset()
             is_valid = pieces_of(path) <= allowed_pieces if output_name in digests else is_piece(output_name, path)
             if not is_valid:
@@ -101,7 +103,7 @@ def _is_valid_piece_name(name: str, releases: Releases) -> bool:
 
 
 async def _send_pieces(host: str, wire: Wire, source_folder: str, source: Tree, report: EventCallback) -> SplitTree:
-    """Split a source, send its pieces to the build server, and return the split. Raises HelperError."""
+    """Send the pieces of a source to the build server; return them and the remaining files. Raises HelperError."""
     with TemporaryDirectory() as temp_folder:
         split_source, outgoing_file = split_tree(source, Path(temp_folder)), Path(temp_folder, "outgoing")
 

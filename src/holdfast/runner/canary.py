@@ -1,4 +1,7 @@
-"""Test whether an attacker with a server's keys could delete the off-site backups."""
+"""Test whether an attacker with a server's keys could delete the off-site backups.
+
+A server writes a test file, the *canary*, beside the backups and tries to destroy it; see `onhost/canary.py`.
+"""
 
 import asyncio
 
@@ -22,6 +25,7 @@ async def try_canaries(cluster: Cluster) -> list[Canary]:
         for repository in repositories(site, site.of_kind("backup")[0]):
             if repository.offsite:
                 location = {"storage": repository.offsite.model_dump(), "folder": offsite_folder_of(site)}
+                # The key files are named NUMBER.OPTION, so the server gets their common prefix.
                 request = location | {"keys": f"{key_folders[host]}/{repository.number}."}
                 attempts.append(_try_canary(repository.location, host, fleet.wires[host], request))
         return await asyncio.gather(*attempts)

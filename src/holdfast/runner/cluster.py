@@ -55,8 +55,9 @@ NO_ALERTS = "this cluster sends no alerts: add metrics: {} under layers, and app
 NO_ALERT_RECEIVER = "alerts have no receiver: add one under alerts in the metrics layer, and apply"
 # The timeout of a test alert. It is long because alerts wait to be grouped, and a receiver may be slow to reject one.
 ALERT_TIMEOUT_S = 90.0
-# Once the lock is held, a plan is normally made again and compared. That is skipped for a plan younger than this;
-# the stamp of the cluster's state still reveals a colleague's change.
+# Once the lock is held, a plan is normally made again and compared with the confirmed one. That is skipped for a plan
+# younger than this. A change by another operator is still detected, because `Cluster.begin_run` compares the version
+# (the *stamp*) of the servers' state with that of the local state.
 FRESH_PLAN_S = 2.0
 
 
@@ -69,7 +70,8 @@ class Cluster:
     """A cluster file with its design, its vault and the means to reach its hosts.
 
     - ``excluded_hosts``: the hosts that the operator has excluded.
-    - ``render_local_values``: returns the design's values that are rendered on this computer.
+    - ``render_local_values``: returns the texts that are rendered on this computer and then filled into the design's
+      files: the console's diagram and its runbook.
     - ``connect_former_host``: connects to a host that is no longer in the cluster file.
     """
 
@@ -105,7 +107,10 @@ class Cluster:
             await builds.build(host, fleet.wires[host], job, releases, self.on_event)
 
     async def status(self, thorough: bool = False) -> Status:
-        """Return the current status, with the root causes of problems; ``thorough``: see `with_root_causes`."""
+        """Return the current status, with the root causes of problems.
+
+        With ``thorough``, the servers are searched for causes even if all members are healthy.
+        """
         # Rendering the console's picture and runbook is slow. A status does not need their contents, because it finds
         # drift by the digests in the servers' ledgers.
         values = replace(self, render_local_values=lambda: {PICTURE: "", RUNBOOK: ""})._values
@@ -277,7 +282,8 @@ class Cluster:
         return fresh_plan
 
     async def _converge(self, ctx: RunContext, plan: Plan, command: str, before_changes: Callable[[], None]) -> None:
-        # In a thread: packing a large release takes longer than the lock survives without a heartbeat.
+        # `before_changes` may pack a large release. It runs in a thread, so that the heartbeat of the cluster's lock
+        # continues meanwhile and the lock does not expire.
         await asyncio.to_thread(before_changes)
         # Save the new secrets before the servers use them: they must not exist only on this computer.
         await self.save_state(ctx, command)
@@ -286,7 +292,7 @@ class Cluster:
         self.vault.store_public_keys(await fetch_public_keys(self.design, ctx.fleet, self.vault.public_keys))
 
     async def save_state(self, ctx: RunContext, command: str, interim: bool = True) -> None:
-        """Save the vault, and update the servers' copies of the state."""
+        """Save the vault, and update the servers' copies of the state. ``interim``: the command has not succeeded."""
         key = self.vault.recovery_key
         self.vault.save()
         failures = await state.push(self.design, ctx.fleet, self.vault.path.parent, key, command, interim)

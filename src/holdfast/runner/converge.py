@@ -51,13 +51,13 @@ async def apply(ctx: RunContext, plan: Plan) -> None:
 
 
 def stages_from_first_change(design: Design, plan: Plan) -> tuple[tuple[str, ...], ...]:
-    """Return the stages from the first one with a change; the plan has just found the earlier ones up to date."""
+    """Return the first stage that has a change, and all later stages. The earlier stages are up to date."""
     changed = {change.member.component for change in plan.changes}
     return tuple(dropwhile(changed.isdisjoint, design.stages))
 
 
 async def apply_component(ctx: RunContext, *stage: str) -> None:
-    """Bring the members of one component, or several of one stage, to the design. Raises RunError."""
+    """Bring the named components, which must all belong to the same stage, to the design. Raises RunError."""
     members = _reachable_members(ctx, stage)
     changes = (change for pending in (await fetch_current_changes(ctx, members)).values() for change in pending)
     plan = Plan(ctx.design.spec.name, ctx.design.digest, tuple(changes))
@@ -113,7 +113,7 @@ def _group_by_host(parts: Mapping[Member, list[Part]]) -> Requests:
 
 
 async def stop_foreign_services(ctx: RunContext, plan: Plan) -> None:
-    """Stop and disable the foreign services that are in the way; the operator has already agreed."""
+    """Stop and disable conflicting services that Holdfast does not manage. The operator has already agreed."""
     for host, wire in ctx.fleet.wires.items():
         units = [
             change.key.removeprefix(FOREIGN_KEY_PREFIX) for change in plan.takeovers if change.member.host == host
@@ -157,8 +157,8 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: 
         # Interrupt no member while one that was just changed is unhealthy.
         await wait_for(ctx, (member for member in changed_members if member not in changes))
         for member in serial_members:
-            # Compare again. If a leader has to restart before its replicas, the change of the first replica has
-            # already done that.
+            # Fetch the changes again, because changing an earlier member may have completed some of them. For
+            # example, a leader that has to restart before its replicas is restarted with the first replica's change.
             if remaining := (await fetch_current_changes(ctx, (member,))).get(member):
                 await _change_alone(ctx, member, select_due_changes(ctx.design, member, remaining))
     recurring = "; ".join(change.description for pending in changes.values() for change in pending)
@@ -190,7 +190,7 @@ async def _fetch_host_states(ctx: RunContext, members: tuple[Member, ...]) -> di
 def find_completed_once_keys(
     design: Design, members: Iterable[Member], changes: Mapping[Member, Iterable[Change]]
 ) -> DoneOnceKeys:
-    """Return the `Once` parts that have already run: at least one member of the component no longer needs them."""
+    """Return the `Once` parts that have already run. A part has run if any member has no change for it."""
     return {
         (member.component, key_of(part))
         for member in members
@@ -240,9 +240,10 @@ def _is_needed_before_once(part: Part, once_steps: Iterable[Once]) -> bool:
 
 
 def select_due_changes(design: Design, member: Member, changes: tuple[Change, ...]) -> tuple[Change, ...]:
-    """Return the changes of a member that are due now. An interrupting step is deferred until no others remain.
+    """Return the changes of a member that are due now.
 
-    The other changes may make the step unnecessary or harmless, such as by fixing a parameter that prevents a start.
+    A step that interrupts the member is deferred until all other changes have been made, because they may make the
+    step unnecessary or harmless. For example, they may fix a parameter that prevents a start.
     """
     deferred_keys = {key_of(part) for part in design.parts[member] if _is_interrupting(part)}
     return tuple(change for change in changes if change.key not in deferred_keys) or changes
@@ -268,7 +269,7 @@ def split_by_interruption(
 
 
 def _change_order(design: Design, member: Member, readings: Mapping[Member, Reading]) -> tuple[bool, bool, Member]:
-    """Return the sort key for the order of changes: idle members, then busy ones, then the leader."""
+    """Return a sort key that puts idle members first, then members with running jobs, and the leader last."""
     return is_leader(design, member, readings), member in readings and bool(readings[member].restart_waits_s), member
 
 
@@ -318,7 +319,8 @@ async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Chang
             # parameter that has just changed.
             steps = [part for part in ctx.design.parts[member] if _is_interrupting(part)]
             await act_on_hosts(ctx, _group_by_host({member: steps}))
-            # A step that has to wait for the other site comes back in the next round.
+            # Do not wait for a member that still needs a step, as it does if the step depends on the other site. The
+            # next round of `_apply_stage` runs that step again.
             await wait_for(ctx, (member,), gate.recovering_members)
     await wait_for_standbys(ctx, member.component, standby_count)
 

@@ -34,7 +34,7 @@ class ReportedEvent:
 
 
 def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near_time: datetime) -> Diagnosis:
-    """Diagnose the outage nearest to ``near_time``. The result has no first event if the lines show no outage.
+    """Diagnose the outage nearest to ``near_time``. If the lines show no outage, ``first_cause`` is None.
 
     The cause is the symptom with the lowest rank. A failed machine ranks before a failed process, and a failed
     process before one that has merely fallen silent.
@@ -53,9 +53,9 @@ def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near_time: d
 
 
 def _is_explained(report: ReportedEvent, cause: ReportedEvent) -> bool:
-    """Return whether the cause is a failed machine that makes an event not worth listing.
+    """Return whether the cause of an outage explains an event, so that the event need not be listed.
 
-    That is the case if the event is about that machine, or if only that machine has logged it.
+    That is the case if the cause is a failed machine, and the event is about that machine or was logged only by it.
     """
     host = cause.event.host
     return cause.rank is Rank.MACHINE and (report.event.host == host or report.reporters <= {host})
@@ -75,7 +75,7 @@ def _group_outages(reports: list[ReportedEvent]) -> list[tuple[ReportedEvent, li
 
 
 def _split_bursts(reports: list[ReportedEvent]) -> Iterator[list[ReportedEvent]]:
-    """Yield the bursts of events that short pauses separate."""
+    """Split events into bursts. A pause longer than `NEW_CAUSE_GAP` begins a new burst."""
     burst: list[ReportedEvent] = []
     for report in reports:
         if burst and report.event.at - burst[-1].event.at > NEW_CAUSE_GAP:

@@ -77,8 +77,8 @@ def find_folder_clients(design: Design, member: Member) -> tuple[Member, ...]:
 async def _drained_if_redundant(ctx: RunContext, member: Member) -> AsyncIterator[None]:
     """Drain a member that is not itself being changed, provided that a healthy peer can do its work.
 
-    Failures are ignored, because the load balancer on a new edge host is not running yet. If the member stays drained
-    by mistake, `holdfast status` shows that, and the drain expires by itself.
+    A failure to drain or undrain is ignored. Such failures are expected on a new edge host, whose load balancer is
+    not running yet. If the member stays drained by mistake, `holdfast status` shows that, and the drain expires.
     """
     peers = (Member(member.component, host.name) for host in ctx.design.contexts[member].peers)
     readings = await observe_members(

@@ -107,7 +107,8 @@ async def inspect_hosts(
             for part in design.parts[member]
             if is_on_servers(part)
         ]
-        # Foreign services matter only before the first change; afterwards the running services are Holdfast's.
+        # Only a full inspection looks for services that Holdfast does not manage but that occupy the design's units
+        # or ports. Such services matter only before the first change, and partial inspections come later.
         scope = {"claims": claimed_units_and_ports(design, host)} if only_members is None else {"partial": True}
         try:
             answer = await agent.ask(wire, "look", {"parts": parts} | scope)
@@ -138,10 +139,10 @@ def claimed_units_and_ports(design: Design, host: str) -> Data:
 async def observe(
     design: Design, fleet: Fleet, only_members: frozenset[Member] | None = None
 ) -> dict[Member, Reading]:
-    """Return the reading of all members (or ``only_members`` some); members of hosts that do not answer are down.
+    """Probe the members and return their readings. The members of a host that does not answer are down.
 
-    Only the requested members are probed, because probes cost the servers CPU time. Their timeouts are longer than
-    in a `survey`, because decisions depend on the results.
+    If ``only_members`` is given, only those members are probed, which saves CPU time on the servers. The probes have
+    longer timeouts than in a `survey`, because decisions depend on the results.
     """
 
     async def observe_host(host: str, wire: Wire) -> dict[Member, Reading]:
@@ -224,7 +225,11 @@ def mark_outdated_members(
 
 
 def with_release_check(reading: Reading, path: str, state: Data) -> Reading:
-    """Add the server's check of a release's files to a reading; no probe reads all of those files."""
+    """Return a reading that also reports whether the files of the release in ``path`` are intact.
+
+    ``state`` is the result of the server's check of those files. Its key ``live`` is true if the release is both
+    damaged and in use. The probes may miss such damage, because no probe reads all of the files.
+    """
     if state.get("unchecked"):
         return replace(reading, warnings={**reading.warnings, Code.RELEASE_UNVERIFIED: UNVERIFIED_RELEASE_WARNING})
     if not state.get("live"):
@@ -237,7 +242,11 @@ def with_release_check(reading: Reading, path: str, state: Data) -> Reading:
 
 
 async def list_backups(design: Design, fleet: Fleet, thorough: bool, folder: str = "") -> tuple[BackupListing, ...]:
-    """Return the backups that all members report, merged; each database is named after its layer."""
+    """Return the backups that all members report, merged; each database is named after its layer.
+
+    With ``thorough``, the members also test that new WAL or binlog reaches the repositories. If ``folder`` is given,
+    they list the off-site backups in that folder, which belongs to another site.
+    """
 
     async def list_on_host(host: str, wire: Wire) -> tuple[BackupListing, ...]:
         inventories = _inventories(design, host, thorough, folder)
@@ -253,7 +262,7 @@ async def list_backups(design: Design, fleet: Fleet, thorough: bool, folder: str
 
     answers, _ = await run_on_hosts(fleet, list_on_host)
     if thorough and any(backups.ends_at_gap for answer in answers.values() for backups in answer):
-        # One member may have listed a gap while another one was filling it.
+        # List again: one member may have seen a gap in the WAL or binlog archive while another one was filling it.
         answers, _ = await run_on_hosts(fleet, list_on_host)
     return tuple(
         replace(backups, database=_layer_name(design, backups.database))
@@ -291,7 +300,7 @@ def _layer_name(design: Design, database: str) -> str:
 
 
 def packages_by_running_unit(parts: Iterable[Part]) -> dict[str, list[str]]:
-    """Return every unit that should run, with the packages that it reads only when it starts."""
+    """Return every unit that should run, with the packages whose update requires a restart of that unit."""
     all_parts = tuple(parts)
     units = (part.name for part in all_parts if isinstance(part, Unit) and part.running)
     return {
@@ -308,7 +317,7 @@ def probes_of(design: Design, member: Member) -> tuple[Probe, ...]:
     return design.components[member.component].probes(design.contexts[member])
 
 
-def _probes_of_all(design: Design, members: Iterable[Member]) -> dict[str, tuple[Member, Probe]]:
+def _probes_by_key(design: Design, members: Iterable[Member]) -> dict[str, tuple[Member, Probe]]:
     return {
         f"{member.name}/{probe.name}": (member, probe) for member in members for probe in probes_of(design, member)
     }
@@ -318,14 +327,14 @@ def probes_to_run(design: Design, members: Iterable[Member], timeout_factor: int
     """Return the probes of a host's members as request data, with their timeouts multiplied by ``timeout_factor``."""
     return [
         {"key": key, "collect": asdict(probe.collect), "timeout_s": probe.timeout_s * timeout_factor}
-        for key, (_, probe) in _probes_of_all(design, members).items()
+        for key, (_, probe) in _probes_by_key(design, members).items()
     ]
 
 
 def readings_of(design: Design, members: tuple[Member, ...], answers: Mapping[str, Data]) -> dict[Member, Reading]:
     """Return the readings of a host's members, given the answers to their `probes_to_run`."""
     by_member: dict[Member, list[Reading]] = {}
-    for key, (member, probe) in _probes_of_all(design, members).items():
+    for key, (member, probe) in _probes_by_key(design, members).items():
         by_member.setdefault(member, []).append(reading_of(probe, answers[key]))
     unprobed = {member: Reading(State.OK) for member in members if member not in by_member}
     return unprobed | {member: merge_readings(tuple(readings)) for member, readings in by_member.items()}

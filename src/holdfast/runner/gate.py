@@ -29,8 +29,8 @@ TIMEOUT_S = 180.0
 RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 60.0, 120.0
 # Most members are back within a second or two, so a gate polls more often at first.
 PAUSE_S, FIRST_PAUSE_S, FAST_POLLING_S = 0.5, 0.1, 2.0
-# If a member stays unhealthy, the LAST_LINES of its journal are shown, cut to LINE_LENGTH characters. The last
-# SEARCHED_LINES are searched for an error.
+# If a member stays unhealthy, the last LAST_LINES lines of its journal are shown, each cut to LINE_LENGTH characters.
+# The last SEARCHED_LINES lines are searched for an error.
 LAST_LINES, SEARCHED_LINES, LINE_LENGTH = 12, 1000, 500
 
 
@@ -65,7 +65,10 @@ def is_leader(design: Design, member: Member, readings: Mapping[Member, Reading]
 
 
 def refuse_unknown_leader(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> None:
-    """Raise UnreachableError if no member reports a leading role, and one whose probe timed out may have it."""
+    """Raise UnreachableError if the leader is unknown.
+
+    That is the case if no member reports one of the leading ``roles``, but a member whose probe timed out may lead.
+    """
     if candidates := possible_leaders(readings, roles):
         raise UnreachableError(
             f"cannot tell whether {candidates[0].name} leads: {readings[candidates[0]].reason}. "
@@ -111,7 +114,7 @@ async def wait_for(
 
 
 async def _measure_progress(ctx: RunContext, pending: Mapping[Member, Reading]) -> dict[str, Progress]:
-    """Return the progress of the members that work on their data, by name."""
+    """Return, by member name, the progress of work whose duration grows with the data, such as a full copy."""
     progress_by_member = {}
     for member, reading in pending.items():
         if (progress := reading.gate_progress) is None:
@@ -138,7 +141,10 @@ def _raise_if_disconnected(fleet: Fleet, awaited_hosts: set[str]) -> None:
 
 
 async def needs_steps(ctx: RunContext, member: Member) -> bool:
-    """Wait until a member is healthy or needs another step of an apply; return whether it does. Raises GateError."""
+    """Wait until a member either is healthy or needs another step of an apply. Raises GateError.
+
+    Returns True if the member needs a step.
+    """
     return awaits_apply((await wait_for(ctx, (member,), recovering_members))[member])
 
 
@@ -163,13 +169,13 @@ async def wait_until_idle(ctx: RunContext, member: Member) -> None:
 
 
 async def count_standbys(ctx: RunContext, component: str) -> int:
-    """Return how many members of a component have a role that its leader relies on."""
+    """Return the number of a component's standbys, which are the members that its leader relies on."""
     roles = ctx.design.components[component].leading.standby_roles
     return len(members_in_roles(await observe_members(ctx, ctx.design.members_of(component)), roles)) if roles else 0
 
 
 async def wait_for_standbys(ctx: RunContext, component: str, count: int) -> None:
-    """Wait until ``count`` members have a role that the leader relies on again. Raises GateError.
+    """Wait until a component has ``count`` standbys again; see `count_standbys`. Raises GateError.
 
     A restarted replica is healthy before it can acknowledge commits. Interrupting another replica during that time
     would stop all writes.

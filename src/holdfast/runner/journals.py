@@ -30,7 +30,8 @@ async def search_journal(host: str, wire: Wire, query: LogQuery, timeout_s: floa
 def _is_own_query(entry: dict[str, Any]) -> bool:
     """Return whether an entry is sudo's log line about this query.
 
-    The identifier is checked too, so that a visitor cannot hide a request by putting the same text into its URL.
+    That line is recognized by the text of `FIELDS`. Its syslog identifier is checked too. Otherwise a visitor could
+    hide the log line of an HTTP request by putting the same text into the URL.
     """
     return entry.get("SYSLOG_IDENTIFIER") == "sudo" and FIELDS in str(entry.get("MESSAGE"))
 
@@ -59,7 +60,8 @@ def _word_pattern(word: str) -> str:
 
 def _parse_entry(host: str, entry: dict[str, Any]) -> LogLine:
     text, level = entry.get("MESSAGE") or "", str(entry.get("PRIORITY"))
-    # A message with control characters, such as colours, arrives as a list of bytes. Any field may be sent twice.
+    # A message with control characters, such as colours, arrives as a list of bytes. A list can also hold the values
+    # of a field that was logged more than once, so the type of its items is checked.
     if isinstance(text, list) and all(isinstance(byte, int) for byte in text):
         text = bytes(text).decode(errors="replace")
     # The journal lacks the unit of a process that exited at once. The syslog identifier is used instead, but only for

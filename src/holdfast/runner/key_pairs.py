@@ -1,4 +1,4 @@
-"""Key pairs that are generated on the servers. Their public keys are fetched and become values for other hosts."""
+"""Generate key pairs on the servers, and fetch the public keys, which are filled into the files of other hosts."""
 
 import re
 from collections.abc import Mapping
@@ -25,17 +25,20 @@ def _key_pairs_on(design: Design, host: str) -> list[KeyPair]:
 
 
 async def fetch_public_keys(design: Design, fleet: Fleet, known_keys: Mapping[str, str]) -> dict[str, str]:
-    """Return the public keys of the reachable hosts, by name. Raises RunError for an invalid or duplicate key.
+    """Return the public keys of the reachable hosts, by the name of their `KeyPair`.
 
-    A key pair whose command fails is omitted, so that an apply can repair it. ``known_keys`` holds the keys that were
-    last seen, by name, so that no host can claim the key of a host that is down.
+    If the command that shows a pair's keys fails, the pair is omitted, so that an apply can still run and repair it.
+    ``known_keys`` holds the keys that were last seen, under the same names. They are included in the check for
+    duplicates, so that no host can claim the key of a host that is down.
+
+    Raises RunError for an invalid or duplicate key.
     """
 
     async def fetch_keys(host: str, wire: Wire) -> dict[str, str]:
         host_keys = {}
         for pair in _key_pairs_on(design, host):
-            # A new host lacks the program. Run it through env, which reports that with exit code 127; sudo would exit
-            # with 1, as it does for any other error.
+            # On a new host, the command is not installed yet. Run it through env, which reports a missing command
+            # with exit code 127; sudo would exit with 1, as it does for any other error.
             output = await wire.run(("env", *pair.show_argv), timeout_s=TIMEOUT_S)
             keys = output.stdout.split()
             if len(keys) > MAX_KEYS or not all(map(_KEY.fullmatch, keys)):

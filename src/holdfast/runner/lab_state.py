@@ -1,7 +1,7 @@
 """A state folder (``.holdfast``) belongs either to a lab or to real servers, and never passes from one to the other.
 
 The folder belongs to a lab while it holds the lab's SSH key. The history shows where the state came from: every run
-records whether its hosts were lab machines, and runs are part of the sealed state that ``join`` fetches.
+records whether its hosts were lab machines, and runs are part of the encrypted copy that ``join`` fetches.
 """
 
 from pathlib import Path
@@ -11,7 +11,9 @@ from holdfast.model.errors import UsageError
 from holdfast.runner.runs import read_json
 from holdfast.runner.vault import LAB_KEY_FILE, make_private_folder
 
+# The files that hold the servers' SSH host keys, and the layout (which members run on which hosts).
 HOST_KEYS, LAYOUT = "known_hosts.json", "layout.json"
+# The subfolder into which the state of a removed lab is moved.
 FORMER_LAB = "former-lab"
 LAB_COPY_HINT = "a lab needs a folder of its own: holdfast lab copy FOLDER"
 # A run of these commands does not show that real servers were changed, because the commands only observe.
@@ -38,7 +40,7 @@ def knows_real_servers(folder: Path) -> bool:
 
 
 def is_left_by_lab(folder: Path) -> bool:
-    """Return whether a state folder still has the secrets of a removed lab; version 1.0.0 left them behind."""
+    """Return whether a state folder still has the secrets of a removed lab, as Holdfast 1.0.0 left them behind."""
     if has_lab(folder) or (folder / LAYOUT).exists() or not (folder / "ca.crt").exists():
         return False
     return any(folder.glob("runs/*/run.json")) and not has_changed_real_servers(folder)
@@ -60,7 +62,7 @@ def refuse_lab_state(folder: Path) -> None:
 def retire_lab_state(folder: Path) -> bool:
     """Move the state of a removed lab into `FORMER_LAB`, and return whether there was any.
 
-    The state of real servers is not moved, even if version 1.0.0 has started a lab with it.
+    The state of real servers is not moved, even if Holdfast 1.0.0 has started a lab with it.
     """
     key = folder / LAB_KEY_FILE
     if not has_lab(folder) and not is_left_by_lab(folder):
@@ -69,7 +71,8 @@ def retire_lab_state(folder: Path) -> bool:
     kept_names = (*_OUTLIVES_LAB, key.parent.name, *(() if has_lab(folder) else (HOST_KEYS,)))
     is_real = has_changed_real_servers(folder)
     entries = [] if is_real else [path for path in folder.resolve().iterdir() if path.name not in kept_names]
-    # ca.crt and the SSH key mark the state as a lab's. They go last, so that an interrupted command can be repeated.
+    # A lab's state is recognized by ca.crt and the SSH key. They are taken away last, so that the command still
+    # recognizes the state if it is interrupted and repeated.
     for path in sorted(entries, key=lambda path: path.name == "ca.crt"):
         target = path.parent / FORMER_LAB / path.name
         make_private_folder(target.parent)

@@ -33,7 +33,8 @@ class LockedError(KnownError):
 async def locked(fleet: Fleet, command: str) -> AsyncIterator[dict[str, Data]]:
     """Hold the lock on every server while the block runs. Raises LockedError.
 
-    If an interrupted run of the same command has left tasks running, they are yielded, keyed by host.
+    A task is a step that continues on its server when the operator disconnects. If an interrupted run of the same
+    command has left tasks running, their descriptions are yielded, keyed by host.
     """
     async with AsyncExitStack() as stack:
         wires = sorted(fleet.wires.items())

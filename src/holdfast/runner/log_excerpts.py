@@ -6,9 +6,9 @@ from dataclasses import dataclass
 
 from holdfast.model.probes import parse_json_object
 
+_SYSTEMD = "systemd"
 # The messages that systemd logs whenever a unit starts or stops. Its other messages (a missing program, an unknown
 # user) can explain a failure.
-_SYSTEMD = "systemd"
 _ROUTINE = re.compile(
     r"^(Start|Stop|Reload|Finish|Restart)(ed|ing|ped|ping) |^Failed to start |Main process exited|"
     r"Control process exited|Failed with result|Scheduled restart job|Consumed |"
@@ -22,7 +22,8 @@ _CONSEQUENCE = re.compile(
     r"errors?(\(s\))? found in|has no server available|SSLEOFError",
     re.IGNORECASE,
 )
-# The frames of a stack trace in Ruby, Node or Java, Python and PHP. Their files and functions may be called "error".
+# The frames of a stack trace in Ruby, Node, Java, Python or PHP. A frame explains no failure, although the name of
+# its file or function may contain a word such as "error".
 _STACK_FRAME = re.compile(r"""^\s*(from \S+:\d+|at \S.*:\d+\)?$|File ".*", line \d+|#\d+ )|:\d+:in [`'][^']*'$""")
 _FATAL_WORDS = re.compile(r"\b(fatal|panic|emerg|alert|crit|critical)\b", re.IGNORECASE)
 _ERROR_WORDS = re.compile(
@@ -32,6 +33,7 @@ _ERROR_WORDS = re.compile(
     r"no module",
     re.IGNORECASE,
 )
+# The start of a line, up to and including its severity and process ID. Examples:
 # "2026-12-24 13:00:01.123 UTC [812] FATAL:  …", "[emerg] 812#0: …", "[ALERT]    (812) : …".
 _SEVERITY_PREFIX = re.compile(
     r"^.{0,80}?\b(fatal|panic|error|emerg|alert|crit|critical|err)\b[\]:]*\s*(\(\d+\)\s*:|\d+#\d+:)?\s*",

@@ -76,7 +76,10 @@ def relay_hosts(design: Design) -> tuple[str, ...]:
 
 
 async def find_stranded_mail(old_design: Design, new_design: Design, fleet: Fleet) -> list[str]:
-    """Return a message with a remedy for each host that would lose its relay with mail unsent. Raises RunError."""
+    """Return a message for each host that still has unsent mail, but has no relay in ``new_design``.
+
+    Each message includes the remedy. Raises RunError.
+    """
     remaining_hosts = _hosts_with_relay(new_design)
     return await _describe_unsent(
         Relays(tuple(host for host in _hosts_with_relay(old_design) if host not in remaining_hosts), fleet)
@@ -84,9 +87,10 @@ async def find_stranded_mail(old_design: Design, new_design: Design, fleet: Flee
 
 
 async def find_mail_left_behind(plan: Plan, fleet: Fleet) -> list[str]:
-    """Like `find_stranded_mail`, for a plan that removes relays without moving members.
+    """Return the same messages as `find_stranded_mail`, but for the hosts whose relay a plan removes.
 
-    If a relay cannot list its queue, the result has a message about that, and no error is raised.
+    This function is for plans that move no members between hosts. If a relay cannot list its queue, the result has a
+    message about that, and no error is raised.
     """
     hosts = tuple(
         change.member.host for change in plan.changes if (change.action, change.key) == ("-", f"file:{PROGRAM}")

@@ -57,7 +57,12 @@ def serialize_for_act(part: Part, values: Mapping[str, str]) -> Data:
 
 
 def _content_digests(file: File, values: Mapping[str, str]) -> Data:
-    """Return the digest of a file, and that of its settings if a change of only its comments can spare a unit."""
+    """Return the digests by which a server compares a file.
+
+    ``sha256`` covers the whole content. ``settings_sha256`` leaves out the comment lines, so that the file's unit is
+    not reloaded or restarted if only comments have changed. It is omitted if the file has no unit, or has values that
+    only the server knows.
+    """
     content = render_content(file, values)
     digests = {"sha256": sha256(content.encode()).hexdigest()}
     if file.unit and not server_side_values(file, values):

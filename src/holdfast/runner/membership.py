@@ -39,8 +39,8 @@ async def join(ctx: RunContext, phase: Phase) -> None:
         member for name in start_order for member in design.members_of(name) if member not in phase.joining
     )
     await _announce_new_members(ctx, running_members, phase.regrouped_components)
-    # Start the new hosts for backups, logs and metrics first. Their predecessors no longer receive data, and a
-    # database may take hours to join.
+    # If backups, logs or metrics move to other hosts, set up those hosts first. The former hosts no longer receive
+    # data, so the new ones must not wait for a database, which may take hours to join.
     for name in dict.fromkeys(transfer.component for transfer in phase.transfers):
         await converge.apply_component(ctx, name)
     prerequisites = {
@@ -80,8 +80,9 @@ def non_interrupting_parts(
 ) -> list[Part]:
     """Return the changed parts of a member that need at most a reload, and the running units that may be reloaded.
 
-    With ``is_group_growing``, the units that the member has yet to start are included too. A member that has been
-    alone runs no voting service yet, and the first new member cannot reach a quorum until that service runs.
+    ``is_group_growing`` means that the member's component is gaining members. In that case, the units that the member
+    has yet to start are included too. A member that has been alone runs no voting service yet, and the first new
+    member cannot reach a quorum until that service runs.
     """
     effects = {change.key: change.effect for change in changes}
 
@@ -104,7 +105,10 @@ async def _admit(ctx: RunContext, member: Member) -> None:
 
 
 async def leave(ctx: RunContext, phase: Phase) -> None:
-    """Remove members from one site: move leaders away, then stop clients before their servers. Raises RunError."""
+    """Remove the members that leave in a phase, at one site. Raises RunError.
+
+    Leaders among them switch over first. Then the members are stopped, clients before the servers that they use.
+    """
     design = ctx.design
     for name in phase.regrouped_components:
         for member in sorted(phase.leaving.intersection(design.members_of(name))):
@@ -112,14 +116,14 @@ async def leave(ctx: RunContext, phase: Phase) -> None:
     for name in removal.stop_order(design):
         members = tuple(phase.leaving.intersection(design.members_of(name)))
         if name not in phase.after.components:
-            # The whole component goes: stop all members together, so that none notices the loss of its peers.
+            # The whole component is removed: stop all members together, so that none notices the loss of its peers.
             await asyncio.gather(
                 *(removal.stop_member(ctx, member) for member in members if member.host in ctx.fleet.wires)
             )
             continue
         readings = await observe_members(ctx, members)
         leaders = members_in_roles(readings, design.components[name].leading.roles)
-        # Unreachable members go first: as long as they belong to the group, their missing votes endanger the quorum.
+        # Remove unreachable members first: while they belong to the group, their missing votes endanger the quorum.
         order = sorted(members, key=lambda member: (member.host in ctx.fleet.wires, member in leaders, member))
         for retired_count, member in enumerate(order):
             await _retire(ctx, phase, member, readings[member], len(design.members_of(name)) - retired_count)
@@ -132,7 +136,8 @@ async def leave(ctx: RunContext, phase: Phase) -> None:
 def list_forget_commands(phase: Phase) -> Iterator[tuple[str, tuple[str, ...]]]:
     """Yield the (host, argv) of commands that make leaving members forget the hosts that leave the cluster.
 
-    Members that stay need no such command, because they get new settings.
+    Such a command undoes what a member has done to keep a host out, such as fencing it. Members that stay need no
+    such command, because they get new settings.
     """
     for member in sorted(phase.leaving):
         if make_argv := phase.before.components[member.component].membership.forget:
@@ -148,8 +153,9 @@ async def _step_down(ctx: RunContext, phase: Phase, member: Member) -> None:
 
 
 async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Reading, group_size: int) -> None:
+    """Stop a member, and expel it from its group, which has ``group_size`` members including this one."""
     engine, staying_members = ctx.design.components[member.component], phase.staying_members(member.component)
-    # A standby site's leader may be at the other site.
+    # Do not wait for a leader at a standby site, because the leader may be at the other site.
     needs_leader = engine.leading.switchover and not await is_standby_site(ctx.design, ctx.fleet)
 
     def pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:

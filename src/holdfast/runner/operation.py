@@ -39,8 +39,8 @@ class MatchRelease:
 
     - ``release``: the live release.
     - ``roll_back_to``: a function that selects the given release, and returns the design with that release. It
-      returns None if the operator wants no rollback or the release is gone; the live release then migrates the data
-      again.
+      returns None if the operator wants no rollback or the given release is gone. The live release then migrates the
+      data again.
 
     The remaining fields are display text, as in `Task`.
     """
@@ -70,7 +70,9 @@ class Operation:
 
     ``command`` is the command line after ``holdfast``. If the operation is interrupted, a run with the same command
     line resumes it.
-    ``planned_s`` is the monotonic time at which the plan was made; a very recent plan is not made again.
+
+    ``planned_s`` is the monotonic time at which the `Plan` among the steps was made. A plan is compared with the
+    servers again before it is carried out, unless it is very recent.
     """
 
     command: str
@@ -129,6 +131,7 @@ def backup_tasks(
     """Return the steps of `plan_backup`; none in a cluster without backups."""
     steps: tuple[Task, ...] = ()
     for name, engine in design.components.items():
+        # The best sources of a backup come last: the members that are neither corrupt nor leaders.
         members = sorted(
             design.members_of(name), key=lambda member: (member not in corrupt_members, member not in leaders)
         )
@@ -183,6 +186,7 @@ def plan_partial_restore(
 ) -> Task:
     """Return the task that restores a table or database into the running database, on its leader's host.
 
+    ``part`` is (database name,) or (database name, table name).
     Raises RunError if there is no leader, or there are no backups.
     """
     leaders = [member for member in design.members_of(database) if is_leader(design, member, readings)]
@@ -249,8 +253,8 @@ def plan_restore(
 ) -> tuple[RecoveryTarget, Operation]:
     """Return the chosen target, and the operation that restores all members of a component and then backs them up.
 
-    ``release_steps`` adjust the applications that use the data. The first of ``targets`` that is not reached yet is
-    chosen, so an interrupted restore takes precedence over a new one.
+    ``release_steps`` adjust the applications that use the data. The first of ``targets`` that still has work to do is
+    chosen. The target of an interrupted restore is listed first, so it takes precedence over a new one.
     """
     recovery = design.components[component].recovery
     contexts = tuple(
@@ -258,7 +262,7 @@ def plan_restore(
     )
     if recovery is None or not contexts:
         raise RunError(f"no member of {component} can be restored")
-    # The leader's data is kept until the end, so the leader must be known for certain.
+    # The leader's data is kept until the restore has ended, so the leader must be known for certain.
     component_readings = {member: reading for member, reading in readings.items() if member.component == component}
     refuse_unknown_leader(component_readings, design.components[component].leading.roles)
     for target in targets:
@@ -267,7 +271,8 @@ def plan_restore(
         if not backup_steps:
             raise RunError(NO_BACKUPS)
         if any(tuple(task.pending(readings)) for task in tasks):
-            # Force the backups: a scheduled one may finish as the restore begins, and it would hold the old data.
+            # Make the backup steps run unconditionally. Otherwise a scheduled backup that finishes as the restore
+            # begins would make them look done, although it holds the old data.
             return target, Operation(
                 command, (*tasks, *release_steps, *(replace(task, always_runs=True) for task in backup_steps))
             )

@@ -52,7 +52,8 @@ def plan_patch_steps(
     """
     due_hosts = [host for host, status in status_by_host.items() if status.is_due]
     hosts = find_hosts_to_roll_back(status_by_host) if order.roll_back else due_hosts
-    # A resumed run keeps its ID, so that a rollback covers all of it.
+    # A turn is one host's share of a patch run. If a turn is unfinished, its run is resumed under the same ID, so
+    # that a later rollback covers all hosts of that run.
     run_id = next(
         (status.last_turn.run_id for status in status_by_host.values() if status.last_turn.unfinished), order.run_id
     )
@@ -77,11 +78,11 @@ def plan_patch_steps(
 
 
 def find_hosts_to_roll_back(status_by_host: Mapping[str, PendingUpdates]) -> list[str]:
-    """Return the hosts that still have the versions installed by the latest run."""
+    """Return the hosts that still have the versions installed by the latest patch run, or an unfinished patch."""
     last_patches = {host: status.last_turn for host, status in status_by_host.items()}
     latest = max(last_patches.values(), key=lambda last_patch: last_patch.begun_s)
     versions = {update.apt_argument for update in latest.updates}
-    # A run that was interrupted between two hosts was continued under another ID. Runs that installed any of the same
+    # If a run is interrupted between two hosts, it continues under another ID. Runs that installed any of the same
     # versions therefore count as one.
     run_ids = {latest.run_id} | {
         last_patch.run_id
@@ -162,17 +163,18 @@ async def follow(fleet: Fleet, host: str, connect: Connect, report: Callable[[Ev
                 elif event.get("failure"):
                     return f"{host}: {event['failure']}\nThe run has stopped. {event['remedy']}"
                 elif "failure" in event:
+                    # The final event has an empty failure if the patching has succeeded.
                     return ""
         await fleet.wires[host].close()
         fleet.wires[host] = await _reconnect(host, connect, report, last_event_s)
 
 
 async def _reconnect(host: str, connect: Connect, report: Callable[[Event], None], since_s: float) -> Wire:
-    is_repeat = False
+    has_reported = False
     while (elapsed_s := time.monotonic() - since_s) < REBOOT_TIMEOUT_S:
         text = f"waiting for {host} to answer again  {elapsed_s:.0f} s / {REBOOT_TIMEOUT_S:.0f} s"
-        report(Event(text, is_progress=is_repeat))
-        is_repeat = True
+        report(Event(text, is_progress=has_reported))
+        has_reported = True
         await asyncio.sleep(PAUSE_S)
         with suppress(WireError):
             return await connect(host)

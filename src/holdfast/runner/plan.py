@@ -69,7 +69,7 @@ class Change:
 
     @property
     def is_intrusive(self) -> bool:
-        """Whether customers could notice the change. Only a command that is meant to apply changes may make it."""
+        """Whether clients could notice the change. ``release`` refuses such a change to another component."""
         return self.effect >= Effect.RESTART or self.is_migration
 
     def as_json(self) -> dict[str, Any]:
@@ -88,7 +88,7 @@ class Change:
 class Plan:
     """All changes in the order of execution.
 
-    - ``unreachable``: the reason for each host that did not answer.
+    - ``unreachable``: the hosts that did not answer, each with the reason.
     - ``moves``: sentences that describe how members join and leave the cluster.
     - ``new_hosts``: the hosts that Holdfast has never changed.
     - ``unfinished``: whether an earlier command was interrupted. If so, even an empty plan must be applied.
@@ -118,7 +118,7 @@ class Plan:
         """A digest of the changes: two plans with the same fingerprint do the same thing.
 
         It omits the reason why a step is due, which changes every second while servers start up. It also omits
-        commands that run once for all hosts: an interrupted run of the same command may still be executing them.
+        migrations (see `Change.is_migration`), because one that an interrupted run began may finish at any moment.
         """
         compared = (change for change in self.changes if not change.is_migration)
         changes = [change.as_json() | ({"what": ""} if change.key.startswith("step:") else {}) for change in compared]
@@ -265,6 +265,7 @@ def _dependent_step_changes(
 
 
 def _is_running(member: Member, host_state: HostState) -> bool:
+    """Return whether any of the member's units is in its wanted state, which is taken to mean that it runs."""
     units = (name for name, entry in host_state.ledger["units"].items() if entry["member"] == member.name)
     return any(host_state.states.get(f"unit:{name}", {}).get("state") == "same" for name in units)
 
@@ -294,7 +295,7 @@ def _hide_removed_line(line: str) -> str:
 
 
 def redact_secrets(text: str, secret_names: Mapping[str, str]) -> str:
-    """Return a text with every secret value replaced by its mark."""
+    """Return a text with every secret value replaced by its placeholder, ``@@NAME@@``."""
     for secret, name in sorted(secret_names.items(), key=lambda item: -len(item[0])):
         text = text.replace(secret, value_mark(name))
     return text
@@ -354,7 +355,7 @@ def parse_saved_plan(data: Mapping[str, Any]) -> Plan:
 
 
 def with_roles(plan: Plan, design: Design, readings: Mapping[Member, Reading]) -> Plan:
-    """Return the plan with restarts of leaders marked as failovers (by switchover)."""
+    """Return the plan with a leader's restart marked as a failover if the leader will switch over first."""
     return replace(plan, changes=tuple(_with_role(change, plan, design, readings) for change in plan.changes))
 
 

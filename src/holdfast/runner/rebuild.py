@@ -43,8 +43,8 @@ def members_with_data(design: Design, component: str) -> list[Member]:
 def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Reading]) -> Operation:
     """Return the steps that replace a member's data with a copy from the others. A leader switches over first.
 
-    ``readings`` covers all members of its component. Raises RunError if no other member has a healthy copy, and
-    UnreachableError if the leader is unknown.
+    ``readings`` must cover all members of the same component as ``member``. Raises RunError if no other member has a
+    healthy copy, and UnreachableError if the leader is unknown.
     """
     engine, context = design.components[member.component], design.contexts[member]
     assert engine.membership.rebuild is not None
@@ -56,7 +56,7 @@ def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Readi
     if not any(_has_healthy_copy(readings[donor]) for donor in donors):
         raise _make_refusal(member, "no other member has a healthy copy of the data")
     for donor in donors:
-        # Some engines can copy only from their leader.
+        # Some engines can copy only from their leader, so a healthy replica does not make up for a corrupt leader.
         if is_leader(design, donor, readings) and Code.DATA_CORRUPT in readings[donor].warnings:
             raise _make_refusal(member, f"the leader {donor.name} is corrupt, and must be rebuilt first")
     steps = []

@@ -1,4 +1,10 @@
-"""The release store: archives of the sources that went live, kept beside the cluster file for rollbacks."""
+"""The release store: archives of the sources that went live, kept beside the cluster file for rollbacks.
+
+The name of a release consists of up to two digests: one for its own files, and one for its dependencies. Each digest
+names an archive in the store. A large source is split into *pieces*: large files, and bundles of small files. Each
+piece is an archive of its own, which several releases can share. The release's own archive then begins with a
+*piece index*, which lists its pieces. See `onhost/pieces.py`.
+"""
 
 import gzip
 import io
@@ -22,11 +28,13 @@ from holdfast.runner.onhost.archives import extract_here
 from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECE_NAME_PATTERN, PIECES, group_into_bundles, piece_name
 from holdfast.runner.vault import FOLDER, make_private_folder
 
+# A file to pack: its name in the archive, its local path and its mode.
 TreeFile = tuple[str, Path, int]
 Tree = Iterable[TreeFile]
 # The number of releases kept per application, both beside the cluster file and on each server.
 RELEASES_KEPT = 5
-# During a rollback, the file with this prefix and the layer's name holds the layer's earlier release history.
+# During a rollback, a file holds the release history that the layer had before. The file's name is this prefix,
+# followed by the layer's name.
 ROLLBACK_PREFIX = "rollback-"
 _BLOCK_BYTES = 2**20
 # A source of at least this size is transferred in pieces, so that later releases send only the changed ones.
@@ -73,7 +81,7 @@ class Releases:
         return frozenset(path.name.removesuffix(_SUFFIX) for path in (self.folder / "releases").glob(f"*{_SUFFIX}"))
 
     def store(self, digest: str, tree: Callable[[], Tree]) -> None:
-        """Store a tree under its digest unless present; a large tree is split into pieces that releases share."""
+        """Store a tree under its digest, unless it is stored already. A large tree is split into pieces."""
         if self._path(digest).exists():
             return
         files = tuple(tree())
@@ -163,9 +171,10 @@ class Releases:
             self.prune()
 
     def set_history(self, layer: str, history: tuple[str, ...]) -> None:
-        """Make ``history`` a layer's release history, with the last entry live; dropped releases stay in the store.
+        """Replace a layer's release history. The last entry of ``history`` becomes the live release.
 
-        A layer's very first release is provisional until `mark_live` is called.
+        No archive is removed from the store. A layer's very first release is provisional: it does not count as live
+        until `mark_live` is called.
         """
         provisional_flag = {} if self.history(layer) else {TRIED_KEY: True}
         self._write(
@@ -187,12 +196,12 @@ class Releases:
         remove(self.folder.resolve() / f"{ROLLBACK_PREFIX}{layer}")
 
     def mark_live(self) -> None:
-        """Mark provisional releases as live, once every host runs the selected releases."""
-        for path in self._files():
+        """Mark provisional releases as live. Call this once every host runs the selected releases."""
+        for path in self._history_files():
             if (record := _read_record(path)).pop(TRIED_KEY, False):
                 self._write(path, record)
 
-    def _files(self) -> tuple[Path, ...]:
+    def _history_files(self) -> tuple[Path, ...]:
         return (self.folder / "release", *self.folder.glob("release-*"))
 
     def _write(self, path: Path, record: dict[str, Any]) -> None:
@@ -201,7 +210,7 @@ class Releases:
 
     def prune(self) -> None:
         """Remove the archives that neither a layer's release history nor an unfinished rollback needs."""
-        history_files = (*self._files(), *self.folder.glob(f"{ROLLBACK_PREFIX}*"))
+        history_files = (*self._history_files(), *self.folder.glob(f"{ROLLBACK_PREFIX}*"))
         releases = (release for path in history_files for release in _history_of(_read_record(path)))
         needed_digests = {digest for release in releases for digest in split_release_name(release)}
         needed_digests &= self.stored_digests()
@@ -237,7 +246,7 @@ def pieces_of(archive_path: Path) -> frozenset[str]:
             tar.extractfile(first_entry) if first_entry and PurePath(first_entry.name) == PurePath(PIECES) else None
         )
         names = frozenset(json.load(file).values()) if file else frozenset()
-    # The index was written by a server, so its entries must not become local paths unchecked.
+    # The piece index may come from a build on a server, so check its entries before they become local paths.
     if invalid_name := next((name for name in names if not PIECE_NAME_PATTERN.fullmatch(str(name))), ""):
         raise RunError(f"{archive_path.name} lists an invalid piece {invalid_name!r}: build the release again")
     return names
@@ -266,9 +275,9 @@ def split_tree(tree: Tree, folder: Path) -> SplitTree:
         with tarfile.open(bundle_path, "w") as tar:
             _add_to_tar([remaining_files.pop(member) for member in members], tar)
         separate_files.append((name, bundle_path, 0o644))
-    names = {name: piece_name(_sha256(path), mode) for name, path, mode in separate_files}
-    pieces = {names[name]: (names[name], path, mode) for name, path, mode in separate_files}
-    return SplitTree(names, pieces, tuple(remaining_files.values()))
+    piece_by_path = {name: piece_name(_sha256(path), mode) for name, path, mode in separate_files}
+    pieces = {piece_by_path[name]: (piece_by_path[name], path, mode) for name, path, mode in separate_files}
+    return SplitTree(piece_by_path, pieces, tuple(remaining_files.values()))
 
 
 def _sha256(path: Path) -> str:

@@ -18,7 +18,10 @@ from holdfast.wire.base import WireError
 
 
 async def carry_out(ctx: RunContext, task: Task) -> bool:
-    """Run a task and wait until no member is pending; return whether it had to be run. Raises RunError, GateError."""
+    """Run a task, and wait until ``task.pending`` lists no member; return whether the task had to be run.
+
+    Raises RunError, GateError.
+    """
     members = ctx.design.members_of(task.member.component)
     if not task.always_runs and not tuple(task.pending(await observe_members(ctx, members))):
         return False

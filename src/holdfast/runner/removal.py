@@ -15,7 +15,10 @@ from holdfast.wire.base import WireError
 
 
 def stop_order(design: Design) -> list[str]:
-    """Return the components in stop order, clients before their servers, leaving out system components."""
+    """Return the components in the order in which to stop them: clients come before their servers.
+
+    System components, such as the firewall, are left out; `clear_host` removes them.
+    """
     names = (name for stage in reversed(design.stages) for name in stage if not design.components[name].system)
     return sorted(names, key=lambda name: not design.components[name].membership.leaves_first)
 

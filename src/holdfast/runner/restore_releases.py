@@ -18,8 +18,8 @@ def release_steps(
 ) -> tuple[MatchRelease, ...]:
     """Return the steps that match each application to its data in ``data_component``, restored to ``target_time``.
 
-    ``target_time`` is None for the newest state. With ``keep_release``, the live release is not rolled back; it
-    migrates the data again instead.
+    ``target_time`` is None if the newest data is restored. With ``keep_release``, the live release is not rolled
+    back. Instead, its migration runs again on the restored data.
     """
     design, steps = cluster.design, []
     queries = design.hook_results(lambda engine: engine.releases.prepared_query)
@@ -38,7 +38,10 @@ def release_steps(
 
 
 def _make_rollback(cluster: Cluster, layer: str, keep_release: bool) -> Callable[[str], Design | None]:
-    """Return a function that selects an earlier release and returns its design, or None if that is not possible."""
+    """Return a function that selects an earlier release and returns the design with that release.
+
+    The function returns None if ``keep_release`` is set, or if that release is no longer stored.
+    """
     releases, spec = Releases.beside(cluster.file), cluster.design.spec
 
     def roll_back_to(release: str) -> Design | None:

@@ -23,7 +23,7 @@ from holdfast.wire.base import Wire
 UNHEALTHY_STATES = (State.DEGRADED, State.DOWN, State.UNKNOWN)
 _MAX_CAUSES = 3
 _APPLY = "holdfast apply"
-_RESULT_TEXTS = {
+_UNIT_RESULT_TEXTS = {
     "oom-kill": "was killed by the OOM killer",
     "signal": "was killed",
     "core-dump": "crashed",
@@ -50,7 +50,11 @@ async def with_root_causes(
     readings: Mapping[Member, Reading],
     thorough: bool = False,
 ) -> dict[Member, Reading]:
-    """Return the readings with their causes added. If all are healthy, no server is queried unless ``thorough``."""
+    """Return the readings, with the causes added to those of unhealthy members.
+
+    If all members are healthy, the servers are queried only if ``thorough`` is set. ``values`` returns the secrets
+    and other values that fill the placeholders in the design's files.
+    """
     unhealthy = {
         member
         for member, reading in readings.items()
@@ -96,8 +100,8 @@ def build_evidence_request(
     ports = {
         (addresses[flow.target], flow.port)
         for flow in design.flows
-        # Skip ports that only one user may connect to, as the test would be refused. Also skip transient ports, whose
-        # service would mistake the test for a peer.
+        # The host tests each port by connecting to it. Flows that name a ``sender`` are not tested. Transient ports
+        # are not tested either, because their service would mistake the test connection for a peer.
         if flow.source == host != flow.target and flow.protocol == "tcp" and not (flow.sender or flow.transient)
         if flow.target in reachable_hosts
     }
@@ -119,7 +123,8 @@ def causes_of(design: Design, member: Member, look_answer: Data, evidence: Data)
     folders += [path for name in units_of(design, member) for path in evidence["data_folders"].get(name, ())]
     problem_folders = {path: evidence["folders"][path] for path in folders if path in evidence["folders"]}
     log_reason = find_logged_reason(design, member, evidence).lower()
-    # Folders with the same free space are on the same disk.
+    # Report each full disk once. ``problems["full"]`` is the number of free bytes, and folders with the same number
+    # are taken to be on the same disk.
     full_folders = {
         problems["full"]: path for path, problems in reversed(problem_folders.items()) if "full" in problems
     }
@@ -173,7 +178,7 @@ def unit_cause(
         else:
             outcome = "is not started"
         return Finding(f"{name} {outcome}", remedy=f"{_APPLY} starts it")
-    outcome = _RESULT_TEXTS.get(
+    outcome = _UNIT_RESULT_TEXTS.get(
         properties.get("Result", ""), f"exits with code {properties.get('ExecMainStatus', '?')}"
     )
     return Finding(f"{name} {outcome}")
@@ -188,8 +193,8 @@ def find_logged_reason(design: Design, member: Member, evidence: Data, state: St
     names = units_of(design, member)
     journal = [line for name in names for line in _journal_of(evidence, name)]
     is_running = all(evidence["units"].get(name, {}).get("ActiveState") == "active" for name in names)
-    # A running service has recovered from its old errors, so only recent lines count. If it is degraded, only fatal
-    # errors count, because it also logs errors that concern its peers.
+    # A running service has recovered from its old errors, so only recent lines count. If the service runs but is
+    # degraded, only fatal errors count, because its other errors may be about its peers.
     since_s = evidence["now_s"] - RECENT_S if is_running else 0.0
     return failure_reason(journal, since_s, only_fatal=is_running and state is State.DEGRADED)
 

@@ -30,8 +30,8 @@ PHASE_DESCRIPTIONS = {
 async def rotate(cluster: Cluster, remaining_plan: Plan, cluster_for: Callable[[Design], Cluster]) -> None:
     """Run all remaining phases, beginning with ``remaining_plan``, the unapplied changes of the current phase.
 
-    ``cluster_for`` returns the same cluster, with the same vault, for another design. The vault of each phase is
-    copied to the servers before any of them is changed, so any operator can continue after an interruption.
+    ``cluster_for`` returns the same cluster, with the same vault, for another design. In each phase, the vault
+    is copied to the servers before any server is changed, so any operator can continue after an interruption.
 
     Raises the same errors as `Cluster.carry_out`.
     """
@@ -48,6 +48,7 @@ async def rotate(cluster: Cluster, remaining_plan: Plan, cluster_for: Callable[[
         await cluster.apply(await cluster.plan(), COMMAND)
     await _wait_until_healthy(cluster)
     vault.advance_rotation(cluster.design, authority.now())
+    # The operation has no steps. It only saves the vault, which now shows no rotation, and copies it to the servers.
     await cluster.carry_out(Operation(COMMAND, ()))
 
 

@@ -17,7 +17,7 @@ from holdfast.host import files
 from holdfast.model.event import Event
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, make_private_folder
 
-# Every run has these files. The history is built from the SUMMARY_FILES alone.
+# The files in a run's folder. The list of past runs is built from the SUMMARY_FILES alone.
 SUMMARY_FILES, DETAIL_FILES = ("run.json", "result.json"), ("plan.json", "journal.jsonl")
 # The file in which each verb stores its measurements.
 RESULT_FILES = {

@@ -18,7 +18,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 # The name of the file that lists all other files.
 CURRENT = "current"
-# The files in the archive inside ``current``. The manifest maps each release's digest to the SHA-256 of its archive.
+# Once decrypted, ``current`` is a tar archive that contains these files, among others. The manifest maps the digest
+# of each release to the SHA-256 of that release's archive.
 VAULT, STAMP, MANIFEST = "vault.json", "state.json", "manifest.json"
 _NONCE_BYTES, _TAG_BYTES = 12, 16
 
@@ -45,7 +46,10 @@ class Stamp:
 
 @dataclass(frozen=True, slots=True)
 class CurrentFile:
-    """A verified ``current`` file. ``archive`` holds the small files, and ``manifest`` the releases' checksums."""
+    """A decrypted and verified ``current`` file.
+
+    ``archive`` is a tar archive of the whole state except the releases. ``manifest`` has the releases' checksums.
+    """
 
     archive: bytes
     stamp: Stamp
@@ -66,7 +70,10 @@ def open_current(key: str, sealed: bytes) -> CurrentFile | None:
 
 
 def is_obsolete(key: str, sealed: bytes) -> bool:
-    """Return whether Holdfast 0.1.0 sealed a file. It sealed without a name, so the content cannot be trusted."""
+    """Return whether Holdfast 0.1.0 sealed a file.
+
+    That version did not seal the name together with the content, so such a file may have been swapped for another.
+    """
     return unseal(key, "", sealed) is not None
 
 

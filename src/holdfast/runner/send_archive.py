@@ -1,4 +1,7 @@
-"""Send an archive to a host, skipping the pieces that the host already has from an earlier archive."""
+"""Send an archive to a host, skipping the pieces that the host already has from an earlier archive.
+
+A *piece* is a large file or a bundle of small files that is sent separately; see `onhost/pieces.py`.
+"""
 
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -19,9 +22,10 @@ async def send_pieces(
     piece_path: Callable[[str], Path],
     on_event: EventCallback,
 ) -> None:
-    """Send the pieces that a host lacks beside the directory ``path``; ``piece_path`` returns a piece's local file.
+    """Send those of the ``pieces`` that a host lacks. Raises HelperError, WireError.
 
-    Raises HelperError, WireError.
+    ``path`` is the directory on the host into which the archive will be unpacked; the host stores the pieces beside
+    it. ``piece_path`` returns the local file of a piece.
     """
     piece_names = sorted(pieces)
     missing = (

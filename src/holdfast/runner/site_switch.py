@@ -48,7 +48,7 @@ def plan_site_switch(
     """Return the operation that puts site ``target_site`` in charge. Raises RunError if that is not possible.
 
     ``is_other_lost`` means that the other site is given up without waiting for its latest writes. At every poll,
-    ``on_milestone`` is called with each milestone that has been reached so far.
+    ``on_milestone`` is called with each milestone that has been reached so far, such as "new term agreed".
     """
     keepers = [member for member in find_term_keepers(design) if site_state.TERM_FACT in readings[member].facts]
     keeper_readings = {member: readings[member] for member in keepers}
@@ -60,8 +60,8 @@ def plan_site_switch(
             f"most hosts of {target_site} must answer for it to take over; holdfast status says what is wrong"
         )
     current_term = newest_term(keeper_readings)
-    # A repeated command continues the term that it began. A new term is needed only if the operator gives up the
-    # other site in the middle of a switch.
+    # If the current term already names the target site, this command repeats an earlier one and continues its term.
+    # The exception is an operator who gives up the other site in the middle of a switch: that needs a new term.
     is_resuming = current_term.site == target_site and (
         not is_other_lost or all(_is_serving(reading, current_term) for reading in new_site.values())
     )

@@ -1,4 +1,8 @@
-"""Add or remove a whole site. Like every transition, this may be interrupted: the layout records its progress."""
+"""Add or remove a whole site.
+
+Like every transition (see `transition.py`), this may be interrupted. Its progress is recorded in the *layout*, the
+stored record of which members run on which hosts.
+"""
 
 from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, replace
@@ -106,7 +110,8 @@ class SiteAddition(Transition):
         """Make the changes of a plan. Raises RunError."""
         first_site, second_site = (ctx.design.at(site.name) for site in ctx.design.spec.sites)
         if not self.current_layout.unsettled_members:
-            # A restore may have brought back an earlier standby site's settings, so remove them first.
+            # If the cluster had a standby site before, a restore may have brought traces of that site back into the
+            # data. Remove them first.
             await _forget_sites(ctx, first_site, set(ctx.design.spec.layers).difference(self.current_layout.layers))
             standby = ctx.design.spec.sites[1].name
             write_layout(
@@ -119,7 +124,7 @@ class SiteAddition(Transition):
 
 @dataclass(frozen=True, slots=True)
 class SiteRemoval(Transition):
-    """A transition that clears the standby site, then removes all traces of the two sites from the remaining one.
+    """A transition that clears the standby site, then turns the remaining site into a cluster without sites.
 
     - ``clearing_phase``: the phase in which the standby site is cleared.
     - ``phases``: the rest of an unfinished change of hosts at the remaining site, if there is one.
@@ -189,7 +194,8 @@ class SiteRemoval(Transition):
         await Transition.carry_out(self, ctx, plan, command, values, push_state)
         two_site_design = removal_phase(layout_during_removal(phase, layout_of(ctx.design)), ctx.design).before
         await _forget_sites(ctx, two_site_design.at(remaining_site))
-        # Make a new backup: the newest one may be older than the last site switch, of which no record remains now.
+        # Make a new backup. The newest one may be older than the last site switch, and so lack what the other site
+        # wrote. The record of that switch is gone now, so a restore could no longer detect this.
         for task in backup_tasks(ctx.design, datetime.now(UTC), self.excluded_hosts):
             await remote_tasks.carry_out(ctx, task)
         write_layout(self.folder, layout_of(ctx.design))
@@ -200,6 +206,7 @@ def _extend_fleet(fleet: Fleet, former_wires: Mapping[Host, Wire]) -> Fleet:
 
 
 async def _forget_sites(ctx: RunContext, site: Design, new_layers: Container[str] = ()) -> None:
+    """Remove the traces of a second site from the data of ``site``. The ``new_layers`` have no data yet."""
     for member, context in site.contexts.items():
         argv = site.components[member.component].membership.forget_sites(context)
         if argv and member.host in ctx.fleet.wires and context.layer.name not in new_layers:

@@ -2,6 +2,9 @@
 
 The copies are sealed with the recovery key, and every change to the cluster updates them on all servers.
 Names, numbers and contents that come back from a server are untrusted until `sealing` has opened them.
+
+Each version of the state has a *stamp*; see `Stamp`. A server also keeps an unsealed copy of the stamp in its ledger,
+the file that records what Holdfast has installed there.
 """
 
 import base64
@@ -37,9 +40,10 @@ from holdfast.runner.version import OBSOLETE_VERSION
 from holdfast.wire.base import Wire, WireError, single_chunk
 
 KEY_VARIABLE = "HOLDFAST_RECOVERY_KEY"
-# The last layout of a cluster that lost all its servers. It records which site numbers have off-site folders.
+# The last layout (the record of what runs where) of a cluster that lost all its servers. It is kept because it shows
+# which site numbers already have a folder of off-site backups.
 FORMER_LAYOUT = "former-layout.json"
-# The number of recent runs whose plans and journals are included.
+# The number of recent runs whose plans and journals are included in the state.
 DETAILED_RUNS = 200
 _TOP_LEVEL_FILES = (VAULT, HOST_KEYS, "ca.crt", LAYOUT, FORMER_LAYOUT, STAMP)
 # These files are not restored after a total loss. All servers are new then, and have other SSH host keys.
@@ -156,7 +160,7 @@ def _pack_current(folder: Path, manifest: Mapping[str, str], interim: bool) -> b
 
 
 def _list_small_files(folder: Path, interim: bool) -> Iterator[tuple[str, Path, int]]:
-    """Yield all state files except the contents of releases, in the form that `pack_to_bytes` expects."""
+    """Yield all state files except the archives of releases, in the form that `pack_to_bytes` expects."""
     runs = sorted((folder / "runs").glob("*"))
     journals = [run / name for run in runs for name in SUMMARY_FILES]
     journals += [run / name for run in runs[-DETAILED_RUNS:] for name in DETAIL_FILES]
@@ -288,8 +292,9 @@ def _select_newest(copies: Sequence[_Copy]) -> CurrentFile:
         raise RunError(f"the cluster's state was written by {OBSOLETE_VERSION}")
     opened_states = [copy.current for copy in copies if copy.current]
     newest = max(opened_states, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
-    # A server that missed a change of the recovery key still has a state that the old key opens. So the key is
-    # accepted only if it opens more copies than there are unopened copies that claim to be newer.
+    # A server that missed a change of the recovery key still has a state that the old key opens. A copy that the key
+    # does not open, and whose server claims a newer stamp, suggests that the key was replaced. So the key is accepted
+    # only if the opened copies outnumber such copies.
     claimed_stamps = [copy.claimed_stamp for copy in copies if not copy.current]
     if newest and sum(stamp.has_changes_beyond(newest.stamp) for stamp in claimed_stamps) < len(opened_states):
         return newest
@@ -333,7 +338,7 @@ async def _install_newest(
 
 
 def _refuse_other_origin(current: CurrentFile, folder: Path) -> None:
-    """Raise RunError if the state of real servers would enter a lab's folder, or a lab's state would replace it."""
+    """Raise RunError if the state is from real servers and the folder belongs to a lab, or the other way round."""
     with _unpack_temporarily(current.archive, folder) as temp_dir:
         is_real = has_changed_real_servers(temp_dir)
     if is_real and has_lab(folder):

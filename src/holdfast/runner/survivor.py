@@ -6,7 +6,7 @@ The steps are:
 - `detach` stops all members, locks the lost hosts out and makes the data independent of them.
 
 An ordinary apply then starts a cluster of one server. From `give_up_lost_hosts` to the end of `detach`, the layout
-names the survivor, and every other change is refused.
+(the stored record of what runs where) names the survivor, and every other change is refused.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ OPEN_PORTS_SCRIPT = (
 
 
 def format_command(survivor: str) -> str:
-    """Return the command's arguments, which let a second run find the unfinished work of the first."""
+    """Return the command as the lock and tasks record it. A second run finds unfinished work by this text."""
     return f"restore --survivor {survivor}"
 
 
@@ -138,7 +138,10 @@ async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host)
 
 
 async def _update_programs(ctx: RunContext, survivor: str) -> None:
-    """Install this version's program and its launchers, because no apply can upgrade a cluster without a quorum."""
+    """Install this version of Holdfast's program on the survivor, with the launcher scripts that call it.
+
+    An apply normally does this, but no apply can run while the cluster has no quorum.
+    """
     await install_program(ctx, (survivor,))
     requests: Requests = {survivor: []}
     for member in ctx.design.members_on(survivor):
@@ -169,13 +172,14 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
             await cluster.save_state(ctx, command)
             await _update_programs(ctx, survivor)
             ctx.report(f"stopping the members on {survivor}")
-            # They are disabled too, so none starts with its old configuration after a power cut.
+            # The members are disabled too, so that none starts with its old configuration after a power cut.
             for name in dict.fromkeys(
                 (*removal.stop_order(phase.before), *layout.members.keys() - design.components)
             ):
                 await removal.stop_member(ctx, Member(name, survivor))
-            # Lock the lost hosts out only now. That waits until the host is healthy, which it is not while its
-            # members are trying to start without a quorum.
+            # Applying the system components, such as the firewall, locks the lost hosts out. This must come after
+            # the members have stopped, because it waits until the survivor is healthy. The survivor is not healthy
+            # while its members are trying to start without a quorum.
             ctx.report(f"locking out {', '.join(host.name for host in phase.released)}")
             for stage in design.stages:
                 if system_components := [name for name in stage if design.components[name].system]:
@@ -196,7 +200,8 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
                     always_runs=True,
                 )
                 await remote_tasks.carry_out(ctx, task)
-            # Record the new off-site folder, so that a cluster rebuilt later does not start from the outdated one.
+            # The survivor writes its off-site backups to a new folder. Record the number of that folder, so that a
+            # cluster that is rebuilt later does not start from the outdated backups in the old folder.
             last_folder = design.spec.site_number if offsite_folder_of(design.spec) else 0
             write_layout(cluster.vault.path.parent, replace(layout_of(design), highest_folder_number=last_folder))
             run.end("done")

@@ -1,7 +1,9 @@
 """Copy the history of backups, logs and metrics to new hosts; see `History`. Every step is idempotent.
 
 A *keeper* is a host that stores such a history. A new keeper is first *seeded* with a full copy, and later *catches
-up* with the files that the old keeper has received since.
+up* with the files that the old keeper has received since. *Maintenance* is an engine's own work on these files,
+such as expiring or compacting them. A move is *reverted* if the operator applies the previous cluster file before
+the move has finished.
 
 Files pass through the operator's connections, so no host needs a key or an open port for another host's data.
 """
@@ -30,7 +32,8 @@ from holdfast.wire.base import Wire, WireError
 # How often a copy is repeated if files vanish during it. Engines delete files only every few hours, so a few passes
 # are enough.
 MAX_PASSES = 5
-# Runs while a history is locked. It exits, which releases the lock, a minute after the operator's last heartbeat.
+# flock(1) holds the lock of a history for as long as this script runs. The script reads the operator's heartbeats
+# from standard input, and exits a minute after the last one.
 HOLD_LOCK_SCRIPT = "echo locked; while read -r -t 60; do :; done"
 REPORT_EVERY_BYTES = 100_000_000
 GAP_ADVICE = "Its backups may have a gap: run holdfast backup run after this apply"
@@ -133,10 +136,10 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
             ctx.report(f"copying {history.folder} from {source.host} to {target.host}")
             if moved_to := (await target.ask("begin", patterns=history.files))["moved_to"]:
                 ctx.report(f"{target.host}: its old history was moved to {moved_to}; delete it to free space")
-            # This may take hours, so backups continue meanwhile.
+            # This first pass may take hours, so it does not take the lock, and backups continue meanwhile.
             if await mirror(ctx, source, target):
                 pairs.append((source, target))
-    # Histories that cannot catch up later are copied last.
+    # A history without immutable files cannot catch up later. It is copied last, so that it misses the least.
     for source, target in sorted(pairs, key=lambda pair: not pair[0].history.immutable_files):
         ctx.report(f"copying new files in {source.history.folder} on {source.host}, once maintenance has ended")
         async with source.locked():
@@ -164,7 +167,10 @@ async def mirror(ctx: RunContext, source: HistoryStore, target: HistoryStore) ->
 
 
 async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
-    """Copy the data that old hosts received after seeding, or the reverse for a reverted move. Raises RunError."""
+    """Copy to each new keeper the data that the old keeper has received since seeding. Raises RunError.
+
+    If a move is reverted, the data is copied in the opposite direction.
+    """
     for transfer in transfers:
         final_keepers = history_hosts(layout_of(ctx.design), transfer.component)
         is_forward = transfer.target in final_keepers
@@ -175,7 +181,8 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
             target = HistoryStore(transfer.target, ctx.fleet.wires[transfer.target], history)
             await target.ask("end")
             if transfer.source not in ctx.fleet.wires:
-                # Another old keeper cannot help: its files are encrypted with other keys.
+                # The source is dead. No other old keeper can take its place, because each one encrypts its files with
+                # keys of its own.
                 if is_forward:
                     _warn_of_gap(ctx, history, transfer.target, dead_host=transfer.source)
                 if is_forward and history.backfill_argv and other_keepers.isdisjoint(ctx.fleet.wires):

@@ -1,7 +1,8 @@
 """Carry out a transition: members leave and join, phase by phase.
 
-The layout is recorded before each step that changes it, so the next apply resumes from there, with the same cluster
-file or a different one.
+The *layout* is the stored record of which members run on which hosts. It is written before each step that changes it,
+so the next apply can resume an interrupted transition, with the same cluster file or a different one. A member that
+is still joining or leaving is marked there as *unsettled*. The *previous file* is the cluster file before the edit.
 """
 
 import json
@@ -70,7 +71,7 @@ def _parse_layout(text: str) -> Layout:
 def write_layout(folder: Path, layout: Layout) -> None:
     """Write the layout atomically. Raises RunError.
 
-    ``last_folder`` is carried over from the previous layout, because it cannot be derived from the cluster file.
+    ``highest_folder_number`` is carried over from the previous layout, because the cluster file does not show it.
     """
     stored_layout = read_layout(folder)
     if previous_layout := stored_layout or read_layout(folder, FORMER_LAYOUT):
@@ -78,8 +79,8 @@ def write_layout(folder: Path, layout: Layout) -> None:
             layout, highest_folder_number=max(layout.highest_folder_number, previous_layout.highest_folder_number)
         )
     if stored_layout:
-        # Forget the SSH keys of hosts that have left: they come back reinstalled, or another machine gets the
-        # address.
+        # Forget the SSH host keys of hosts that have left. If such an address is used again, it belongs to a
+        # reinstalled or different machine, which has another key.
         for address in {host.address for host in stored_layout.hosts} - {host.address for host in layout.hosts}:
             KnownKeys(folder / HOST_KEYS).forget(address)
     files.replace(folder.resolve() / LAYOUT, json.dumps(records.dump(layout), indent=1, sort_keys=True) + "\n", 0o600)
@@ -103,7 +104,7 @@ def refuse_layout(folder: Path, design: Design) -> None:
 
 
 def refuse_tunnel_switch(layout: Layout | None, design: Design) -> None:
-    """Raise RunError for a design that has a tunnel when the running cluster has none, or the other way round."""
+    """Raise RunError if a design would switch the WireGuard tunnel of a running cluster on or off."""
     if layout and layout.wireguard != design.spec.wireguard:
         raise RunError(
             f"wireguard cannot be switched {'off' if layout.wireguard else 'on'} in a running cluster: all hosts "
@@ -185,7 +186,7 @@ class Transition:
             # A standby site cannot make backups, and starts with a full one when it takes over.
             return []
         inventories = await list_backups(first_phase.before, fleet, thorough=False)
-        # Servers number the repositories as the previous file did.
+        # ``repositories`` is numbered as in the previous file, and the servers report the same numbers.
         backed_up = {
             inventory.database
             for inventory in inventories
@@ -262,7 +263,8 @@ class Transition:
         async with AsyncExitStack() as stack:
             for host, wire in former_wires.items():
                 fleet = Fleet({host.name: wire}, {})
-                # This run already holds the lock of that machine, under its new name or address.
+                # A displaced host changes its name or its address. This run may already hold its lock under the new
+                # name or address, so a LockedError is expected.
                 with suppress(LockedError) if host in displaced else nullcontext():
                     for running_task in (await stack.enter_async_context(locked(fleet, command))).values():
                         await follow(replace(ctx, fleet=fleet), host.name, running_task)
@@ -356,7 +358,8 @@ def make_phase_fleet(design: Design, fleet: Fleet, former_wires: Mapping[Host, W
 async def _replan(ctx: RunContext) -> Plan:
     host_states, failures = await inspect_hosts(ctx.design, ctx.fleet, ctx.values)
     plan = make_plan(ctx.design, host_states, failures, ctx.secret_names)
-    # The takeovers that the operator confirmed are already done.
+    # A takeover stops a service that Holdfast does not manage. Those that the operator confirmed are already done, so
+    # any takeover in this plan is unconfirmed.
     if reasons := failures | {change.member.host: change.description for change in plan.takeovers}:
         raise RunError("; ".join(f"{host}: {reason}" for host, reason in reasons.items()))
     return plan

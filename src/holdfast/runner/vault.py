@@ -1,4 +1,4 @@
-"""The vault: generated secrets and certificates, kept 0600 beside the cluster file in ``.holdfast/``."""
+"""The vault: generated secrets and certificates, in a file of mode 0600 in ``.holdfast/`` beside the cluster file."""
 
 import json
 import secrets
@@ -44,12 +44,13 @@ from holdfast.runner.authority import (
 from holdfast.runner.version import OBSOLETE_VERSION
 
 FOLDER = ".holdfast"
-# The path of the lab's SSH key within that folder. The file exists only while there is a lab.
+# The path of the lab's SSH key within FOLDER. The file exists only while there is a lab.
 LAB_KEY_FILE = "ssh/id_ed25519"
+# The following constants are names of values in the vault. CA names the cluster's main CA.
 CA = "pki/ca"
 # The CA certificate that users import into browsers and clients.
 BROWSER_CA = "pki/people"
-# This key marks a vault that has a separate CA for each purpose. Only vaults from before 1.0.0 can lack it.
+# This value marks a vault that has a separate CA for each purpose. Only vaults from before 1.0.0 can lack it.
 SEPARATE_CAS = "pki/apart"
 ID = "vault/id"
 CLUSTER = "vault/cluster"
@@ -68,7 +69,7 @@ class VaultError(KnownError):
 
 
 class Vault:
-    """Values by name. Nothing is written before `save`, so that a plan leaves no trace."""
+    """A cluster's secrets and certificates, by name. Only `save` writes to disk, so planning leaves no trace."""
 
     def __init__(self, path: Path, values: dict[str, str]) -> None:
         self.path = path
@@ -100,9 +101,9 @@ class Vault:
     def values_for(self, design: Design, now: datetime) -> dict[str, str]:
         """Return all values that a design references, generating missing and expiring ones (in memory).
 
-        Servers renew their own certificates, so ``NAME.crt`` and ``NAME.key`` remain placeholders that the servers
-        fill in. ``NAME.pem`` is a new certificate for a server that needs one, and ``NAME/issuer.pem`` signs its
-        renewals.
+        Servers renew their own certificates. For a certificate called NAME, ``NAME.crt`` and ``NAME.key`` therefore
+        remain placeholders that the servers fill in. ``NAME.pem`` is a new certificate for a server that needs one.
+        ``NAME/issuer.pem`` is the intermediate CA with which the server signs the renewals.
 
         Raises VaultError if a user-supplied file cannot be read, or the vault belongs to another cluster.
         """
@@ -144,15 +145,15 @@ class Vault:
             raise VaultError(f"{self.path} was written by {OBSOLETE_VERSION}")
         self._values[SEPARATE_CAS] = "yes"
         certificates = design.certificates()
-        names = {CA: "", **{certificate.authority: certificate.purpose for certificate in certificates}}
-        authorities = {name: self._authority(name, design.spec.name, names[name], now) for name in names}
+        purposes = {CA: "", **{certificate.authority: certificate.purpose for certificate in certificates}}
+        authorities = {name: self._authority(name, design.spec.name, purposes[name], now) for name in purposes}
         main_ca, browser_ca_name = authorities[CA], f"{BROWSER_CA}.crt"
         general_certs = [certificate for certificate in certificates if not certificate.purpose]
         self._values[browser_ca_name] = constrain_authority(
             main_ca, general_certs, self._values.get(browser_ca_name, ""), now
         )
         values: dict[str, str] = {}
-        rotating_names = names if self.phase.overlaps else {}
+        rotating_names = purposes if self.phase.overlaps else {}
         old_authorities = {name: pair for name in rotating_names if (pair := self._pair(old_value_name(name)))}
         for name, old_ca in old_authorities.items():
             values[f"{name}.crt"] = old_ca.certificate + self._values[new_value_name(f"{name}.crt")]
@@ -183,8 +184,8 @@ class Vault:
             values[old_value_name(f"{BROWSER_CA}.crt")] = values[f"{BROWSER_CA}.crt"]
             values |= {name: values[new_value_name(name)] for name in values if new_value_name(name) in values}
         elif phase is Phase.REVOKE:
-            # Start the new generation only now. Until this phase the old certificates are accepted, so a stolen one
-            # could be used to fetch the new generation's keys.
+            # A new generation makes the servers replace the keys that they share. Start it only now: the earlier
+            # phases accept the old certificates, so a thief could have used a stolen one to fetch the new keys.
             self.start_generation()
         elif phase is Phase.NONE:
             rotation_prefixes = (PHASE_KEY, old_value_name(""), new_value_name(""))
@@ -225,11 +226,17 @@ class Vault:
             self._values[name] = text
 
     def can_lock_out(self, host: str) -> bool:
-        """Return whether a host has a lock-out token. Version 1.0.0 created none."""
+        """Return whether a host has a lock-out token; Holdfast 1.0.0 created none.
+
+        The token is a secret that is published when the host is given up, and proves to the host that it is out.
+        """
         return f"{TOKEN_PREFIX}{host}" in self._saved
 
     def give_up_host(self, host: str, address: str, now: float) -> None:
-        """Publish a host's lock-out token, if it still has one; see `LostHost`. ``now``: a Unix time."""
+        """Record a host as lost, which publishes its lock-out token; see `LostHost`. ``now`` is a Unix time.
+
+        Nothing happens if the vault has no token for that host.
+        """
         name = f"{TOKEN_PREFIX}{host}"
         token_names = (name, old_value_name(name), new_value_name(name))
         if tokens := tuple(self._values.pop(key) for key in token_names if key in self._values):
@@ -237,11 +244,11 @@ class Vault:
             self._values[f"{LOST_HOST_PREFIX}{now:.0f}/{host}"] = records.to_json(lost_host)
 
     def record_import(self, layer: str) -> None:
-        """Record a finished import, so that the next apply opens the application that was waiting for it."""
+        """Record a finished import, so that the next apply opens an application with `closed_until_import`."""
         self._values[f"{IMPORTED_PREFIX}{layer}"] = "yes"
 
     def forget_imports(self) -> None:
-        """Forget all imports, so that applications which wait for one are closed again: new servers have no data."""
+        """Forget all imports, because new servers have no data. This closes `closed_until_import` applications."""
         self._values = {name: text for name, text in self._values.items() if not name.startswith(IMPORTED_PREFIX)}
 
     def store_public_keys(self, public_keys: Mapping[str, str]) -> None:

@@ -23,7 +23,10 @@ _VERDICTS = {
 
 
 def backups_lines(backups: Iterable[BackupListing], canaries: Iterable[Canary] = ()) -> RenderableType:
-    """Render each database's repositories and their problems, followed by the results of the deletion tests."""
+    """Render each database's repositories and their problems, followed by the ``canaries``.
+
+    A canary is the result of trying to delete a test file in an off-site storage with the credentials of a server.
+    """
     repositories = tuple(backups)
     if not repositories:
         return Page((make_line(("✖ there are no backups", "bold red"), ": add backup: {} under layers"),))

@@ -1,4 +1,4 @@
-"""Render load test results: throughput and bottleneck, with all hosts and without each single host."""
+"""Render load test results: throughput and bottleneck, first with all hosts, then with each host stopped in turn."""
 
 from collections.abc import Iterable, Iterator
 

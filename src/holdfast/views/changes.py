@@ -89,10 +89,10 @@ def _select_changes_to_summarize(changes: Sequence[Change], on_new_host: bool) -
     """
     if on_new_host:
         return [change for change in changes if change.action == "+" or change.key.startswith(("step:", "unit:"))]
-    is_new = len(changes) > _MAX_LISTED_ADDITIONS and all(
+    is_new_member = len(changes) > _MAX_LISTED_ADDITIONS and all(
         change.action == "+" and not change.drift for change in changes
     )
-    return changes if is_new else ()
+    return changes if is_new_member else ()
 
 
 def _member_lines(
@@ -112,7 +112,7 @@ def _member_lines(
 
 
 def _summary_rows(changes_by_member: Mapping[Member, Sequence[Change]]) -> Iterable[Sequence[Text]]:
-    """Yield one row for all members of a component that get the same kinds of parts."""
+    """Yield the summary rows. Members of a component share a row if their counts of parts and effect are equal."""
     rows = group_by_key(
         ((member.component, count_part_kinds(changes), max(change.effect for change in changes)), member.host)
         for member, changes in changes_by_member.items()

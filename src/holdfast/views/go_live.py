@@ -1,4 +1,4 @@
-"""The checklist for going live. Both the command and the documentation page are generated from `ITEMS`."""
+"""The checklist for going live. `ITEMS` is the source of `holdfast check go-live` and of its documentation page."""
 
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
@@ -77,7 +77,7 @@ class Item:
 
 
 def _make_outcome(problems: Iterable[str], doubts: Iterable[str] = ()) -> Outcome:
-    """Return OPEN if there are problems, UNKNOWN if there are only doubts, and OK otherwise."""
+    """Return OPEN if there are problems, else UNKNOWN if there are ``doubts`` (unanswered checks), else OK."""
     for result, reasons in ((Result.OPEN, unique(problems)), (Result.UNKNOWN, unique(doubts))):
         if reasons:
             return Outcome(result, "; ".join(reasons))
@@ -108,9 +108,9 @@ def _check_heartbeat(facts: ChecklistFacts) -> Outcome:
 
 def _check_applied(facts: ChecklistFacts) -> Outcome:
     plan = facts.plan()
-    pending_faults = [] if plan.is_empty else [f"{counted(len(plan.changes) + len(plan.moves), 'change')} pending"]
-    unfinished_faults = ["a command was interrupted"] if plan.unfinished else []
-    return _make_outcome(pending_faults + unfinished_faults, (f"{host} does not answer" for host in plan.unreachable))
+    pending = [] if plan.is_empty else [f"{counted(len(plan.changes) + len(plan.moves), 'change')} pending"]
+    interrupted = ["a command was interrupted"] if plan.unfinished else []
+    return _make_outcome(pending + interrupted, (f"{host} does not answer" for host in plan.unreachable))
 
 
 def _check_health(facts: ChecklistFacts) -> Outcome:
@@ -203,8 +203,8 @@ def _check_last_run(
         return Outcome(
             Result.OPEN, f"holdfast {command_name} did not pass: see holdfast show history {last_record.run.id}"
         )
-    # Comparing digests is not enough: the file may have been applied only after the run, and the digest does not
-    # cover passwords or webhooks.
+    # Comparing design digests is not enough. A run records the digest of the cluster file, even if that file was
+    # applied only later. Besides, the digest does not cover passwords or webhooks.
     applied_since = any(
         record.run.verb == "apply" and record.run.begun > last_record.run.begun for record in _recent_records(facts)
     )

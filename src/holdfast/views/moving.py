@@ -36,8 +36,9 @@ def arrival_lines(
 ) -> RenderableType:
     """Render a table that compares the rows, files and bytes that were sent with those that arrived.
 
-    Every database table whose counts differ is listed, followed by the largest other tables. ``files`` maps each
-    location to the size that was sent and the size that arrived.
+    Every database table whose counts differ is listed, followed by the largest other tables. ``contents`` is the
+    summary of the dump, or None if no dump was sent. ``files`` maps each location of files to the size that was sent
+    and the size that arrived.
     """
     rows = [heading_row("", "sent", "arrived")]
     if contents:
@@ -51,7 +52,10 @@ def arrival_lines(
 def _count_rows(
     sent_rows: Mapping[str, int], loaded_rows: Mapping[str, int | None]
 ) -> Iterable[tuple[str, int, int | None]]:
-    """Yield a label, the rows sent and the rows loaded: for each listed table, for the other tables, and for all."""
+    """Yield (label, rows sent, rows loaded) for each table that is listed by name.
+
+    The sum of the remaining tables follows, if there are any. The last item is the sum of all tables.
+    """
     mismatched_tables = {name for name in sent_rows if sent_rows[name] != loaded_rows.get(name)}
     tables = sorted(sent_rows, key=lambda name: (name not in mismatched_tables, -sent_rows[name]))
     shown_count = max(MAX_TABLES_SHOWN, len(mismatched_tables))

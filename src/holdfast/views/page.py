@@ -37,7 +37,8 @@ def wrap_line(line: Line, console: Console, width: int) -> Iterable[Text]:
         yield line.text
         return
     hang = min(line.hang, max(width - _MIN_TEXT_WIDTH, 0))
-    # Some characters are two columns wide.
+    # The head is the text in the first ``hang`` columns. It may have fewer than ``hang`` characters, because some
+    # characters are two columns wide.
     split_index = next(end for end in range(hang, -1, -1) if cell_len(line.text.plain[:end]) <= hang)
     head, rest = line.text.divide([split_index])
     for index, piece in enumerate(rest.wrap(console, width - hang)):
@@ -59,7 +60,10 @@ def heading_row(*headings: str) -> tuple[Text, ...]:
 
 
 def columns(rows: Iterable[Sequence[Text]], indent: int = 0) -> tuple[Line, ...]:
-    """Return rows with their cells in columns; only the last column may grow without limit."""
+    """Return one line for each row, with the cells aligned in columns.
+
+    If a line is too long for the terminal, its continuation lines are indented to the start of the last column.
+    """
     table = [list(row) for row in rows]
     count = max((len(row) for row in table), default=0)
     widths = [

@@ -12,7 +12,9 @@ from holdfast.views.text import unique
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """All bindings of one kind between a client member and a server member.
+    """A client member's use of one kind of service, such as ``sql``, that a server member offers.
+
+    A link combines all bindings of the design that have this client, server and kind.
 
     - ``same_host``: the client accepts only a server on its own host.
     - ``connects``: the client opens connections. If not, it only needs to know the server's settings, such as its
@@ -47,7 +49,7 @@ def collect_links(design: Design) -> tuple[Link, ...]:
 
 
 def system_components(design: Design) -> tuple[str, ...]:
-    """Return the system components, on which all others depend, in start order."""
+    """Return the system components in start order. They are set up on every host before all other components."""
     return tuple(name for stage in design.stages for name in stage if design.components[name].system)
 
 
@@ -61,7 +63,10 @@ def row_components(design: Design) -> tuple[str, ...]:
 
 
 def _dependency_pairs(design: Design) -> tuple[tuple[str, str], ...]:
-    # Needs that determine the start order come first; any other need is dropped if it would close a cycle.
+    """Return the (client, server) pairs of components. Pairs in which the server must start first are listed first.
+
+    The order matters because `row_components` skips a pair that would form a cycle with earlier pairs.
+    """
     bindings = sorted(
         design.bindings, key=lambda binding: (not binding.need.starts_first, binding.client, binding.server)
     )
@@ -84,7 +89,7 @@ def offered_ports(design: Design, component: str) -> Mapping[str, tuple[int, ...
 
 
 def find_public_members(design: Design) -> tuple[Member, ...]:
-    """Return the members that have a public offer."""
+    """Return the members that offer a service on a port that is open to everyone."""
     return tuple(
         member for member in design.members if any(offer.public for offer in design.declarations[member].offers)
     )

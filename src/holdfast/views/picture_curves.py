@@ -8,8 +8,9 @@ from holdfast.views.picture import Link
 from holdfast.views.picture_layout import BOX_HEIGHT, GUTTER, Box, PictureLayout
 
 # The margin at each end of a box's edge in which no curve attaches.
-_PORT_PAD = 24
-# A curve avoids boxes by running down the gutter beside them, on one of two tracks that are this far apart.
+_ATTACHMENT_MARGIN = 24
+# A curve avoids boxes by running down the gutter, which is the free space beside the boxes of a host. Each gutter has
+# two vertical tracks for curves, which are this far apart.
 _TRACK_GAP = 6
 # The height over which a curve turns into or out of its track.
 _BEND_HEIGHT = 30
@@ -35,17 +36,17 @@ class AttachmentPoints:
         """Return where the curve of a link leaves its client."""
         box = self.layout.boxes[link.client]
         servers = (server for client, server in self._component_pairs if client == link.client.component)
-        return _port_x(box, sorted(servers, key=self.layout.row_of), link.server.component), box.bottom
+        return _attachment_x(box, sorted(servers, key=self.layout.row_of), link.server.component), box.bottom
 
     def end_point(self, link: Link) -> tuple[float, float]:
         """Return where the curve of a link reaches its server."""
         box = self.layout.boxes[link.server]
-        return _port_x(box, self.clients_of(link.server.component), link.client.component), box.y
+        return _attachment_x(box, self.clients_of(link.server.component), link.client.component), box.y
 
 
-def _port_x(box: Box, linked_components: list[str], component: str) -> float:
-    step = (box.width - 2 * _PORT_PAD) / (len(linked_components) + 1)
-    return box.x + _PORT_PAD + step * (linked_components.index(component) + 1)
+def _attachment_x(box: Box, linked_components: list[str], component: str) -> float:
+    step = (box.width - 2 * _ATTACHMENT_MARGIN) / (len(linked_components) + 1)
+    return box.x + _ATTACHMENT_MARGIN + step * (linked_components.index(component) + 1)
 
 
 def drawable_links(layout: PictureLayout, links: Iterable[Link]) -> tuple[Link, ...]:
@@ -66,7 +67,7 @@ def curve_path(points: AttachmentPoints, link: Link) -> str:
     if not _has_obstacles(points.layout, link):
         bend = (y2 - y1) / 2
         return f"M{x1:g} {y1:g}C{x1:g} {y1 + bend:g} {x2:g} {y2 - bend:g} {x2:g} {y2:g}"
-    # The curve descends at x, in that gutter of the server which faces the client.
+    # The server's box has a gutter on each side. The curve descends at x, in the gutter that faces the client.
     client_box, server_box = points.layout.boxes[link.client], points.layout.boxes[link.server]
     track = points.clients_of(link.server.component).index(link.client.component) % 2
     offset = GUTTER / 2 - _TRACK_GAP / 2 + _TRACK_GAP * track
@@ -86,7 +87,7 @@ def _has_obstacles(layout: PictureLayout, link: Link) -> bool:
 
 
 def peer_path(layout: PictureLayout, component: str, hosts: Iterable[str]) -> str:
-    """Return the path that joins the members of one component side by side."""
+    """Return the SVG path data of the horizontal lines that join neighbouring boxes of one component."""
     boxes = sorted((layout.boxes[Member(component, host)] for host in hosts), key=lambda box: box.x)
     y = boxes[0].y + BOX_HEIGHT / 2
     return "".join(f"M{left.right:g} {y:g}H{right.x:g}" for left, right in pairwise(boxes))

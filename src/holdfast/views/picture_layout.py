@@ -65,7 +65,7 @@ class Row:
 
 @dataclass(frozen=True, slots=True)
 class Label:
-    """The label left of one or more adjacent rows. ``top`` and ``bottom`` are the outer edges of their boxes."""
+    """The label to the left of one or more adjacent rows. ``top`` and ``bottom`` enclose the boxes of these rows."""
 
     lines: tuple[str, ...]
     top: float
@@ -77,7 +77,7 @@ class PictureLayout:
     """The picture's size and the positions of its elements.
 
     - ``zones``, ``host_boxes``: the frame of each zone and the card of each host, by name.
-    - ``boxes``: the box of each ordinary member.
+    - ``boxes``: the box of each member that does not belong to a system component.
     - ``chips``: the chip of each member of a system component.
     - ``entry_point``: the box above the zones that stands for the address at which visitors arrive.
     """
@@ -124,7 +124,7 @@ def lay_out(design: Design) -> PictureLayout:
 
 
 def _row_label(design: Design, component: str) -> tuple[str, ...]:
-    """Return a row's label: the component's layer, or else the kinds that it offers."""
+    """Return a row's label: the component's layer, or else the kinds of service that the component offers."""
     layer = layer_of(design, component)
     return (layer,) if layer else tuple(offered_ports(design, component))
 

@@ -1,4 +1,4 @@
-"""The picture's colours and fonts, in a light and a dark theme. A state has the same colour everywhere."""
+"""The topology picture's colours and fonts, in a light and a dark theme. A state has the same colour everywhere."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -83,6 +83,14 @@ SIGNS: Mapping[State, str] = {
     State.UNKNOWN: "M0-5.5L5.5 0L0 5.5L-5.5 0zM0-2.7L-2.7 0L0 2.7L2.7 0z",
 }
 
+# `svg.py` assigns these classes. The less obvious ones are:
+# - door: the box that stands for the address at which visitors arrive.
+# - way: an arrow from the door to a host. It is also "held" if that host holds the floating address.
+# - holder: the card of the host that holds the floating address.
+# - tie: a curve from a client to its server. It is also "here" if both are on the same host, and "off" if either is
+#   down or unknown.
+# - bracket: the vertical line beside the label of a row.
+# - pill: a label whose background has the colour of a state.
 _BASE_CSS = """
 .holdfast text{font-family:Inter,system-ui,-apple-system,"Segoe UI",Roboto,"DejaVu Sans",sans-serif}
 .holdfast .title{font-size:24px;font-weight:700}

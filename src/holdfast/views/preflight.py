@@ -11,7 +11,7 @@ from holdfast.views.text import counted, format_list, join_names
 
 
 def preflight_lines(preflight: Preflight) -> RenderableType:
-    """Render each obstacle with its remedy, followed by a one-line summary."""
+    """Render each obstacle (a finding of the preflight) with its remedy, followed by a one-line summary."""
     obstacles = preflight.obstacles
     lines = [
         line

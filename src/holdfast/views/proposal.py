@@ -17,6 +17,7 @@ from holdfast.design.planning.units import format_estimate, format_months, forma
 from holdfast.views.page import BLANK, Line, Page, columns, make_line
 from holdfast.views.text import capitalize_first, counted, join_names, unique
 
+# An answer may contain a remark that starts with these words. The remark is shown as a condition of the plan.
 CONDITION_PREFIX = "only if "
 FREE_TEXT_KEYS = ("software", "name", "notes")
 ALTERNATIVE_COLUMNS = ("alternative", "a month", "work", "a server dies", "down a year", "misses")
@@ -42,7 +43,7 @@ def _section_lines(title: str, sentences: Iterable[str]) -> list[Line]:
 
 
 def describe_recommendation(proposal: Proposal) -> Iterator[str]:
-    """Yield sentences that say whether Holdfast fits, why not, and what would serve better."""
+    """Yield sentences that say whether Holdfast fits the user's needs, any reasons against it, and better options."""
     if proposal.cluster and not proposal.refusals:
         price = proposal.prices.format_price(proposal.cluster.monthly_price)
         yield f"A {proposal.cluster.name} meets your goals on paper, for about {price} a month."
@@ -57,8 +58,8 @@ def describe_recommendation(proposal: Proposal) -> Iterator[str]:
 def _suggest_hosting(proposal: Proposal) -> Iterator[str]:
     """Recommend a hosting service if it meets the goals and costs less than the cluster, wages included.
 
-    Only the goals that the user has stated count. A goal that Holdfast merely assumed must not lead it to recommend a
-    cluster to somebody who does not need one.
+    A service has to meet only the goals that the user has stated. Otherwise a goal that Holdfast merely assumed could
+    rule the service out, and Holdfast would recommend a cluster to somebody who does not need one.
     """
     prices, answered_keys = proposal.prices, proposal.answers.texts.keys()
     candidates = (option for option in proposal.alternatives if not option.by_holdfast or option == proposal.cluster)
@@ -151,7 +152,8 @@ def _describe_remedy(proposal: Proposal, remedy: Remedy) -> str:
     """Describe a remedy, its result, and the `holdfast init` options that apply it."""
     options = (arg for key, text in remedy.change.answers.items() for arg in ("-a", f"{key}={text}"))
     if not proposal.cluster and ("traffic" not in proposal.answers.texts or "software" in remedy.change.answers):
-        # The sizes are still unknown, or include applications that the remedy excludes.
+        # No price can be given. Either the user has not stated the traffic, or the stated traffic and sizes include
+        # applications that the remedy leaves out.
         command = shlex.join(("--ask", *options))
         return (
             f"{capitalize_first(remedy.change.description)}. "
@@ -164,7 +166,7 @@ def _describe_remedy(proposal: Proposal, remedy: Remedy) -> str:
 
 
 def describe_answers(proposal: Proposal) -> Iterator[str]:
-    """Yield sentences on how the answers were understood, which were assumed, and which parts were not used."""
+    """Yield sentences that list the answers as understood, the assumed answers, and the unused parts of answers."""
     answers = proposal.answers
     if proposal.alternatives or proposal.remedies:
         stated_answers = (

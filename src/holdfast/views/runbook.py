@@ -45,7 +45,7 @@ def section_text(name: str) -> str:
 
 
 def _table_as_list(table: str) -> Iterator[str]:
-    """Yield the rows of a table as a list: in columns, commands would be broken across lines."""
+    """Yield the rows of a table as list items, because narrow columns would break commands across lines."""
     for row in table.splitlines()[2:]:
         *leading_cells, last_cell = row.strip("| ").split(" | ")
         yield f"- {': '.join(leading_cells)}\n  → {last_cell}\n"

@@ -15,7 +15,10 @@ _GROUP = re.compile(
 
 
 def change_lines(changes: Sequence[Change]) -> list[str]:
-    """Return a line for each plugin or file that can be promoted, then for each one that cannot, with the reason."""
+    """Return a line for each changed file, or group of files, that can be promoted from staging to production.
+
+    Further lines name the changes that cannot be promoted, each with the reason.
+    """
     kinds_by_group = group_by_key(
         (_group_name(change.name), change.kind) for change in changes if not change.exclusion_reason
     )

@@ -18,6 +18,7 @@ from holdfast.views.text import clean, counted, format_list, plural, unique
 NOT_AVAILABLE = "not available here"
 _RUNBOOK_HINT = "→ troubleshooting, step by step: holdfast runbook"
 
+# The subject of a problem starts with this prefix if the problem concerns a whole host.
 _HOST_PREFIX = "host "
 _WATCH_COMMAND = "holdfast status --watch"
 
@@ -153,8 +154,9 @@ def list_problems(status: Status) -> tuple[Problem, ...]:
     subjects = (problem.subject for problem in all_problems)
     lost_hosts = [subject.removeprefix(_HOST_PREFIX) for subject in subjects if subject.startswith(_HOST_PREFIX)]
     if lost_hosts:
-        # An apply must leave out the lost hosts. A problem without a known remedy is probably caused by a lost host
-        # and will end with the failover, so the operator only has to watch.
+        # A remedy that recommends `holdfast apply` gets a --without option for each unreachable host.
+        # A problem without a known remedy is probably caused by such a host and will end with the failover, so the
+        # operator only has to watch.
         apply_command = " --without ".join((APPLY_REMEDY, *lost_hosts))
         all_problems = [
             replace(problem, remedy=problem.remedy.replace(APPLY_REMEDY, apply_command) or _WATCH_COMMAND)
@@ -164,7 +166,11 @@ def list_problems(status: Status) -> tuple[Problem, ...]:
 
 
 def _problems_on(host: str, readings: Mapping[Member, Reading]) -> Iterable[Problem]:
-    """Yield the problem of each member of a host, or a single problem if all members have the same one."""
+    """Yield the problem of each member of a host.
+
+    If the host has several members and all have the same problem, the host is assumed to be unreachable. A single
+    problem is then yielded for the whole host.
+    """
     readings_by_subject = {member.name: reading for member, reading in readings.items()}
     if len(readings) > 1 and len({(reading.state, reading.reason) for reading in readings.values()}) == 1:
         remedy = f"check its power and network (in the lab: holdfast lab power on {host})"

@@ -30,7 +30,7 @@ from holdfast.views.svg_elements import group, path, rect, tag, text, truncate, 
 from holdfast.views.text import counted, format_list, unique
 from holdfast.views.topology import format_promises, format_spread
 
-_NO_ANSWER = (State.DOWN, State.UNKNOWN)
+_FAILED_STATES = (State.DOWN, State.UNKNOWN)
 _HEALTH_STATE: Mapping[str, State] = {
     cluster_status.HEALTHY: State.OK,
     cluster_status.DEGRADED: State.DEGRADED,
@@ -51,7 +51,7 @@ def topology_template(design: Design) -> str:
     """Return the picture without its heading, for a web page that fills in the status.
 
     Members and hosts carry their names in data attributes, and the legend has every state symbol. The heading is
-    omitted because it names the design, so the picture would change with every release.
+    omitted because it contains the design's hash. With the heading, the picture would change with every release.
     """
     layout = lay_out(design)
     placeholder_readings = dict.fromkeys(design.members, Reading(State.STARTING))
@@ -69,7 +69,7 @@ def _body(
     yield from map(_draw_label, merge_row_labels(layout))
     yield from _entry_point(design, layout, status)
     for host, box in layout.host_boxes.items():
-        yield _host_box(design, host, box, _failed_host_state(host, readings), host == holder)
+        yield _draw_host(design, host, box, _failed_host_state(host, readings), host == holder)
     yield from _draw_peer_links(design, layout)
     yield from _link_curves(design, layout, readings)
     yield from (_draw_member(design, layout, member, readings.get(member)) for member in layout.boxes)
@@ -167,12 +167,12 @@ def _entry_arrow(entry_box: Box, host_box: Box, host: str, holds_vip: bool) -> s
 
 
 def _failed_host_state(host: str, readings: Mapping[Member, Reading]) -> State | None:
-    """Return the state of a host if all its members are down or unknown, otherwise None."""
+    """If all members of a host are down or unknown, return the state of the first member. Otherwise return None."""
     states = [reading.state for member, reading in readings.items() if member.host == host]
-    return states[0] if states and all(state in _NO_ANSWER for state in states) else None
+    return states[0] if states and all(state in _FAILED_STATES for state in states) else None
 
 
-def _host_box(design: Design, host: str, box: Box, failed_state: State | None, holds_vip: bool) -> str:
+def _draw_host(design: Design, host: str, box: Box, failed_state: State | None, holds_vip: bool) -> str:
     address, zone = design.spec.host(host).address, design.spec.host(host).zone
     badge = _draw_badge(box.right - 18, box.y + 15, "VIP") if holds_vip else ""
     if failed_state:
@@ -204,7 +204,7 @@ def _draw_peer_links(design: Design, layout: PictureLayout) -> Iterable[str]:
 def _link_curves(design: Design, layout: PictureLayout, readings: Mapping[Member, Reading]) -> Iterable[str]:
     drawn_links = drawable_links(layout, collect_links(design))
     points = AttachmentPoints(layout, drawn_links)
-    unavailable_members = {member for member, reading in readings.items() if reading.state in _NO_ANSWER}
+    unavailable_members = {member for member, reading in readings.items() if reading.state in _FAILED_STATES}
     pairs = group_by_key(((link.client, link.server), link) for link in drawn_links)
     for (client, server), pair_links in pairs.items():
         classes = ["tie", _hue_class(layout, server.component)]
@@ -240,7 +240,10 @@ def _draw_member(design: Design, layout: PictureLayout, member: Member, reading:
 
 
 def _draw_detail(design: Design, member: Member, box: Box, reading: Reading | None) -> str:
-    """Return the second line of a member's box: its role, else its state if not OK, else its ports."""
+    """Return the second line of a member's box, which shows the member's role.
+
+    For a member without a role, the line shows its state if that is not OK, and its ports otherwise.
+    """
     role = reading.role if reading else ""
     if role in design.components[member.component].leading.roles:
         return _draw_badge(box.x + 32 + 6.6 * len(role), box.y + 25, role)

@@ -15,7 +15,7 @@ from holdfast.views.text import clean
 
 
 def history_lines(past_runs: Iterable[RunSummary]) -> RenderableType:
-    """Return all runs, the latest last."""
+    """Return a table of all runs, with the latest run last."""
     runs = tuple(past_runs)
     if not runs:
         return Page((make_line("nothing was done to this cluster yet"),))
@@ -47,7 +47,7 @@ def _result_cell(result: str) -> Text:
 
 
 def explain_lines(rows: Iterable[Setting]) -> RenderableType:
-    """Return all effective settings. Each description appears once, and values set by the user are highlighted."""
+    """Return a table of all effective settings. Each description appears once. The user's values are highlighted."""
     shown_docs: set[str] = set()
     lines = [heading_row("key", "origin", "value")]
     for row in rows:

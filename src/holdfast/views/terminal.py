@@ -44,7 +44,7 @@ def show_plain(text: str) -> None:
 def print_event(event: Event) -> None:
     """Print an event of a running command.
 
-    An event that only reports a wait replaces the previous line on a terminal, and is omitted without a terminal.
+    On a terminal, a progress event (``is_progress``) replaces the previous line. Elsewhere it is not printed.
     """
     if not stderr_console.is_terminal:
         if not event.is_progress:
@@ -57,7 +57,8 @@ def print_event(event: Event) -> None:
 def confirm(question: str, yes: bool) -> None:
     """Ask for confirmation unless ``yes``. Raises KnownError if the answer is no or there is no terminal.
 
-    Call this before any change, local or remote: Ctrl-C at the prompt reports that nothing was changed.
+    Call this before making any change, local or remote, because its errors tell the operator that nothing was
+    changed. That includes the StoppedError that is raised on Ctrl-C at the prompt.
     """
     if yes:
         return

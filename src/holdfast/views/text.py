@@ -56,6 +56,6 @@ def wrap_into_rows(items: Iterable[T], width_of: Callable[[T], float], width: fl
 
 
 def format_hosts(names: Iterable[str], all_names: Iterable[str]) -> str:
-    """Format a list of hosts; ``all hosts`` if it is complete and has more than three."""
+    """Format a list of hosts. Returns ``all hosts`` if the list has every host and there are more than three."""
     hosts, all_hosts = sorted(set(names)), sorted(set(all_names))
     return "all hosts" if hosts == all_hosts and len(hosts) > 3 else format_list(hosts)

@@ -50,12 +50,12 @@ def format_promises(promises: Promises) -> str:
 
 
 def list_zones(design: Design) -> tuple[str, ...]:
-    """Return the failure domains, sorted."""
+    """Return the names of the zones (failure domains), sorted."""
     return tuple(sorted({host.zone for host in design.spec.hosts}))
 
 
 def hosts_in(design: Design, zone: str) -> tuple[Host, ...]:
-    """Return the hosts of a failure domain."""
+    """Return the hosts in a zone."""
     return tuple(host for host in design.spec.hosts if host.zone == zone)
 
 

@@ -36,12 +36,12 @@ class Address:
     """The SSH connection settings of a machine.
 
     - ``host``: the host's name in the cluster file.
-    - ``address``: its cluster address, under which its host key is stored.
-    - ``user``: the login user. If it is "", ``~/.ssh/config`` decides, and the default is root.
+    - ``address``: the host's address within the cluster. The host key is stored under this address.
+    - ``user``: the login user. If it is "", the user in ``~/.ssh/config`` applies, or root if that names none.
     - ``key_file``: the private key file to log in with, if the operator has named one.
     - ``known_keys_file``: the file of previously seen host keys.
     - ``keepalive_timeout_s``: the connection is dropped after this long without a response.
-    - ``allowed_keys``: if not empty, only these public keys are used to log in.
+    - ``allowed_keys``: public keys. If there are any, only the private keys that match them are used to log in.
     - ``ssh_name``: the SSH destination, if it differs from ``address``.
     - ``jump_host``: the jump host, if any.
     - ``host_key``: the fingerprint that the host key must have, if the cluster file gives one.
@@ -95,7 +95,7 @@ class Wire(Protocol):
     async def forward(self, port: int, address: str = "127.0.0.1") -> int:
         """Return a local port that is forwarded to ``address`` and ``port``, as seen from the machine.
 
-        Repeated calls return the same port while the connection lasts. Raises WireError when it is lost.
+        Repeated calls return the same port while the connection lasts. Raises WireError if the connection is lost.
         """
 
     def is_lost(self) -> bool:

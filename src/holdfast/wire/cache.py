@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 
-# Imported lazily: loading the library takes longer than designing a cluster, and only drills need it.
+# The library is imported lazily. Loading it takes longer than computing a Design, and only drills need it.
 if TYPE_CHECKING:
     from redis.asyncio import SSLConnection
 
@@ -29,7 +29,7 @@ class CacheAddress:
 class CacheSession(Protocol):
     """An open session; one command at a time.
 
-    Every method raises RefusedError if the server returns an error (``state`` is its first word), and
+    Every method raises RefusedError if the server returns an error (``state`` is the error's first word), and
     UnansweredError if no complete response arrives in time.
     """
 
@@ -111,7 +111,8 @@ async def open_cache(address: CacheAddress, timeout_s: float) -> CacheSession:
     from redis.backoff import NoBackoff
 
     connection = SSLConnection(
-        # Every router's certificate is valid for the loopback address.
+        # The forwarded port leads to a router. Verifying its certificate succeeds, because every router's certificate
+        # is valid for the loopback address.
         host="127.0.0.1",
         port=address.port,
         username=address.user,
@@ -137,7 +138,7 @@ async def open_cache(address: CacheAddress, timeout_s: float) -> CacheSession:
 
 @cache
 def _tls_context(ca: str) -> Any:
-    # Cached: creating the context takes longer than connecting, and blocks all other clients in this process.
+    # The context is cached. Creating it takes longer than connecting, and blocks all other clients in this process.
     from redis.asyncio import SSLConnection
 
     return SSLConnection(ssl_ca_certs=ca).ssl_context

@@ -1,6 +1,7 @@
 """Import asyncssh without letting it search for a key exchange library that Holdfast does not use.
 
-That search would run ldconfig, a compiler and a linker, twice each, for every command of an operator.
+asyncssh searches for that library, liboqs, while it is imported. The search would run ldconfig, a compiler and a
+linker, twice each, whenever the operator runs a holdfast command.
 """
 
 import ctypes.util

@@ -1,4 +1,4 @@
-"""The functions that open a database session, by the driver name in the SQL dialect."""
+"""The functions that open a database session, keyed by the ``driver`` field of an engine's SQL dialect."""
 
 from holdfast.wire import mysql, sql
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.wire.base import NotSentError, UnansweredError
 
-# Imported lazily: loading the library takes longer than designing a cluster, and most commands do not need it.
+# The library is imported lazily. Loading it takes longer than computing a Design, and most commands do not need it.
 if TYPE_CHECKING:
     import aiohttp
 
@@ -54,7 +54,9 @@ class _Pool:
 class HttpClient:
     """An HTTP client for one base URL, such as ``https://10.0.0.100``.
 
-    After a failure all connections are replaced, because a floating address may have moved away from their machine.
+    After a failed request all connections are replaced, because the address may be a floating one that has moved to
+    another machine.
+
     - ``ca``: the CA certificate with which the server is verified.
     - ``renewal_s``: the minimum time between two such replacements. Without it, an overloaded machine would get a
       new TLS handshake for every failed request, and would stay overloaded.
@@ -136,7 +138,8 @@ class HttpClient:
         session = aiohttp.ClientSession(
             base_url=self.base_url,
             headers={"Host": self.host_header} if self.host_header else None,
-            # By default there is no limit, so a load test at a fixed rate never waits for its own earlier requests.
+            # By default the number of connections is unlimited. A load test that sends at a fixed rate then never has
+            # to wait until one of its earlier requests frees a connection.
             connector=aiohttp.TCPConnector(ssl=self._tls, limit=self.max_connections),
             timeout=aiohttp.ClientTimeout(total=None, sock_connect=self.connect_timeout_s),
             cookie_jar=aiohttp.DummyCookieJar(),
@@ -149,7 +152,7 @@ class HttpClient:
 
 @dataclass(slots=True)
 class FailoverHttpClient:
-    """A client for several addresses of one name. It uses one address until connecting fails, then the next."""
+    """A client for a website with several addresses. It uses one address until connecting fails, then the next."""
 
     clients: tuple[HttpClient, ...]
     _current: int = 0
@@ -174,7 +177,11 @@ class FailoverHttpClient:
 
 
 def _is_connect_failure(error: Exception) -> bool:
-    """Return whether connecting failed. The cause is checked, since a connect timeout is an UnansweredError."""
+    """Return whether a request failed because no connection could be established.
+
+    The type of ``error`` does not tell, because `HttpClient.ask` reports a timeout while connecting as an
+    UnansweredError. So this function examines the library's original error, which is the ``__cause__``.
+    """
     return isinstance(error.__cause__, Exception) and isinstance(translate_error(error.__cause__), NotSentError)
 
 

@@ -21,7 +21,7 @@ class KnownKeys:
         return keys[address] == key
 
     def get(self, address: str) -> str:
-        """Return the key seen before at an address; "" for none."""
+        """Return the stored key of an address, or "" if there is none."""
         return self._read().get(address, "")
 
     def store(self, address: str, key: str) -> None:

@@ -96,7 +96,8 @@ async def _start_process(argv: Sequence[str], stderr: int) -> Process:
 
 
 def _environment() -> dict[str, str]:
-    # sbin is not on every PATH, and we parse messages in English.
+    # The sbin folders are added because not every PATH has them. The locale is set because Holdfast parses the
+    # commands' messages, which must therefore be in English.
     path = os.environ.get("PATH", "/usr/bin:/bin")
     return {**os.environ, "PATH": f"{path}:/usr/sbin:/sbin", "LC_ALL": "C.UTF-8"}
 

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any, LiteralString
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 from holdfast.wire.sql import BulkSession, Rows, SqlAddress, format_error
 
-# Imported lazily: loading the driver takes time, and only drills need it.
+# The driver is imported lazily, because loading it takes time and most commands do not need it.
 if TYPE_CHECKING:
     import aiomysql  # type: ignore[import-untyped]
 
-# The driver reports error numbers. These are the SQLSTATEs that other engines use for the same errors.
+# The driver reports error numbers. This table maps each number to the SQLSTATE that other engines use for that error.
 _SQLSTATES = {
     1047: "57P03",  # No quorum.
     1040: "53300",  # Too many connections.
@@ -41,7 +41,7 @@ class _Session:
             await asyncio.wait({task}, timeout=timeout_s)
         finally:
             if not task.done():
-                # Only drop the connection: the driver sends no cancel request to the server.
+                # The driver cannot ask the server to cancel a statement, so the connection is dropped instead.
                 self.hang_up()
                 await asyncio.gather(task, return_exceptions=True)
         if task.cancelled():
@@ -67,7 +67,7 @@ class _Session:
 
         assert data is None
         try:
-            # A cursor would ask for warnings after each statement, and print them.
+            # No cursor is used, because a cursor would ask for warnings after each statement and print them.
             await self._connection.query(text)
             while self._connection._result.has_next:
                 await self._connection.next_result()
@@ -90,11 +90,12 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
     """Open a session in autocommit mode. Raises NotSentError."""
     import aiomysql
 
-    limits = ", ".join(f"SESSION {name} = {value}" for name, value in address.session_settings)
+    assignments = ", ".join(f"SESSION {name} = {value}" for name, value in address.session_settings)
     try:
         async with asyncio.timeout(timeout_s):
             connection = await aiomysql.connect(
-                # The certificates of all members and routers are valid for the loopback address.
+                # The port is forwarded over SSH to a member or a router. Verifying its certificate succeeds, because
+                # the certificates of all members and routers are valid for the loopback address.
                 host="127.0.0.1",
                 port=address.port,
                 db=address.database,
@@ -102,7 +103,7 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
                 password=address.password,
                 ssl=ssl.create_default_context(cafile=str(address.ca)),
                 autocommit=True,
-                init_command=f"SET {limits}" if limits else None,
+                init_command=f"SET {assignments}" if assignments else None,
             )
     except TimeoutError as error:
         raise NotSentError(f"no session within {timeout_s:g} s") from error
@@ -112,7 +113,7 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
 
 
 def translate_error(error: Exception) -> RefusedError | UnansweredError:
-    """Convert a driver error into a wire error. Only a server's error number makes it a RefusedError."""
+    """Convert a driver error into a RefusedError if it has a server's error number, else into an UnansweredError."""
     error_code, message = error.args[0] if error.args else None, format_error(error)
     has_error_number = isinstance(error_code, int) and not isinstance(error, OSError)
     if has_error_number and error_code and error_code not in _CLIENT_ERROR_CODES:

@@ -16,10 +16,10 @@ from holdfast.wire.client import asyncssh
 
 # The timeout for the TCP connection. It can be short, because the kernel responds at once even when sshd is busy.
 DIAL_TIMEOUT_S = 3.0
-# If its configuration has both of these keywords, OpenSSH uses the one that comes first.
+# If ~/.ssh/config sets both of these keywords for a host, OpenSSH uses the one that comes first in the file.
 _PROXY_KEYWORDS = ("ProxyJump", "ProxyCommand")
-# The proxy must not prompt, as nobody would see it. Nor may it become a control master for other connections, because
-# it is killed when ours ends.
+# The options of the ssh process that connects through a jump host. It must not prompt, as nobody would see the
+# prompt. It must not become a control master for other connections, because it is killed when our connection ends.
 _UNATTENDED_OPTIONS = ("-o", "BatchMode=yes", "-o", "ControlMaster=no")
 
 
@@ -40,14 +40,15 @@ class ProxyError(Exception):
 def find_route(address: Address) -> Route:
     """Return the route to a machine. Raises ValueError or OSError if ``~/.ssh/config`` cannot be read.
 
-    The user and jump host in the cluster file take precedence over ``~/.ssh/config``. The port in the cluster file
-    does not, because it is the port on which sshd listens, and a router may forward a different port to that one.
+    The user and jump host in the cluster file take precedence over ``~/.ssh/config``. For the port it is the other
+    way round. The cluster file gives the port on which sshd listens, but the operator may have to connect to a
+    different port, which a NAT gateway forwards to sshd.
     """
     if address.in_lab:
         return Route(address.destination, address.port, address.user or "root")
     config = _read_ssh_config(address, address.user, 0)
     port, user = int(config.get("Port") or address.port), str(config.get("User") or "root")
-    # Read again, because a ProxyCommand may refer to the user and the port.
+    # Read the configuration again with the final user and port, because a ProxyCommand may refer to them.
     config = _read_ssh_config(address, user, port)
     hostname = str(config.get("Hostname") or address.destination)
     settings = [("ProxyJump", address.jump_host)] if address.jump_host else config.items()
@@ -60,7 +61,10 @@ def find_route(address: Address) -> Route:
 
 
 def find_identity_files(address: Address, route: Route) -> list[str] | None:
-    """Return the existing IdentityFile paths of ``~/.ssh/config``, as OpenSSH does; None if it names none."""
+    """Return the IdentityFile paths that ``~/.ssh/config`` gives for a machine, or None if it gives none.
+
+    As in OpenSSH, paths at which no file exists are skipped.
+    """
     identity_paths = None if address.in_lab else _read_ssh_config(address, route.user, route.port).get("IdentityFile")
     if identity_paths is None:
         return None
@@ -112,7 +116,8 @@ async def _connect_through_proxy(argv: tuple[str, ...]) -> AsyncIterator[socket.
     local_end, proxy_end = socket.socketpair()
     with tempfile.TemporaryFile("w+", errors="replace") as stderr_file:
         with proxy_end:
-            # A separate session lets the proxy survive Ctrl-C; it is still needed for cleaning up.
+            # The proxy gets its own session, so that it survives Ctrl-C. Holdfast still needs the connection then, to
+            # clean up on the server.
             process = await asyncio.create_subprocess_exec(
                 *argv, stdin=proxy_end.fileno(), stdout=proxy_end.fileno(), stderr=stderr_file, start_new_session=True
             )

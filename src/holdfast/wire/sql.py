@@ -62,9 +62,10 @@ class BulkSession(SqlSession, Protocol):
     """A session that can also run arbitrary SQL text, such as a dump."""
 
     async def run_script(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
-        """Run statements verbatim, without a timeout. ``data`` is the input that the server reads after them.
+        """Run statements verbatim, without a timeout. Returns the result of the last statement.
 
-        Returns the result of the last statement. Raises the same errors as `ask`.
+        If ``data`` is given, ``text`` must be a ``COPY ... FROM STDIN`` statement, and ``data`` is its input.
+        Raises the same errors as `ask`.
         """
 
 
@@ -86,8 +87,9 @@ class _Session:
         try:
             return await asyncio.shield(task)
         except asyncio.CancelledError:
-            # Drop the connection, because the driver would send a cancel request. That would end a commit's wait for
-            # its standby and expose data that may yet be lost: the very anomaly that a drill looks for.
+            # Drop the connection instead of cancelling the task, because the driver would then send a cancel request.
+            # Such a request ends a commit's wait for its standby, and so exposes data that may yet be lost. The
+            # client would thus cause the very anomaly that a drill looks for.
             self.hang_up()
             await asyncio.gather(task, return_exceptions=True)
             raise

@@ -17,12 +17,12 @@ from holdfast.wire.route import ProxyError, Route, dial, find_identity_files, fi
 
 LOGIN_TIMEOUT_S = 15.0
 KEEPALIVE_S = 5.0
-_ONLY_LISTED_HINT = (
+_OPERATOR_KEYS_HINT = (
     "only keys in ssh.operators are tried, so that you cannot lock yourself out: list the key that you use now, "
     "or ask a colleague to apply your new one"
 )
 _KEY_EXCHANGE = ["curve25519-sha256"]
-# A server has several host keys. Operators compare and pin the Ed25519 key, but the library prefers another type.
+# A server has several host keys. Operators compare and pin the Ed25519 key, but asyncssh prefers another type.
 _ED25519_FIRST = "^ssh-ed25519"
 
 
@@ -61,7 +61,10 @@ def _to_host_key(key: asyncssh.SSHKey) -> HostKey:
 
 
 class SshWire:
-    """An open SSH connection to one machine. ``transport`` holds its socket or proxy, and is closed after it."""
+    """An open SSH connection to one machine.
+
+    ``transport`` holds the underlying socket or proxy process, and is closed after the connection.
+    """
 
     def __init__(
         self, host: str, connection: asyncssh.SSHClientConnection, sudo: bool, transport: contextlib.AsyncExitStack
@@ -175,7 +178,7 @@ class SshWire:
 
 
 async def _read_complete_lines(stream: asyncssh.SSHReader[bytes]) -> AsyncIterator[bytes]:
-    """Yield lines of any length. The library returns a long line in pieces of 2 MiB."""
+    """Yield lines of any length. asyncssh itself returns a long line in pieces of 2 MiB."""
     pieces: list[bytes] = []
     while piece := await stream.readline():
         pieces.append(piece)
@@ -276,7 +279,7 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
             f"if the machine was rebuilt or replaced on purpose: {pin_hint}holdfast host replace {address.host}"
         ) from None
     except asyncssh.PermissionDenied:
-        hint = f"; {_ONLY_LISTED_HINT}" if address.allowed_keys else ""
+        hint = f"; {_OPERATOR_KEYS_HINT}" if address.allowed_keys else ""
         raise WireError(f"{address}: SSH refuses the key of user {route.user}{hint}") from None
     except asyncssh.KeyImportError as error:
         raise WireError(
@@ -288,10 +291,10 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
 
 
 def _host_key_algorithms(address: Address) -> str | tuple[()]:
-    """Return the host key algorithms to request.
+    """Return the host key algorithms to request; () selects the default order of asyncssh.
 
-    Ed25519 is preferred. However, an earlier version of Holdfast may have stored a key of another type. The library's
-    default order then applies, so that the server presents that key again.
+    Ed25519 is preferred. However, an earlier version of Holdfast may have stored a key of another type. In that case
+    the default order is used, so that the server presents the stored key again.
     """
     key_type = KnownKeys(address.known_keys_file).get(address.address).partition(" ")[0]
     return _ED25519_FIRST if address.host_key or key_type in ("", "ssh-ed25519") else ()
@@ -306,7 +309,7 @@ async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncs
     if address.key_file:
         login |= {"client_keys": [str(address.key_file)], "agent_path": None}
     elif (identity_paths := find_identity_files(address, route)) is not None:
-        # A key with a passphrase is left to the agent.
+        # Skip key files that have a passphrase. Such keys are used only through the SSH agent.
         login |= {"client_keys": identity_paths, "ignore_encrypted": True}
     return await asyncssh.connect(
         **(_restrict_to_listed_keys(address, login) if address.allowed_keys else login),

@@ -17,7 +17,7 @@ from holdfast.workflows.clusters import site_in_charge, without_standby
 def resolve_source_folder(cluster: Cluster, source: str) -> str:
     """Return the folder in the off-site storage that the option --from selects. Raises UsageError, RunError.
 
-    ``source`` is a site's name or number. Returns "" if it is empty or names the site in charge.
+    ``source`` is a site's name or number. Returns "" if ``source`` is empty or names the site in charge.
     """
     if not source:
         return ""

@@ -86,7 +86,7 @@ def require_all_hosts(plan: Plan, consequence: str) -> None:
 
 
 def _store_first_release(cluster: Cluster) -> None:
-    """Store and pin the source directory as the first release of each layer that has no release yet."""
+    """For each layer that has no release yet, store its source directory as a release and select that release."""
     releases = Releases.beside(cluster.file)
     new_sources = [source for source in cluster.design.spec.sources.values() if not releases.history(source.name)]
     for source in new_sources:
@@ -111,15 +111,15 @@ def release_argument(spec: Spec, layer: str) -> str:
 def store_release(file: Path, spec: Spec, source: Source) -> None:
     """Store a source directory as the planned release. Raises RunError if it has changed since the plan was made.
 
-    If the release is the result of a build, `build_missing_artifacts` has stored it, and this only checks that it
-    exists.
+    If a build produces the release's files, `build_missing_artifacts` has already stored their archive. This function
+    then only checks that the archive is intact.
     """
     _require_unchanged_source(file, spec, source)
-    source_part, recipe = split_release_name(source.digest)[0], recipe_of(file, spec, source)
-    if recipe and source_part in recipe.built_digests(source.digest):
-        Releases.beside(file).archive_path(source_part)
+    files_digest, recipe = split_release_name(source.digest)[0], recipe_of(file, spec, source)
+    if recipe and files_digest in recipe.built_digests(source.digest):
+        Releases.beside(file).archive_path(files_digest)
     else:
-        Releases.beside(file).store(source_part, lambda: tree_of(file, spec, source))
+        Releases.beside(file).store(files_digest, lambda: tree_of(file, spec, source))
 
 
 def _require_unchanged_source(file: Path, spec: Spec, source: Source) -> None:
@@ -128,7 +128,7 @@ def _require_unchanged_source(file: Path, spec: Spec, source: Source) -> None:
 
 
 def build_missing_artifacts(cluster: Cluster) -> None:
-    """Build on a server the release artifacts that the design needs and that are missing. Raises RunError."""
+    """Build the missing archives of the design's releases. The builds run on a server. Raises RunError."""
     file, spec, releases = cluster.file, cluster.design.spec, Releases.beside(cluster.file)
     for source in spec.sources.values():
         missing_digests = releases.missing_digests(source.digest)

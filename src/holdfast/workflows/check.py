@@ -56,13 +56,13 @@ def _scan_sources(file: Path, design: Design) -> Iterator[Finding]:
     spec = design.spec
     for name, source in spec.sources.items():
         weaknesses_of = design.components[design.member_name_for(name)].releases.weaknesses
-        # Once there is a release, the folder need not be on this computer.
+        # The source directory may be missing: once a release exists, this computer no longer needs the directory.
         with suppress(SourceError, OSError):
             entries = tree_of(file, spec, source)
-            names = tuple(path for path, _, mode in entries if mode != LINK_MODE)
-            links = tuple(path for path, _, mode in entries if mode == LINK_MODE)
+            file_paths = tuple(path for path, _, mode in entries if mode != LINK_MODE)
+            link_paths = tuple(path for path, _, mode in entries if mode == LINK_MODE)
             read_file = partial(_read_head, file.resolve().parent / source.path)
-            yield from weaknesses_of(spec, spec.layers[name], Tree(names, read_file, links))
+            yield from weaknesses_of(spec, spec.layers[name], Tree(file_paths, read_file, link_paths))
 
 
 def _read_head(root: Path, name: str) -> str:

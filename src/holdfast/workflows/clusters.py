@@ -85,7 +85,8 @@ def cluster_of(
     async def connect_to_host(host: Host) -> Wire:
         return await connect(address_of(file, replace(design.spec, hosts=(host,)), host.name))
 
-    # The picture and the runbook are rendered on first use: most commands need neither, but a plan reads them often.
+    # The console's topology diagram and its runbook are rendered only on first use, because most commands need
+    # neither. The result is cached, because planning reads it many times.
     render_pages = cache(lambda: {PICTURE: topology_template(design), **_runbook(design.spec)})
     return Cluster(
         file, design, vault, open_wire, print_event, timeout_s, frozenset(without), render_pages, connect_to_host
@@ -158,14 +159,15 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
     folder, server = file.resolve().parent, spec.host(host)
     address = Address(host, server.address, spec.ssh.port, spec.ssh.user, None, folder / FOLDER / HOST_KEYS)
     if is_lab(file):
-        # Only the lab's own key is offered, because the lab's addresses may lead to real servers while it is off.
+        # While the lab is off, its addresses may lead to real servers. Offer only the lab's own key, which real
+        # servers do not accept.
         name = server.public if uses_public_addresses(folder) else ""
         return replace(address, key_file=folder / FOLDER / LAB_KEY_FILE, in_lab=True, ssh_name=name)
     return replace(
         address,
         user=spec.ssh.user if spec.ssh.has_explicit_user else "",
         key_file=folder / Path(spec.ssh.key).expanduser() if spec.ssh.key else None,
-        # An operator must log in with one of the listed keys to apply the list, so nobody can lock themselves out.
+        # Log in only with a key in ssh.operators, so that nobody can apply a list that locks themselves out.
         allowed_keys=tuple(spec.ssh.operators.values()),
         ssh_name=server.ssh or server.public,
         jump_host=spec.ssh.jump,

@@ -27,7 +27,7 @@ from holdfast.workflows.clusters import address_of, authority_file, closing_wire
 from holdfast.workflows.drill_maintenance import maintenance_of
 from holdfast.workflows.lab import lab_of
 
-# A frozen machine answers no keepalives, and its connection must outlive the freeze.
+# Some drills freeze a machine, which then answers no SSH keepalives. The connection must outlive the freeze.
 KEEPALIVE_TIMEOUT_S = 150.0
 
 

@@ -1,7 +1,7 @@
 """Maintenance that an operator may perform during a drill: a switchover, a release, a bad release, an apply.
 
-A drill never changes the record of which release is live. It applies temporary designs instead, so the next apply
-brings the live release back, however the drill has ended.
+A drill never changes the record of which release is live. It applies temporary designs instead. So the next apply
+brings the recorded release back, even if the drill was interrupted.
 """
 
 from collections.abc import Callable, Mapping
@@ -28,7 +28,7 @@ from holdfast.runner.releases import Releases
 from holdfast.runner.site_switch import find_site_in_charge, find_term_keepers, plan_site_switch
 from holdfast.workflows.clusters import closing_wire, cluster_of
 
-# The bad release can never start, so a longer wait is pointless.
+# The timeout of the health gate for the bad release. That release can never start, so a longer wait is pointless.
 BAD_RELEASE_TIMEOUT_S = 15.0
 MARKER_FILE = "holdfast-drill.txt"
 GOOD_RELEASE_TEXT = "Made by a drill: the live version and this note.\n"
@@ -62,7 +62,8 @@ def maintenance_of(file: Path, design: Design) -> Mapping[str, Maintenance]:
 class _RoundTrip:
     """A switch to the other site, followed by a planned switch back.
 
-    With ``is_failover``, the first switch treats the site in charge as lost. ``original_site`` remembers that site.
+    With ``is_failover``, the first switch treats the site in charge as lost. ``original_site`` is the site that was
+    in charge before the first switch.
     """
 
     cluster: Cluster
@@ -153,7 +154,10 @@ class _ApplicationMaintenance:
             await _with_start_callback(cluster_of(self.file, design, timeout_s), on_start).apply(plan, verb)
 
     def _design_with_sources(self, populate: Callable[[str, Path], None]) -> Design:
-        """Return the design with each source replaced by the files that ``populate`` writes into a folder."""
+        """Return the design with a temporary release of each application.
+
+        ``populate`` takes the digest of the live release and an empty folder, and writes the new release there.
+        """
         spec = self.design.spec
         sources = {
             name: replace(source, digest=self._store_release(source.digest, populate))

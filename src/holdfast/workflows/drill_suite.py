@@ -94,7 +94,7 @@ async def _run_drills(
 ) -> Proof:
     """Run drills, and return ``proof`` with their records added. Raises RunError if a drill could not be run.
 
-    The report is rewritten after each drill, in case the suite is aborted.
+    ``proof`` holds the data of the report. The report is rewritten after each drill, in case the suite is aborted.
     """
     begun_s = time.monotonic()
     proof = replace(proof, engine_versions=await engine_versions(environment))
@@ -138,7 +138,7 @@ def _now() -> str:
 
 
 def _make_empty_proof(environment: Environment, suite: str, seed: int, repeat_command: str) -> Proof:
-    """Return the proof of a suite that is about to begin: it describes the setup, and has no drills yet."""
+    """Return the Proof (the data of the report) for a suite that is about to begin. It has no drills yet."""
     design, promises = environment.design, environment.design.spec.promises
     location = "a lab of machines on one computer" if environment.hypervisor else "real servers"
     return Proof(

@@ -35,7 +35,7 @@ def collect_facts(cluster: Cluster) -> ChecklistFacts:
 
 
 def _handshakes(cluster: Cluster) -> tuple[tls.Handshake, ...]:
-    """Test TLS on each edge host directly, because DNS may still point to the old site.
+    """Test TLS on each edge host directly, because DNS may still point to the server that the cluster replaces.
 
     The web console's port is skipped, since visitors do not use it.
     """

@@ -1,4 +1,4 @@
-"""Import an existing site's database and uploaded files, verify them, and open the application."""
+"""Import an existing site's database and uploaded files, verify them, and open the application to visitors."""
 
 import asyncio
 import sys
@@ -111,7 +111,7 @@ class ExistingData:
 class ImportResult:
     """The result of an import, and how long the dump and the files took.
 
-    ``files`` maps each location to the size that was sent and the size that arrived.
+    ``files`` maps a target folder, written "in FOLDER on HOST", to the size that was sent and the size that arrived.
     """
 
     load_result: LoadResult = field(default_factory=lambda: LoadResult({}))
@@ -123,9 +123,9 @@ class ImportResult:
 def import_site(
     file: Path, app: str, dump: Path | None, files: Path | None, into: str, *, replace: bool, plan: bool, yes: bool
 ) -> None:
-    """Import a dump, uploads or both. With ``plan``, only print the plan of the move and try the dump.
+    """Import a dump, uploads or both. ``into`` is the uploads' target folder. Raises the errors of `run_import`.
 
-    ``into`` is the target folder of the uploads. Raises the errors of `run_import`.
+    With ``plan``, only print the steps for moving the site in, and load the dump as a trial that is removed again.
     """
     design = open_design(file)
     layer = resolve_application(file, design.spec, app)
@@ -170,7 +170,7 @@ def run_import(
         raise RunError(f"{layer} has got data meanwhile; nothing was changed. Run the same command to see which")
     with on_interrupt(RESUME_HINT), record_run(cluster.file, COMMAND, design.digest) as run:
         if dump_import and old_data.tables and design.spec.of_kind("backup"):
-            _back_up_data(without_standby(cluster), dump_import.database.layer)
+            _back_up_database(without_standby(cluster), dump_import.database.layer)
         result = asyncio.run(_import_dump(cluster, dump_import, replace)) if dump_import else ImportResult()
         if old_data.folders and design.spec.of_kind("backup"):
             _back_up_files(without_standby(cluster), layer)
@@ -186,7 +186,7 @@ def run_import(
         else:
             say(f"{layer} stays closed until its database is imported")
     if files and design.spec.of_kind("backup"):
-        # The database's WAL or binlog is archived at once. Files would wait for up to an hour.
+        # Imported rows are archived at once in the WAL or binlog, but files would wait for the next hourly backup.
         say("everything has arrived, and is now backed up; if this is interrupted, run holdfast backup run")
         _back_up_files(without_standby(open_cluster(cluster.file)), layer)
     say("done: everything was imported. Next: check the site")
@@ -233,7 +233,7 @@ def _sizes(dump_import: DumpImport | None, files: Sequence[FilesImport]) -> tupl
     return dump_import.dump.stat().st_size if dump_import else 0, sum(upload.tree.size.size_bytes for upload in files)
 
 
-def _back_up_data(cluster: Cluster, layer: str) -> None:
+def _back_up_database(cluster: Cluster, layer: str) -> None:
     """Take a backup, unless some repository can already restore the database's present state. Raises RunError."""
     repositories = [
         repository for repository in asyncio.run(cluster.backups(thorough=True)) if repository.database == layer
@@ -280,7 +280,7 @@ def _find_uploads(design: Design, layer: str, path: Path, into: str) -> dict[str
 def prepare_files(
     file: Path, design: Design, layer: str, uploads: Mapping[str, OldUploads]
 ) -> Iterator[list[FilesImport]]:
-    """Yield each folder's files with their targets, and print their number. Raises the errors of `open_file_tree`."""
+    """Yield a FilesImport for each folder of ``uploads``, and print the file counts. Raises as `open_file_tree`."""
     with ExitStack() as cleanup:
         imports = []
         for folder, old_uploads in uploads.items():
@@ -319,10 +319,10 @@ def _access(cluster: Cluster, fleet: Fleet, database: Database) -> Access:
 async def _inspect_target(
     cluster: Cluster, dump_import: DumpImport | None, files: Sequence[FilesImport]
 ) -> ExistingData:
-    """Return the data that would be replaced. Raises DumpError or RunError if the import does not fit beside it."""
+    """Return the data that would be replaced. Raises DumpError or RunError if the disks lack room for the import."""
     tables, folders, tables_not_in_dump = "", list[str](), list[str]()
     async with cluster.hold_lock(COMMAND) as fleet:
-        # With an outdated state folder, an application that a colleague has opened might still count as closed.
+        # Refuse an outdated state folder: it may not record that a colleague has opened the application to visitors.
         stamps = (listing["stamp"] for listing in (await state.list_server_states(fleet)).values())
         state.refuse_stale(stamps, cluster.vault.path.parent)
         if dump_import:
@@ -337,7 +337,7 @@ async def _inspect_target(
                         name.replace('"', "") for name in (*dump_import.contents.rows, *dump_import.contents.views)
                     }
                     tables_not_in_dump = [clean(name) for name in names if name.replace('"', "") not in dumped_names]
-        # Check space first: comparing folders writes a marker, which fails less clearly on a full disk.
+        # Check space first: `find_distinct_folders` writes a marker file, and its error on a full disk is less clear.
         await transfer.require_space(
             fleet, [(target, upload.tree) for upload in files for target in upload.target_folders]
         )
@@ -366,7 +366,8 @@ async def _import_files(cluster: Cluster, files: FilesImport, result: ImportResu
         begun_s, size = time.monotonic(), files.tree.size
         for target in await find_distinct_folders(fleet, files.target_folders):
             wire, location = fleet.wires[target.member.host], f"in {target.folder} on {target.member.host}"
-            # Only files in this inventory are deleted. One that the application writes later is in no backup yet.
+            # List the target's files before the transfer. Only listed files may be deleted afterwards, because a file
+            # that the application writes during the transfer is in no backup yet.
             inventory = await read_inventory(wire, target)
             changed_tree, unwanted = select_changed(files.tree, inventory), list_unwanted(inventory, files.tree.sizes)
             say(

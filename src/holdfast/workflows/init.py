@@ -77,7 +77,10 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
 
 
 def _save_answers(file: Path, answers: Answers) -> None:
-    """Write answers and prices beside the cluster file. Unchanged answers are not rewritten, so comments survive."""
+    """Write the answers beside the cluster file, and also the default prices if there is no prices file yet.
+
+    An answers file that already has these answers is not rewritten, so that the user's comments in it survive.
+    """
     try:
         saved_answers = load_answers(file)
     except SpecError:
@@ -99,12 +102,12 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
     for folder, app in folders.items():
         if not folder.exists():
             _write_sample(folder, app.software.sample, app.layout.root)
-    lab_commands = (
+    commands_without_servers = (
         "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= MAX_LAB_HOSTS else "holdfast show design"
     )
     if not servers and answers is not DEFAULT_ANSWERS:
         say("It uses lab addresses. To name real servers: holdfast init ADDRESS... (docs/how-to/plan.md)")
-    say(f"Next: holdfast check; {'holdfast plan' if servers else lab_commands}")
+    say(f"Next: holdfast check; {'holdfast plan' if servers else commands_without_servers}")
 
 
 def _write_sample(folder: Path, sample: str, root: str) -> None:

@@ -34,7 +34,8 @@ def join_cluster(file: Path, backup_folder: Path | None) -> None:
         except WrongKeyError as error:
             problem = str(error)
         else:
-            # The fetched state has replaced the known host keys, and lacks those of newly added servers.
+            # Store the host keys again. The fetched state has replaced the file of known host keys, and its copy of
+            # that file lacks the keys of newly added servers.
             _trust_host_keys(file, cluster.design.spec)
             for warning in state.warnings:
                 say(warning)

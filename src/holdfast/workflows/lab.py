@@ -26,7 +26,8 @@ def check_topology(file: Path, spec: Spec, topology: Topology) -> None:
     if topology is not Topology.PUBLIC and spec.wireguard:
         raise UsageError(f"{file}: with wireguard, hosts have public addresses only: use --network public")
     announce = spec.edge.announce
-    # The lab can imitate only a provider's API. If `announce` names a command or a name server, the real one is used.
+    # `announce` says how the floating address is moved. The lab can imitate a provider's API, unless its topology is
+    # plain. Any other command, name server or API that `announce` names is the real one.
     if announce and (topology is Topology.PLAIN or not announce.provider):
         addresses = (announce.dns, *(site.edge.vip for site in spec.by_site), *(host.public for host in spec.hosts))
         if real_addresses := [address for address in addresses if address and IPv4Address(address).is_global]:

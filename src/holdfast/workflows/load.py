@@ -53,7 +53,8 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
     target = _target_application(file, design, options.app)
     environment = environment_of(file, design)
     confirm_by_name(environment, yes, "This slows the running cluster down for its visitors for a minute or more")
-    # With --rate the floating address may move during the test, which requires new connections.
+    # A search for the highest rate keeps a limited number of connections, and never renews them. A test at a fixed
+    # rate must be able to renew its connections, because the floating address may move during the test.
     client = target.client if rate_per_s else replace(target.client, max_connections=CONNECTIONS, renewal_s=math.inf)
     visitors = Visitors(client, options.pages or (target.page,), latency_limit_s)
 
@@ -71,7 +72,8 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
             await client.close()
 
     interrupt_message = "the load test has stopped; check the cluster with holdfast status"
-    # A test at a fixed rate may run alongside other commands. A search for the limit needs the cluster to itself.
+    # A test at a fixed rate may run alongside other commands. A search for the highest rate needs the cluster
+    # to itself.
     run_context = (
         record_run(file, "load", design.digest)
         if rate_per_s
@@ -119,7 +121,7 @@ async def _measure(file: Path, environment: Environment, visitors: Visitors, wit
 
 
 def _target_application(file: Path, design: Design, name: str) -> Application:
-    """Return the application to load. Raises UsageError if it is ambiguous or has no floating address."""
+    """Return the application to test. Raises UsageError if it is ambiguous or has no floating address."""
     layer = resolve_application(file, design.spec, name)
     for candidate in applications(design, authority_file(file)):
         if candidate.name == layer:

@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 def select_for_retry(mails: Sequence[HostMail], include_held: bool) -> list[HostMail]:
-    """Return the mails that may be sent again. Mail that is held as possible spam needs ``include_held``."""
+    """Return the mails that may be sent again. Mail held as possible spam is included only with ``include_held``."""
     excluded_states = (MailState.CAUGHT,) if include_held else (MailState.CAUGHT, MailState.HELD)
     return [(host, mail) for host, mail in mails if mail.state not in excluded_states]
 

@@ -31,7 +31,8 @@ def estimate_move(
 ) -> Move:
     """Estimate how long moving an application in will take, using the timings of earlier imports if there are any.
 
-    ``dump_bytes`` and ``uploads`` are the actual sizes. If they are 0, the sizes in ``answers`` are used.
+    ``dump_bytes`` and ``uploads`` are the actual sizes. If they are 0, the sizes in ``answers`` are used, which the
+    user gave to ``holdfast init``.
     """
     imports = [
         record
@@ -46,6 +47,7 @@ def estimate_move(
 
 
 def _estimate_transfer(imports: Iterable[RunRecord], part: str, actual_bytes: int, answered_gb: float) -> Transfer:
+    """Estimate the transfer of ``part``, which is "dump" or "files". Its earlier imports are called rehearsals."""
     expected_bytes = actual_bytes or answered_gb * 1e9
     rehearsals = (Rehearsal(record.day, **record.results[part]) for record in imports if part in record.results)
     full_rehearsals = [

@@ -39,6 +39,7 @@ from holdfast.workflows.init import cluster_name
 
 PASSWORD_FILE = "mail.password"  # noqa: S105 (its name)
 RERUN_HINT = "holdfast app move again"
+# The prefix of the cluster file's last line. A checksum follows it, which shows whether the file was edited.
 _STAMP = "\n# `holdfast app move` may rewrite this file until you edit it: "
 _URL = re.compile(r"(?:https://)?([a-z0-9][a-z0-9.-]*)/?")
 
@@ -126,7 +127,8 @@ def _write_cluster_file(file: Path, site: OldSite, origin: Origin, options: Move
     if options.mail.get("password") and not (file.parent / PASSWORD_FILE).exists():
         _ask_password(file.resolve().parent / PASSWORD_FILE, options.mail["user"])
     if previous_options.is_rehearsal and not options.is_rehearsal:
-        # Close the site until the next import. Otherwise WordPress's cron would run on the rehearsal's old data.
+        # A rehearsal is a trial move during which WordPress's cron is off. The real move turns the cron on, so close
+        # the site until the next import. Otherwise the cron would run on the rehearsal's outdated data.
         vault = Vault.beside(file)
         vault.forget_imports()
         vault.save()
@@ -180,7 +182,10 @@ def _copy_site_code(site: OldSite, origin: Origin, source: Path) -> None:
 
 
 def _warn_of_old_address(site: OldSite, origin: Origin, host: str, source: Path) -> None:
-    """List the files that mention the old host. Code is not rewritten: that could create a redirect loop."""
+    """Warn of the code files that mention the site's old host name.
+
+    The name is not replaced in these files, because that could create a redirect loop.
+    """
     old_host = origin.hosts[0]
     if old_host != host and (paths := tuple(wordpress.find_mentions(source, site.code_files, old_host))):
         say(f"these files in {source}/ still name {old_host}: {format_list(paths)}")
@@ -201,7 +206,8 @@ def _import_data(file: Path, site: OldSite, dump_import: DumpImport, rewriter: D
     folders = filter(site.has_files_to_import, _app_options(design)["files"])
     uploads = {folder: examine_uploads(site.folder / folder, folder) for folder in folders}
     with prepare_files(file, design, LAYER, uploads) as file_imports:
-        # Any data in a closed site is left from an interrupted attempt.
+        # Existing data may be replaced. Either the operator has asked for that, or the site is still closed to
+        # visitors, in which case its data is left from an earlier attempt.
         run_import(cluster, LAYER, replace(dump_import, database=database), file_imports, replace=True, yes=yes)
     say(f"the old address or folder was replaced in {counted(rewriter.changed_counts.total(), 'value')}")
     if rewriter.skipped_counts:

@@ -38,7 +38,7 @@ class PatchOptions:
 
     - ``package_names``: update only these packages.
     - ``all_updates``: install every available update.
-    - ``rollback``: go back to the versions that were installed before the last run.
+    - ``rollback``: go back to the versions that were installed before the last patch run.
     - ``ignored_apps``: the applications whose health is ignored.
     - ``lists_folder``: a folder with vulnerability lists, which are otherwise downloaded.
     """
@@ -91,7 +91,8 @@ def patch_hosts(cluster: Cluster, options: PatchOptions, check_only: bool, yes: 
 def _with_reboots(cluster: Cluster) -> Cluster:
     """Return a cluster that simulates reboots in a lab.
 
-    A lab machine powers off when it is told to reboot, so the next connection to it switches it on again.
+    A lab machine powers off when it is told to reboot. The returned cluster therefore switches such a machine on
+    again before it connects to it.
     """
     lab = find_lab(cluster.file, cluster.design)
     if lab is None:
@@ -161,6 +162,7 @@ async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
 
 
 def _warn_of_exposure(host: str, pending: PendingUpdates, exposure: Mapping[str, Any]) -> None:
+    """Print a host's urgent vulnerabilities, which ``exposure`` lists by source package, and its held packages."""
     for kind, label in (("exploited", "known to be exploited"), ("remote", "reachable over the network")):
         if sources := [
             f"{source} ({format_list(names_by_kind[kind], limit=3)})"

@@ -22,6 +22,7 @@ from holdfast.workflows.changes import build_missing_artifacts, release_argument
 from holdfast.workflows.clusters import cluster_of, without_standby
 from holdfast.workflows.remote_command import run_as_application
 
+# The digests of an application's releases, oldest first. The last one is the live release.
 ReleaseHistory = tuple[str, ...]
 
 
@@ -58,7 +59,8 @@ def roll_back_release(file: Path, app: str, yes: bool, timeout_s: float, without
 def _select_source(file: Path, spec: Spec, name: str) -> Source:
     """Return the source of the application ``name``, or of the only application if ``name`` is empty.
 
-    Raises RunError if no layer has a source, and UsageError if the name is unknown or needed.
+    Raises RunError if no layer has a source, and UsageError if ``name`` is unknown, or is empty although there are
+    several applications.
     """
     app_names = ", ".join(spec.sources)
     if not spec.sources:

@@ -69,7 +69,10 @@ async def run_as_application(cluster: Cluster, component: str, command: tuple[st
 
 
 def print_lines(lines: Sequence[str]) -> None:
-    """Print an application's output, without control characters on a terminal: the application may be compromised."""
+    """Print an application's output.
+
+    If stdout is a terminal, control characters are removed, because the application may be compromised.
+    """
     for line in lines:
         show_plain(strip_control_chars(re.sub(r"\x1b\[[\d;]*m", "", line)) if sys.stdout.isatty() else line)
 

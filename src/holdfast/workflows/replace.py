@@ -39,7 +39,8 @@ def replace_hosts(
     if replaces_all:
         forget_layout(cluster.vault.path.parent)
     if set(hosts) & set(design.spec.hosts_of("edge")):
-        # Replace the public certificate's key: an intruder on the old server may have read or replaced it.
+        # A new generation makes the edge hosts replace the private key of the public certificate. An intruder on the
+        # old server may have read or changed that key.
         cluster.vault.start_generation()
     plan = asyncio.run(cluster.plan())
     command = " ".join(("replace", *hosts))

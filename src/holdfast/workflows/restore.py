@@ -37,7 +37,8 @@ from holdfast.workflows.clusters import address_of
 class RestoreOptions:
     """The options of ``holdfast restore``.
 
-    - ``target_spec``: the recovery target in the form that engines take.
+    - ``target_spec``: the recovery target in the form that engines take: an ISO 8601 time, or a keyword such as
+      `LATEST`. The suffix ``@FOLDER`` selects another site's backups by their folder in the off-site storage.
     - ``target_args``: the same target as command-line arguments.
     - ``as_copy``: restore a separate copy beside the running database.
     - ``database``, ``table``: restore only this part of the data.
@@ -83,10 +84,10 @@ def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
         say(f"this restores the layer {layer} only; for another database, use --layer {' or '.join(other_layers)}")
     # A thorough listing makes the leader archive its newest WAL or binlog first.
     repositories = [repo for repo in asyncio.run(cluster.backups(thorough=True)) if repo.database == layer]
-    sources = _find_repositories(cluster, layer, target_spec, repositories)
+    source_repositories = _find_repositories(cluster, layer, target_spec, repositories)
     readings = asyncio.run(cluster.observe(tuple(design.contexts)))
     targets = asyncio.run(cluster.find_recovery_targets(engine, target_spec, readings))
-    for warning in restore_warnings(targets[-1].at, sources):
+    for warning in restore_warnings(targets[-1].at, source_repositories):
         say(warning)
     if options.as_copy:
         _restore_beside(cluster, engine, shlex.join((*command_args, "--beside")), targets[-1], readings, yes)
@@ -232,7 +233,8 @@ def refuse_target_outside_backups(target: str, repositories: list[BackupListing]
 def restore_warnings(target_time: datetime | None, repositories: list[BackupListing]) -> list[str]:
     """Return reasons why a restore to ``target_time`` (None: the newest state) may fail or miss commits.
 
-    A gap is only a warning: one repository may fill another's gap, and only the replay shows whether it does.
+    A gap is a period for which a repository lacks WAL or binlog. It causes only a warning, because one repository may
+    fill another's gap, and only the replay shows whether it does.
     """
     warnings = [
         f"{repo.location} cannot be used, and may have newer data: {repo.problem}"

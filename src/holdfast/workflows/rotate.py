@@ -25,8 +25,8 @@ RESUME_HINT = "run holdfast secret rotate again to continue; old secrets stay va
 def rotate_secrets(file: Path, keep_recovery_key: bool, yes: bool, timeout_s: float) -> None:
     """Begin or continue a rotation, after confirmation. Raises UsageError, UnreachableError, RunError."""
     cluster = open_cluster(file, timeout_s)
-    is_first_run = cluster.vault.phase is Phase.NONE
-    replaces_recovery_key = is_first_run and not keep_recovery_key
+    is_new_rotation = cluster.vault.phase is Phase.NONE
+    replaces_recovery_key = is_new_rotation and not keep_recovery_key
     if replaces_recovery_key and os.environ.get(KEY_VARIABLE):
         raise UsageError(
             f"{KEY_VARIABLE} is set, as in a CI job, and a new recovery key would be lost with the job's folder: "
@@ -37,7 +37,7 @@ def rotate_secrets(file: Path, keep_recovery_key: bool, yes: bool, timeout_s: fl
         pending_plan, "nothing was changed: a host that missed a rotation could not rejoin. Start or replace it"
     )
     if not pending_plan.is_empty:
-        if is_first_run:
+        if is_new_rotation:
             raise RunError(f"the servers differ from {file}: run holdfast apply first; nothing was changed")
         show(plan_lines(pending_plan, False))
     show("\n".join(_describe_rotation(cluster, replaces_recovery_key)))

@@ -1,4 +1,4 @@
-"""Put the other site in charge, and start its backups."""
+"""Put the standby site in charge, and start its backups."""
 
 import asyncio
 import time
@@ -28,8 +28,9 @@ def switch_site(cluster: Cluster, new_site: str, other_site_lost: bool, yes: boo
     if layout and layout.removed_site:
         raise RunError(f"site {layout.removed_site} was removed: take it out of {file}, and finish holdfast apply")
     if layout and (layout.unsettled_members or layout.outdated_hosts) and not other_site_lost:
-        # In a planned switch, the new site waits for the last commits of the members in its configuration. If that
-        # configuration is outdated, the site would miss a new member, or wait forever for one that has left.
+        # In a planned switch, the new site waits for the last commits of the old site's members, which it knows from
+        # its configuration. If that configuration is outdated, the new site would miss a member that was added, or
+        # wait forever for one that has left.
         raise RunError(
             "a change of hosts is not finished on all hosts: run holdfast apply first; nothing was changed"
         )

@@ -110,9 +110,9 @@ def remove_staging(file: Path, app: str, yes: bool) -> None:
     plan = _plan_and_show(cluster)
     confirm(f"Remove the staging copy of {layer.name}, and its unpromoted changes?", yes)
     with on_interrupt(f"run holdfast {command} again to continue"):
-        # Stop the copy first: an apply removes its firewall rules long before it stops its units.
+        # Stop the copy first, because the apply removes the copy's firewall rules long before it stops the copy.
         asyncio.run(_run_on_all_hosts(cluster, command, tasks.halt_command(layer)))
-        # This fails if the copy's host is gone or was never set up, but then there is no mail to drop either.
+        # Dropping the copy's mail fails if its host is gone or was never set up. In that case there is no mail.
         with suppress(RunError):
             asyncio.run(_drop_mail(cluster_of(file, make_design(spec)), StagingNames(layer).layer))
         perform(cluster, Operation(command, (plan,)), yes=True)
@@ -195,7 +195,7 @@ def _plan_and_show(cluster: Cluster) -> Plan:
     )
     # A mail relay may join or leave together with the copy. If any other member joins or leaves, the cluster file has
     # been edited.
-    if vital_members or (plan.moves and _has_moves(cluster)):
+    if vital_members or (plan.moves and _has_other_member_changes(cluster)):
         raise RunError(
             f"there are other changes to make first ({', '.join(vital_members) or 'hosts'}): holdfast apply"
         )
@@ -204,7 +204,7 @@ def _plan_and_show(cluster: Cluster) -> Plan:
     return plan
 
 
-def _has_moves(cluster: Cluster) -> bool:
+def _has_other_member_changes(cluster: Cluster) -> bool:
     """Return whether members would join or leave even without a change to any staging copy."""
     layout = read_layout(cluster.vault.path.parent)
     return bool(layout and plan_phases(layout, make_design(load(cluster.file)), frozenset()))
@@ -230,7 +230,10 @@ async def _run_tool(wire: Wire, layer: Layer, verb: str, stdin: bytes = b"") -> 
 
 
 async def fetch_listing(cluster: Cluster, layer: Layer, staging: Staging) -> Listing:
-    """Return the copy's files, both at the last promotion and now. Raises RunError if the copy is empty."""
+    """Return the copy's files as they are now, and as they were when it was created or last promoted.
+
+    Raises RunError if the copy is empty.
+    """
     async with closing_wire(await cluster.connect(staging.host)) as wire:
         listing = promotion.read_listing(await _run_tool(wire, layer, "list"))
     if not listing.baseline:
@@ -261,7 +264,10 @@ async def _drop_mail(cluster: Cluster, staging_layer: str) -> None:
 
 
 async def _run_on_all_hosts(cluster: Cluster, command: str, argv: tuple[str, ...]) -> None:
-    """Run ``argv`` on every host, because after an interruption the copy's host is no longer known."""
+    """Run ``argv`` on every host. ``command`` is the Holdfast command for which the cluster's lock is taken.
+
+    All hosts are included because an interrupted removal may already have deleted the record of the copy's host.
+    """
     async with cluster.hold_lock(command) as fleet:
         results = await asyncio.gather(*(run_data_command(wire, argv) for wire in fleet.wires.values()))
         for host, result in zip(fleet.wires, results, strict=True):

@@ -70,7 +70,10 @@ def _read_valid_layout(cluster: Cluster, survivor: str) -> Layout:
 
 
 def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: bool) -> None:
-    """Confirm the possible losses (unless an earlier run did), record the decision, and rewrite the cluster file."""
+    """Record that all other hosts are given up, and rewrite the cluster file for the survivor.
+
+    The operator must first confirm the possible losses, unless an interrupted run has already recorded the decision.
+    """
     file, spec = cluster.file, cluster.design.spec
     old_text = cluster_text(file)
     new_text = rewrite_for_survivor(
@@ -91,7 +94,7 @@ def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: b
         confirm(f"Give up {lost_hosts} for good, and continue from {survivor}?", yes)
     give_up_lost_hosts(cluster, phase)
     if new_text != old_text:
-        # The backup gets a numeric suffix, because such copies of the cluster file are never packed into a release.
+        # Keep the former cluster file under a numeric suffix. A copy with such a name is never packed into a release.
         backup_path = Path(f"{file.resolve()}.{datetime.now(UTC):%Y%m%d%H%M%S}")
         for path, text in ((backup_path, old_text), (file.resolve(), new_text)):
             files.replace(path, text, file.stat().st_mode & 0o777)
@@ -99,7 +102,7 @@ def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: b
 
 
 def _describe_consequences(cluster: Cluster, phase: Phase) -> Iterator[str]:
-    """Yield the consequences that the engines' own reports do not cover."""
+    """Yield the consequences of giving up the other hosts, apart from the losses that `assess_losses` reports."""
     lost_hosts, design = {host.name for host in phase.released}, phase.after
     lost_archives = (name for name, hosts in phase.start.archives.items() if lost_hosts.issuperset(hosts))
     for layer in sorted({layer_of(design, name) for name in lost_archives if name in design.components}):

@@ -31,7 +31,8 @@ async def open_tunnel(cluster: Cluster, component: str, variable: str, command: 
 def local_url(url: str, port: int, ca_file: Path) -> str:
     """Rewrite a server's URL for this computer: the tunnel's port, and the local path of the cluster's CA.
 
-    The application may have forged the URL, so anything that could direct a client outside the tunnel is dropped.
+    The URL comes from the application's environment, which a compromised application may have changed. So anything
+    in the URL that could direct a client outside the tunnel is dropped.
     """
     parts = urlsplit(url)
     credentials = quote(parts.netloc.rpartition("@")[0], safe=":%")

@@ -57,7 +57,11 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def check_interval(announce: Announce) -> str:
-    """Return how often the holder verifies the address. An unknown API may allow only a few requests an hour."""
+    """Return how often the host that holds the floating address verifies that traffic still comes to it.
+
+    The user's own commands run less often than calls to a built-in provider, because the API behind those commands
+    may allow only a few requests an hour.
+    """
     if announce.provider:
         return "10s"
     return "60s" if announce.is_here else "30s"
@@ -90,7 +94,7 @@ def make_settings(context: Context, announce: Announce) -> dict[str, object]:
 
 
 def _config_file(path: str, content: str, sensitive: bool = False) -> File:
-    """Return a file that triggers a dry run when it changes."""
+    """Return a file whose change restarts the timer of the dry run, and so triggers a dry run."""
     return File(path, content, mode=0o600, unit=f"{DRY_RUN_UNIT}.timer", effect=Effect.RESTART, sensitive=sensitive)
 
 

@@ -1,4 +1,4 @@
-"""The announcer's probe: whether traffic was directed to this host, and whether it could be."""
+"""The announcer's probe: whether directing traffic to this host has failed, and whether the dry run has."""
 
 from holdfast.components.announcer.build import ANNOUNCE_UNIT, DRY_RUN_UNIT, STATE_DIR
 from holdfast.components.announcer.readings import read_announcer_status

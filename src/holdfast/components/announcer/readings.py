@@ -10,7 +10,7 @@ def read_announcer_status(answer: Answer) -> Reading:
     """Read the probe's answer.
 
     - ``units``: the states of the timers and the path unit that start the announcer.
-    - ``announce``, ``dry-run``: the last error of that subcommand, or "". It is None until that has run.
+    - ``announce``, ``dry-run``: the last error of that subcommand; "" if there is none, None if it has not run yet.
     """
     if set(answer["units"]) != {"active"}:
         return Reading(

@@ -4,7 +4,11 @@ from holdfast.model.spec import Layer, Problem, Spec
 
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Refuse a command that several hosts would run against each other, and DNS updates that have no effect."""
+    """Refuse an ``announce`` option that cannot work.
+
+    A provider needs a floating address to move. A command needs one too if there are several edge hosts, because
+    each of them would otherwise direct traffic to itself. DNS updates need a second site and a name to update.
+    """
     path = ("layers", layer.name, "announce")
     if spec.edge.announce and spec.edge.announce.provider and not spec.edge.vip:
         return (Problem((*path, "provider"), "the provider has no address to move", "set vip to the one you rent"),)

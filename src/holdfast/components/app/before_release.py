@@ -33,12 +33,15 @@ def before_release_package_parts(context: Context, runner: str) -> Iterator[Part
 
 
 def before_release_parts(context: Context, digest: str, folder: str, runner: str) -> Iterator[Part]:
-    """Yield the part that runs a release's command in ``folder``, and the files that it needs."""
+    """Yield the part that runs the ``before_release`` command in ``folder``, and the files that it needs.
+
+    ``digest`` identifies the release. ``runner`` is the path of the script that runs a command as the application.
+    """
     layer, options = context.layer, AppOptions.of(context.layer)
     if not options.before_release:
         return
     migrations, settings_file = _migrations(context), _settings_file(layer)
-    # The new release may have a different environment; the live one keeps its own until it is replaced.
+    # The command has a separate environment file, because the new release may have other variables than the live one.
     environment = f"/etc/holdfast/{app_name(layer)}-before-release.env"
     settings = {
         "application": app_name(layer),
@@ -46,7 +49,7 @@ def before_release_parts(context: Context, digest: str, folder: str, runner: str
         "runner": runner,
         "environment": environment,
         "database": _database_program(layer) if migrations else "",
-        "file": _state_file(context),
+        "file": _history_file(context),
         "longest_lock_s": duration_seconds(options.longest_lock),
     }
     if migrations:
@@ -88,7 +91,10 @@ def read_prepared_releases(output: Output) -> Mapping[str, datetime] | None:
 
 
 def _migrations(context: Context) -> Migrations | None:
-    """Return how the application's database records releases; None if it does not, or there is no route to it."""
+    """Return the database engine's program that supervises migrations and records releases.
+
+    Return None if the engine has no such program, or if this host has no route to a database.
+    """
     databases = context.bindings_of(SqlTerms) if context.bindings_of(LocalSqlTerms) else ()
     return databases[0].offer.terms.migrations if databases else None
 
@@ -105,12 +111,12 @@ def _settings_file(layer: Layer) -> str:
     return f"/etc/holdfast/{app_name(layer)}-before-release.json"
 
 
-def _state_file(context: Context) -> str:
+def _history_file(context: Context) -> str:
     """Return the file that records releases if no database does.
 
     It lies in the application's first local data folder, if there is one, so that it is restored with the data.
     """
-    # A container's folders are not used, because its image decides who owns them.
+    # The file never goes into a container's data folders, because the image decides who owns them.
     layer = context.layer
     local_folders = () if AppOptions.of(layer).image else local_data_folders(context.spec, layer)
     return f"{next(iter(local_folders), install_dir(layer))}/.released"

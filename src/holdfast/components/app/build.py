@@ -68,7 +68,7 @@ from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import HttpTerms, KeptFilesTerms
 
-# Debian packages that need a database would create one on each host, and prompt. This package prevents that.
+# A Debian package that needs a database would ask questions and create one on each host. This package prevents that.
 NO_DBCONFIG_PACKAGE = "dbconfig-no-thanks"
 # The user that runs a release's build commands.
 BUILDER = UntrustedUser(User("nobody"))
@@ -122,7 +122,11 @@ def application_user(layer: Layer) -> User:
 
 
 def _backup_offers(spec: Spec, layer: Layer, host: Host) -> tuple[Offer[KeptFilesTerms], ...]:
-    """Offer the folders to back up. The first host backs up the shared ones, and the second host stands by."""
+    """Offer the folders to back up.
+
+    Each host backs up its local folders. The layer's first host also backs up the shared folders, and the second host
+    does so while the first one does not.
+    """
     shared_folders = tuple(shared_folder_paths(spec, layer).values())
     primary = shared_folders if host.name in layer.hosts[:1] else ()
     standby = shared_folders if host.name in layer.hosts[1:2] else ()
@@ -162,7 +166,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(
             Directory(folder, owner=app_name(layer), group=app_name(layer), mode=0o750)
             for folder in (*local_data_folders(context.spec, layer), *scratch_folders(layer))
-            # The unit itself creates the state folder. For a container, the unit creates all the other folders too.
+            # The unit itself creates `app_data_dir`. For a container, the unit creates all the other folders too.
             if folder != app_data_dir(layer) and not options.image
         ),
         File(
@@ -257,7 +261,7 @@ def wrap_command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def wrap_host_command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
-    """Wrap a program of the host so that it runs on the application's files, as their owner."""
+    """Wrap a command so that it runs as the owner of the application's files, but never inside a container."""
     if AppOptions.of(context.layer).image:
         return as_volume_owner(context.layer, argv)
     return wrap_command(context, argv)

@@ -64,7 +64,11 @@ def _check_name(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def _check_write_behind(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Refuse write-behind for PHP, even when a command starts it: PHP ignores the errors of close()."""
+    """Refuse the option ``write_behind`` on a shared folder that PHP writes to.
+
+    With that option a failed write may be reported only by close(), whose errors PHP ignores. The check also covers
+    an application that starts PHP through ``command`` instead of the option ``php``.
+    """
     options = AppOptions.of(layer)
     runs_php = options.php or any(name.startswith("php") for name in (*options.packages, *options.command.split()))
     for folder in sorted({*options.shared_files(spec).values()}):
@@ -85,9 +89,9 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionError]:
         if folder not in options.files:
             yield "local", f"{folder} is not among the folders under files", "add it to files"
     for outer, inner in permutations(options.files, 2):
-        # A PHP site could replace the inner folder with a symlink. systemd would then mount the link's target, even
-        # for the unit's commands that run as root. Other applications are safe, because nothing is mounted below
-        # their writable folders.
+        # Each folder of a PHP site is bind-mounted into its release. The site could replace the inner folder with a
+        # symlink, and systemd would follow that link when it mounts the folder, even for the unit's commands that run
+        # as root. Other applications are safe, because nothing is mounted below their writable folders.
         if inner.startswith(f"{outer}/") and options.php:
             hint = f"name only {outer}, or only folders inside it"
             yield "files", f"{inner} is inside {outer}: the folders of a PHP site cannot be nested", hint
@@ -162,7 +166,11 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
 
 
 def _is_system_library(path: str) -> bool:
-    """Return whether a path is a system library. A name without a slash is looked up in the system's folders."""
+    """Return whether one item in the value of an ``LD_*`` variable can refer only to the system's libraries.
+
+    A library name without a slash qualifies, because the dynamic linker looks it up in the system's folders. So does
+    a single digit, as in ``LD_BIND_NOW=1``.
+    """
     return ".." not in path and bool(re.fullmatch(r"/(usr|lib)/\S+|[\w.+-]+\.so[\d.]*|\d", path))
 
 

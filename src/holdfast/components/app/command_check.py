@@ -9,7 +9,7 @@ from holdfast.model.fields import duration_seconds, quote_input
 from holdfast.model.finding import Finding
 from holdfast.model.spec import Layer
 
-# Each entry: a pattern for the option, a pattern for the command in it, the harm, and the remedy.
+# Each entry: a pattern for the option's name, a pattern for the mistake in its command, the harm, and the remedy.
 _MISTAKES = (
     (
         "command|workers.*",
@@ -88,7 +88,10 @@ _SCHEDULER = re.compile(r"celery .*(?<= )(beat|--beat|-B)( |$)|artisan schedule:
 
 
 def _field_pattern(number: str) -> str:
-    """Return the pattern of one field of a calendar event: ``*``, or a list of numbers and ranges with steps."""
+    """Return the pattern of one field of a systemd calendar event: ``*``, or a list of numbers and ranges with steps.
+
+    ``number`` is the pattern of one valid number in that field.
+    """
     item = rf"({number})(\.\.({number}))?(/0*[1-9]\d*)?"
     return rf"(\*|{item}(,{item})*)"
 

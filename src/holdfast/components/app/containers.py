@@ -33,9 +33,11 @@ IMAGE_CHECK_UNIT = "holdfast-image-check.service"
 ARCHIVE_SUFFIXES = (".tar", ".tar.gz", ".tgz")
 CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID")
 _IMAGE_TAG = "holdfast/built"
-# On an ID-mapped mount, root is unmapped, and COPY of a folder fails with EOVERFLOW.
+# This variable keeps `podman build` from using ID-mapped mounts. Root is unmapped on such a mount, so that a COPY of
+# a folder would fail with EOVERFLOW.
 _NO_IDMAP = "_CONTAINERS_OVERLAY_DISABLE_IDMAP=yes"
-# The storage is checked once per boot, by the first container or build.
+# A power cut can damage the images that podman has unpacked. So the first container or build after each boot checks
+# podman's storage.
 _CHECKED_FILE = "/run/holdfast-images-checked"
 _CHECK = f"test -e {_CHECKED_FILE} || {{ {PODMAN} system check --repair --force; touch {_CHECKED_FILE}; }}"
 _LOADED_NAME_FILTER = "sed -n 's/^Loaded image[^:]*: //p'"
@@ -46,12 +48,14 @@ def container_recipe(layer: Layer, read_file: Callable[[str], str]) -> Recipe:
     options = AppOptions.of(layer)
     if options.source and not options.image.endswith(ARCHIVE_SUFFIXES) and not read_file(options.image):
         raise ValueError(f"it has no {options.image}")
-    # Image layers are saved uncompressed. A server can then recognise the data that it already has.
+    # Image layers are saved uncompressed, so that a server which receives the release can recognise the data that it
+    # already has.
     save = f"podman save --quiet --uncompressed --format=oci-dir --output=. {_IMAGE_TAG}"
     final_commands = (_CHECK, *_login_commands(options), _fetch_command(layer), "find . -mindepth 1 -delete", save)
     description = options.image if options.source else "an image"
     secrets = (REGISTRY_PASSWORD,) if options.registry else ()
-    # By default podman would keep the password, for any later root session to use.
+    # The registry login goes into the build's own runtime folder. By default podman would store the password where
+    # any later root session could use it.
     auth_env = {"REGISTRY_AUTH_FILE": f"{BUILD_RUNTIME_DIR}/registry.json"} if options.registry else {}
     return Recipe(
         install_dir(layer),
@@ -79,14 +83,15 @@ def _fetch_command(layer: Layer) -> str:
         return f"podman pull --quiet {image} && podman tag {image} {_IMAGE_TAG}"
     if options.image.endswith(ARCHIVE_SUFFIXES):
         return f'podman tag "$(podman load --quiet --input={image} | {_LOADED_NAME_FILTER} | head -n 1)" {_IMAGE_TAG}'
-    # RUN lines use the user IDs of the application's containers. As root, the firewall would not restrict them.
+    # The Containerfile's RUN lines get the user IDs of the application's containers. If they ran as the host's root,
+    # the firewall would not restrict them.
     users = " ".join(f"--userns-{kind}-map=0:{container_id_range(layer)[0]}:{IDS_PER_APP}" for kind in ("uid", "gid"))
     # If the registry is unreachable, the cached base image is good enough.
     return f"{_NO_IDMAP} podman build --network=host {users} --pull=newer --tag={_IMAGE_TAG} --file={image} ."
 
 
 def image_check_unit_file() -> File:
-    """Return the unit that all containers of a host wait for after a boot."""
+    """Return the unit that checks podman's storage after a boot. All containers of the host wait for it."""
     return File(
         f"/etc/systemd/system/{IMAGE_CHECK_UNIT}", render(__package__, "image-check.service.j2", check=_CHECK)
     )
@@ -110,14 +115,15 @@ def container_command(context: Context, name: str, command: str) -> str:
 
 
 def nosymfollow_mount(layer: Layer) -> str:
-    """Return the path at which an application's state folder is mounted with ``nosymfollow``."""
+    """Return the path at which `app_data_dir` is mounted with ``nosymfollow``."""
     return f"{SAFE_MOUNT_ROOT}/{app_name(layer)}/volume"
 
 
 def as_volume_owner(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:
     """Return the command that runs a program of the host with the user and the ID map of a container.
 
-    That user is the owner of the application's folder. The command fails while the host's root still owns it.
+    The container's user is taken from the owner of `app_data_dir`. The host's root owns that folder until a container
+    has started for the first time, and until then the command fails.
     """
     first_id, _ = container_id_range(layer)
     script = f"""cd "$0" || exit
@@ -131,16 +137,19 @@ exec setpriv --clear-groups --no-new-privs unshare \
 
 
 def container_options(context: Context) -> Iterator[str]:
-    """Yield the podman options for all containers of an application. Variables take their values from the unit."""
+    """Yield the podman options for all containers of an application.
+
+    Most environment variables are passed by name only, and podman takes their values from its own environment.
+    """
     state_dir = app_data_dir(context.layer)
     # The processes stay in the unit's cgroup, so limiting, freezing or stopping the unit applies to them.
     yield from ("--rm", "--quiet", "--init", "--network=host", "--cgroups=disabled")
     first_id, _ = container_id_range(context.layer)
     yield from (f"--{kind}=0:{first_id}:{IDS_PER_APP}" for kind in ("uidmap", "gidmap"))
-    # Enough for images that start as root, prepare their files and then switch to another user.
+    # These capabilities suffice for images that start as root, prepare their files and then switch to another user.
     yield from ("--cap-drop=all", f"--cap-add={','.join(CAPABILITIES)}", "--security-opt=no-new-privileges")
     yield from (f"--volume={state_dir}:{state_dir}", f"--volume={CA_FILE}:{CA_FILE}:ro")
-    # The state folder is mounted a second time, only so that podman makes the image's user its owner.
+    # `state_dir` is mounted a second time only for the flag U, which makes podman chown it to the image's user.
     yield f"--volume={nosymfollow_mount(context.layer)}:/run/holdfast-owned:U"
     yield from (f"--env={name}" for name in environment_variables(context))
     yield from (

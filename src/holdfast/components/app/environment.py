@@ -60,7 +60,7 @@ def environment_variables(context: Context) -> dict[str, str]:
 
 
 def settings_file_variables(context: Context) -> tuple[tuple[str, str], ...]:
-    """Return the variables that the user's settings files may name: those that are the same on all hosts."""
+    """Return the variables that files under the option ``settings`` may use. They are the same on all hosts."""
     return tuple(sorted((_common_variables(context) | _operator_variables(context)).items()))
 
 
@@ -118,13 +118,16 @@ def _cache_variables(context: Context) -> dict[str, str]:
 
 
 def cache_terms_and_port(context: Context, layer: str) -> tuple[CacheTerms, int]:
-    """Return the terms of one of the application's caches, and the local port that routes to it."""
+    """Return how to log in to the cache named ``layer``, and the local port that routes to it."""
     server = next(binding for binding in context.bindings_of(CacheTerms) if binding.need.layer == layer)
     route = next(binding for binding in context.bindings_of(LocalCacheTerms) if binding.need.layer == layer)
     return server.offer.terms, route.offer.port
 
 
 def _shard_addresses(context: Context, layer: str) -> str:
-    """Return the addresses of a layer's servers. All hosts get the same order, because clients shard keys by it."""
+    """Return the addresses of the servers of a sharded cache.
+
+    All hosts get them in the same order, because clients use the order to choose the server for a key.
+    """
     bindings = (binding for binding in context.bindings_of(CacheShardTerms) if binding.need.layer == layer)
     return ",".join(f"{binding.host.address}:{binding.offer.port}" for binding in bindings)

@@ -55,7 +55,7 @@ def _starve(host: str, layer: Layer) -> Injection:
 
 
 def read_memory_limit(output: Output) -> str:
-    """Describe the limit of the application's address space (printed in bytes), or return "" if there is none."""
+    """Describe the address-space limit that `_SHOW_LIMIT` printed in bytes, or return "" if there is none."""
     limit = output.stdout.strip()
     limited = output.exit_code == 0 and limit.isdigit()
     return f"the application's memory is limited to {int(limit) // 1048576} MiB" if limited else ""

@@ -35,17 +35,18 @@ EXTENSIONS = tuple(
 )
 # Only Apache's binaries are installed, because its main package would bring its own service and configuration.
 PACKAGES = ("apache2-bin", "media-types", "php-cli", "php-fpm", *EXTENSIONS)
-# The sockets of the web server and of PHP. Each site sees a private folder at this path.
+# The folder for the sockets of the web server and of PHP. Each site sees a private folder at this path.
 SOCKET_DIR = "/run/holdfast-php"
-# The modules that `.htaccess` files of common applications use. Compression is left to the edge.
+# The Apache modules that `.htaccess` files of common applications use. Compression is left to the edge.
 MODULES = (
     *("mpm_event", "authz_core", "authz_host", "authz_user", "authz_groupfile", "access_compat"),
     *("authn_core", "authn_file", "auth_basic", "auth_digest"),
     *("alias", "dir", "env", "expires", "ext_filter", "headers", "macro", "mime", "negotiation", "rewrite"),
     *("setenvif", "remoteip", "proxy", "proxy_fcgi"),
 )
-# The configuration that is generated from `.htaccess` files at each start.
+# The folder for the configuration that is generated from `.htaccess` files at each start.
 HTACCESS_OUTPUT = f"{SOCKET_DIR}/htaccess"
+# Arguments: the release's folder ($0), and the paths inside it that must not be symlinks.
 _REFUSE_LINKS = """for path; do
     [ ! -L "$0/$path" ] || { echo "$path is a symbolic link in this release: files must name real folders"; exit 1; }
 done"""
@@ -62,9 +63,10 @@ def php_parts(context: Context) -> Iterator[Part]:
     if not options.php:
         return
     release = f"{install_dir(layer)}/current"
-    # The option is relative to the release; for a package it is absolute.
+    # The option `php` names the document root. It is relative to the release; for a package it is absolute.
     root = posixpath.normpath(posixpath.join(release, options.php))
-    # A staging copy may run files that it has written, except in the upload folders of its original.
+    # Apache runs no scripts in the folders listed in `uploads`. A staging copy must be able to run code that it has
+    # written, so it gets the list of the application that it was copied from, which `layer.owner` names.
     original_layer = context.spec.layers.get(layer.owner, layer)
     uploads = [
         mount_point
@@ -93,7 +95,7 @@ def php_parts(context: Context) -> Iterator[Part]:
         **template_vars,
     )
     yield _config_file(layer, "apache.conf", apache_conf)
-    # The number of PHP processes for health checks. With the default health path only the probe of the first page
+    # The number of PHP processes for health checks. With the default health path, only the probe of the home page
     # runs PHP code, so one process is enough. A custom health path is requested four times a second, and needs more.
     checks = 1 if options.health == DEFAULT_HEALTH_PATH else 4
     yield _config_file(layer, "php-fpm.conf", render(__package__, "php-fpm.conf.j2", checks=checks, **template_vars))
@@ -144,8 +146,8 @@ def php_mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str],
 def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the command that fails if a mount point's path in the release has a symlink, or () without mounts.
 
-    A build may have created such a link. systemd would mount the site's files at the link's target, also for the
-    unit's commands that run as root, so a check inside the unit would come too late.
+    A build may have created such a link, and systemd would mount the site's files at the link's target. systemd does
+    so before every command of the unit, even those that run as root, so a check inside the unit would come too late.
     """
     source = spec.sources.get(layer.name)
     paths = [mount_point.removeprefix("/").split("/") for _, mount_point in php_mounts(spec, layer, "")]
@@ -169,7 +171,7 @@ def purge_cache_command(layer: Layer) -> tuple[str, ...]:
 
 
 def _config_file(layer: Layer, name: str, text: str) -> File:
-    """Return a configuration file that only the application's user may read: one of them contains a password."""
+    """Return a configuration file that only the application's user may read. PHP's ini file may hold a password."""
     path, group = f"{_config_folder(layer)}/{name}", app_name(layer)
     return File(path, text, group=group, mode=0o640, unit=app_unit(layer), effect=Effect.RESTART, sensitive=True)
 
@@ -186,5 +188,5 @@ def _session_storage(context: Context) -> tuple[str, str]:
     terms, port = cache_terms_and_port(context, cache_layers["CACHE_URL"])
     query = f"auth[]={terms.user}&auth[]={value_mark(terms.secret)}&stream[cafile]={CA_FILE}"
     path = f"tls://127.0.0.1:{port}?{query}&prefix={app_name(context.layer)}:"
-    # The extension is named after the URL scheme, without the trailing "s" for TLS.
+    # The handler and its PHP extension are named after the cache's URL scheme, without the trailing "s" for TLS.
     return terms.scheme.removesuffix("s"), path

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 VERSION = "8.4"
-# Comments, strings, and the text between ?> and <?. No branch backtracks once it has begun, so time stays linear.
+# Matches comments, strings, and the text between ?> and <?. No alternative backtracks once it has begun to match, so
+# the search takes linear time.
 _NON_CODE = re.compile(
     r"""
     (?= [/\#'"`<?_] | \A ) (?:
@@ -24,6 +25,7 @@ _NON_CODE = re.compile(
 # Code that tests for a PHP feature before it uses it.
 _FEATURE_TEST = re.compile(r"function_exists|is_callable|extension_loaded|PHP_(MAJOR_)?VERSION|phpversion")
 _VARIABLE = re.compile(r"(\$\w+|->\w+|\])\Z")
+# Matches the text before a name that is not a call of a built-in function, but a method or a definition, for example.
 _NON_CALL_PREFIX = re.compile(r"([\w$.]|(->|::|\bfunction|\bnew|\bconst)\s*&?\s*|\w\\)\Z")
 
 
@@ -48,6 +50,7 @@ REMOVED_SYNTAX = (
     SyntaxRule(r"function __autoload\b", "__autoload()", "use spl_autoload_register()"),
     SyntaxRule(r"class (?:Match|Mixed|Never|Object|String)\b", "this name for a class", "rename the class"),
 )
+# Maps a pattern for the names of removed functions to the remedy.
 REMOVED_FUNCTIONS = {
     "create_function": "write a closure",
     "each(?<!foreach)": "use foreach",
@@ -84,7 +87,10 @@ def find_calls(text: str, pattern: str) -> Iterator[re.Match[str]]:
 
 
 def find_obsolete_code(scripts: Mapping[str, str]) -> Iterator[tuple[str, int, str, str]]:
-    """Yield file, line, problem and remedy for the first occurrence of each problem in each file."""
+    """Yield file, line, problem and remedy for the first occurrence of each problem in each file.
+
+    ``scripts`` maps the name of each PHP file to its text.
+    """
     for name, text in scripts.items():
         for rule in REMOVED_SYNTAX:
             starts = (match.start() for match in re.finditer(rule.pattern, text))
@@ -97,14 +103,18 @@ def find_obsolete_code(scripts: Mapping[str, str]) -> Iterator[tuple[str, int, s
 
 
 def _is_refused(text: str, position: int) -> bool:
-    # A brace is an index only after a variable. Test that first, because separating code from text is slow.
+    """Return whether a match of a `SyntaxRule` at ``position`` is code that PHP refuses, and not a false alarm."""
+    # A brace is an index only after a variable. Test that first, because `mask_non_code` is slow.
     return (
         text[position] != "{" or bool(_VARIABLE.search(text[max(position - 40, 0) : position]))
     ) and mask_non_code(text)[position] != " "
 
 
 def _is_guarded(text: str, call: re.Match[str]) -> bool:
-    """Return whether a feature test guards a call. A test further down counts only if it names the function."""
+    """Return whether a feature test seems to guard a call.
+
+    Any feature test before the call counts. So does the function's name in quotes, anywhere in the file.
+    """
     return bool(_FEATURE_TEST.search(text, 0, call.start()) or re.search(f"['\"]{call[0]}['\"]", text))
 
 

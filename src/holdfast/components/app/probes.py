@@ -1,4 +1,4 @@
-"""The application's probes: its health path, its first page and its workers."""
+"""The application's probes: its health path, its home page and its workers."""
 
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -20,7 +20,7 @@ from holdfast.model.spec import Layer
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probes of the health path, the workers and the jobs.
 
-    In a PHP site the default health path runs none of the site's code, so the site's first page is probed too.
+    In a PHP site the default health path runs none of the site's code, so the site's home page is probed too.
     """
     options = AppOptions.of(context.layer)
     health = _http_probe(context, "health", options.health, read_health)

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 from holdfast.model.probes import Answer, Output, Reading, State
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
+# How many characters of an error response are quoted.
 _LINE_MAX = 200
 # A job that starts this long after its scheduled time is late.
 _LATE_S = 120
@@ -44,7 +45,7 @@ def read_health(answer: Answer, host_header: str, path: str) -> Reading:
 
 
 def read_page(answer: Answer, host_header: str, path: str) -> Reading:
-    """Read the response of a site's first page. A 4xx is healthy: the page may need a login, or not exist."""
+    """Read the response of a site's home page. A 4xx is healthy: the page may need a login, or not exist."""
     reading = read_health(answer, host_header, path)
     if reading.facts.get("status", "").startswith("4"):
         return Reading(State.OK, facts=reading.facts)
@@ -61,7 +62,10 @@ def read_worker_states(output: Output) -> Reading:
 
 
 def read_single_workers(output: Output) -> Reading:
-    """Read which host runs the single workers and jobs, their states there, and each job's last result."""
+    """Read which host runs the single workers and jobs, their states there, and each job's last result.
+
+    A *single* worker runs on one host at a time. ``output`` is the JSON of `status` in `service/single.py`.
+    """
     if output.exit_code:
         return Reading(
             State.DEGRADED, reason=f"cannot tell which host runs single workers and jobs: {output.stderr.strip()}"

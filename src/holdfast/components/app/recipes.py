@@ -52,7 +52,10 @@ def recipe(layer: Layer, read_file: FileReader) -> Recipe | None:
 
 
 def _python_recipe(read_file: FileReader) -> Recipe | None:
-    """Return the recipe for Python, if any. The venv can import Debian's packages, so pip need not install them."""
+    """Return the recipe for Python, or None if the source declares no Python dependencies.
+
+    The venv can import the Python packages that Debian has installed, so pip need not install those again.
+    """
     if text := read_file("requirements.txt"):
         manifest, inputs = "requirements.txt", _read_requirements(text, read_file)
     elif requirements := _project_dependencies(read_file("pyproject.toml")):
@@ -96,8 +99,8 @@ def _node_recipe(read_file: FileReader) -> Recipe | None:
     names = ("package.json", "package-lock.json", ".npmrc")
     inputs = {name: content for name in names if (content := read_file(name))}
     install = "npm ci --no-fund" if "package-lock.json" in inputs else "npm install --no-fund"
-    # The servers get only the production dependencies. A build also needs the development tools, so it replaces the
-    # link node_modules with its own complete installation.
+    # In a release, node_modules is a link to a separate folder with only the production dependencies. `npm run build`
+    # also needs the development tools, so the link is first replaced with a complete installation.
     has_build = "build" in package.get("scripts", {})
     finish = ("rm -f node_modules", install, "npm run build") if has_build else ()
     return Recipe("", ("npm",), (f"{install} --omit=dev",), inputs, finish, what="package.json")

@@ -10,7 +10,8 @@ from holdfast.model.parts import File, Part, Step
 from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.templates import render
 
-# How long a start that copies a host's files into a shared folder may go without progress.
+# When the application starts, the *merge* copies the host's local files into the shared folders. This is how long
+# such a start may go without progress.
 MERGE_STALL_S = 3600
 # The merge leaves a report file for the operator, and a step prints and deletes it. A hostile application could
 # prevent the deletion, or freeze the program that prints it, and that must not make `apply` fail. So each attempt
@@ -34,7 +35,8 @@ def shared_parts(context: Context) -> Iterator[Part]:
     template_vars = {"name": app_name(layer), "sites": bool(context.spec.sites)}
     text = render(__package__, "folders.sh.j2", folders=links.items(), **template_vars)
     yield launcher_file(_sharing_program(context), "app sharing")
-    # This file is tied to no unit, so that it is installed early: `before_release` needs it before any unit changes.
+    # This file names no unit to restart, so that it is installed early. The `before_release` command needs it, and
+    # runs before any unit is changed.
     yield File(folder_wait_program(context), text, mode=0o755)
     marker_file = f"/run/holdfast-{app_name(layer)}.told"
     report_command = ("sh", "-c", _PRINT_REPORT, marker_file, *_as_user(context, "tell", *links))

@@ -15,11 +15,11 @@ from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.tree import Tree
 
-# Matches files that may be a copy of the site: those in its top folder, and those with "backup", "dump" or "export"
-# in their path. Other archives are assumed to be downloads, or to belong to a plugin.
-_COPY = r"(?i)([^/]*|(?!wp-content/(plugins|themes)/|(.*/)?vendor/).*(backup|dump|export).*)\."
-_ARCHIVE = re.compile(_COPY + r"(7z|rar|tar|tgz|zip|tar\.\w+)")
-_DUMP = re.compile(_COPY + r"(dump|sql|wpress)(\.(bz2|gz|xz|zst))?")
+# Matches the path, up to the extension, of a file that may be a copy of the site. Such a file is in the top folder,
+# or has "backup", "dump" or "export" in its path. Other archives are assumed to be downloads, or part of a plugin.
+_SITE_COPY_STEM = r"(?i)([^/]*|(?!wp-content/(plugins|themes)/|(.*/)?vendor/).*(backup|dump|export).*)\."
+_ARCHIVE = re.compile(_SITE_COPY_STEM + r"(7z|rar|tar|tgz|zip|tar\.\w+)")
+_DUMP = re.compile(_SITE_COPY_STEM + r"(dump|sql|wpress)(\.(bz2|gz|xz|zst))?")
 # Matches folders whose code is never run by a visitor's request.
 _NOT_RUN = re.compile(r"(?i)(^|/)(docs?|examples?|samples?|stubs|tests?)/")
 # Paths at which hosting providers keep sites.
@@ -184,7 +184,7 @@ def _find_site_copies(layer: Layer, names: Iterable[str]) -> Iterator[Finding]:
 
 
 def _check_folders(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
-    """Yield folders that the site needs but cannot write to, and page caches that are local to each server."""
+    """Report read-only folders that the site needs to write to, and page caches that are local to each server."""
     options = AppOptions.of(layer)
     for folder in written_folders(names, options.php):
         if not any(
@@ -199,7 +199,7 @@ def _check_folders(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator
 
 
 def _find_exposed_folders(layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
-    """Yield folders under ``files`` that sound private, but are in the document root without a `.htaccess`."""
+    """Report folders under ``files`` whose names sound private, but that are served without a `.htaccess` file."""
     options = AppOptions.of(layer)
     for folder in options.files:
         is_served = options.php == "." or folder.startswith(f"{options.php}/")

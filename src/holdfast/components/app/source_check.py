@@ -28,8 +28,8 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
     options, location = AppOptions.of(layer), f"layers.{layer.name}"
     site_findings = tuple(site_weaknesses(spec, layer, tree))
     yield from site_findings
-    # Assume that a PHP site uses sessions even if no file starts one: a framework does so in code that only the build
-    # fetches. WordPress is the exception, because it keeps logins in cookies.
+    # Assume that a PHP site uses sessions even if no source file starts one: a framework starts them in its own code,
+    # which is fetched only during the build. WordPress is the exception, because it keeps logins in cookies.
     is_wordpress = any(posixpath.basename(name) in ("wp-config.php", "wp-load.php") for name in tree.names)
     is_reported = any(finding.message == LOCAL_SESSIONS for finding in site_findings)
     has_code = options.build or any(name.endswith(".php") for name in (*tree.names, *tree.links))
@@ -50,7 +50,7 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
 
 
 def _check_dotenv(options: AppOptions, tree: Tree, location: str) -> Iterator[Finding]:
-    """Yield debug modes in a developer's .env file. A release includes that file, regardless of .gitignore."""
+    """Report debug modes that a .env file switches on. A release includes that file, even if git ignores it."""
     text = "\n".join(tree.read(name) for name in (".env", ".env.local") if name in tree.names)
     for name, value in dict(re.findall(r"""(?m)^(?:export )?(\w+)=["']?(\w*)""", text)).items():
         if name not in options.environment and is_for_development(name, value):
@@ -59,7 +59,7 @@ def _check_dotenv(options: AppOptions, tree: Tree, location: str) -> Iterator[Fi
 
 
 def _check_document_root(options: AppOptions, tree: Tree, location: str) -> Iterator[Finding]:
-    """Yield a finding if the option ``php`` names no folder, or a folder above the site's real document root."""
+    """Yield a finding if the option ``php`` is not an existing folder, or is above the real document root."""
     indexes = (name for name in (*tree.names, *tree.links) if posixpath.basename(name) in ("index.php", "index.html"))
     roots = sorted((posixpath.dirname(name) or "." for name in indexes), key=lambda root: (root.count("/"), root))
     usual_roots = [root for root in roots if root in ("public", "public_html", "htdocs", "web", "webroot", "www")]

@@ -39,7 +39,7 @@ DEFAULT_HEALTH_PATH = "/healthz"
 # The name of the secret that holds the password for the image's registry. The application never receives it.
 REGISTRY_PASSWORD = "REGISTRY_PASSWORD"  # noqa: S105 (its name)
 
-# An application that is not called app listens on a port in this range, derived from its name.
+# An application whose layer is not named "app" listens on a port in this range, derived from the layer's name.
 FIRST_PORT, PORT_COUNT = 8100, 900
 # A container's users, root included, are unprivileged on the host: each application has its own range of IDs. The
 # ranges lie in an area that neither systemd nor Debian uses (see systemd's UIDS-GIDS page).
@@ -213,17 +213,17 @@ class AppOptions(ApplicationOptions):
 
     @property
     def needs_dcs(self) -> bool:
-        """Whether the application has jobs or single workers."""
+        """Whether the application needs a lock in the dcs, which is the case if it has jobs or single workers."""
         return bool(self.schedule) or any(worker.single for worker in self.workers.values())
 
     @property
     def queues_jobs(self) -> bool:
-        """Whether the application has workers."""
+        """Whether the application is assumed to keep a queue of tasks, which is the case if it has workers."""
         return bool(self.workers)
 
 
 def app_name(layer: Layer) -> str:
-    """Return the name of an application's unit, user and folders: app, or app-NAME for any other layer name."""
+    """Return the name of an application's unit, user and folders: "app" for the layer "app", else "app-LAYER"."""
     return "app" if layer.name == "app" else f"app-{layer.name}"
 
 
@@ -271,7 +271,7 @@ def container_id_range(layer: Layer) -> tuple[int, int]:
 
 
 def is_awaiting_import(spec: Spec, layer: Layer) -> bool:
-    """Return whether an application still waits for its import."""
+    """Return whether an application is closed to visitors until `holdfast app import` has loaded its data."""
     return AppOptions.of(layer).closed_until_import and layer.name not in spec.imported_layers
 
 

@@ -35,7 +35,7 @@ from holdfast.model.spec import Layer
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
 
-# Within this time after a site switch, the old site has signalled its workers to stop.
+# After a switch between sites, the former site in charge takes at most this long to signal its workers to stop.
 SWITCH_NOTICE_S = 3
 # The sandbox applies to services and to one-off commands, because both run the application's untrusted code.
 SANDBOX = (
@@ -66,13 +66,18 @@ SANDBOX = (
 
 
 def render_app_unit(context: Context, name: str, command: str, **overrides: object) -> str:
-    """Return the unit for one of the application's programs. ``overrides`` are its differences from the web unit."""
+    """Return the unit for the application's web server, or for one of its workers or jobs.
+
+    ``overrides`` are the template variables in which the unit differs from that of the web server.
+    """
     layer, source = context.layer, context.spec.sources.get(context.layer.name)
     has_dependencies = source is not None and split_release_name(source.digest)[1]
     container = name.removesuffix(".service") if AppOptions.of(layer).image else ""
     command = container_command(context, container, command) if container else command
     if context.spec.sites and "owner" in overrides:
-        # Only the units of workers and jobs have an "owner". They must wait until their site is in charge.
+        # Only workers and jobs have an "owner", the unit that they stop with. They run under `GATE_PROGRAM`, which
+        # waits until their site is in charge. Those that run on one host only ("single") also wait until their
+        # counterpart at the other site has stopped.
         # A web server need not wait: at the standby site it gets no requests, and so does nothing.
         stop_s = float(str(overrides["stop_s"]))
         command = f"{GATE_PROGRAM} {stop_s + SWITCH_NOTICE_S if 'single' in overrides else 0:g} {stop_s:g} {command}"
@@ -111,7 +116,8 @@ def render_app_unit(context: Context, name: str, command: str, **overrides: obje
 def ports_drop_in(context: Context, name: str) -> File:
     """Return a drop-in that keeps a program from taking the ports of other services while those restart.
 
-    It is a separate file that applies from the next start, so adding a layer does not restart all applications.
+    The list of ports changes whenever a layer is added. It is kept outside the unit, and applies from the next start,
+    so that adding a layer does not restart all applications.
     """
     other_ports = [port for port in context.egress.ports if port != port_of(context.layer)]
     return File(f"/etc/systemd/system/{name}.d/ports.conf", render(__package__, "ports.conf.j2", ports=other_ports))
@@ -150,9 +156,10 @@ def _mounts(context: Context, release: str) -> tuple[tuple[str, str], ...]:
 
 
 def _safe_mount_paths(context: Context) -> dict[str, str]:
-    """Map each mounted folder inside the application's state folder to the path at which root bind-mounts it.
+    """Map each folder in `app_data_dir` that the units mount to a path below `SAFE_MOUNT_ROOT`.
 
-    Units mount the folder from that path, because the application could replace the original with a symlink.
+    Root bind-mounts the folder at that path, and the units mount it from there, because the application could replace
+    the original folder with a symlink. The templates call these paths *pins*.
     """
     layer = context.layer
     data_prefix = f"{app_data_dir(layer)}/"

@@ -54,6 +54,7 @@ _MULTI_HOST_MISTAKES = (
     ),
 )
 _PROVIDER_SECRET = re.compile(r"(AWS|MAILGUN|OPENAI|PAYPAL|SENDGRID|SENTRY|SMTP|STRIPE|TWILIO)_\w+")
+# Matches the folders in /etc that configure the server itself.
 _SYSTEM_SETTINGS = re.compile(
     r"apparmor|apt|chrony|dbus-1|default|dpkg|holdfast|netplan|network|polkit-1|security|ss[hl]|systemd|udev|wireguard"
     r"|cron\..*|.*\.d"
@@ -79,7 +80,8 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         yield Finding(harm, f"{location}.{option}", remedy)
     if options.mail == "catch":
         yield Finding("its mail never leaves the host", f"{location}.mail", "remove it to go live", Severity.LOW)
-    # WordPress keeps logins in cookies. An application with a source is recognised by its files instead.
+    # Only packages are checked for local sessions here; `source_check` does that for an application with a source.
+    # WordPress is exempt, because it keeps logins in cookies.
     if options.php and options.package not in ("", "wordpress") and (remedy := session_remedy(spec, layer)):
         yield Finding(LOCAL_SESSIONS, location, remedy)
     yield from _check_redundancy(spec, layer)
@@ -122,7 +124,7 @@ def outage(context: Context, loss: Loss) -> Outage:
 
 
 def _check_image_tag(layer: Layer) -> Iterator[OptionWeakness]:
-    """Report an image without a version: an image is pulled only once for each name."""
+    """Report an image without a version tag. Each name is pulled only once, so such an image is never updated."""
     options = AppOptions.of(layer)
     name, _, version = options.image.rpartition("/")[2].partition(":")
     if name and not options.source and "@" not in name and version in ("", "latest"):
@@ -176,7 +178,7 @@ def _sharing_remedy(spec: Spec, options: AppOptions) -> str:
 
 
 def _check_settings(layer: Layer) -> Iterator[OptionWeakness]:
-    """Report files that configure something other than the application, or are this computer's system files."""
+    """Report ``settings`` that configure the server itself, or that copy a system file of the operator's computer."""
     for path, local_file in AppOptions.of(layer).settings.items():
         if _SYSTEM_SETTINGS.fullmatch(path.split("/")[2]):
             harm = f"{path} configures the server itself: it can lock you out, or give away root"

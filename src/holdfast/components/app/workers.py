@@ -19,7 +19,8 @@ from holdfast.model.templates import render
 from holdfast.model.terms import LockTerms
 
 SYSTEMD_DIR = "/etc/systemd/system"
-# How long a job may take to stop and record its result once a restart no longer waits for it, even on a busy host.
+# A restart waits for a running job, but only for a limited time. After that the job is stopped, and has this long to
+# exit and record its result. That is enough even on a busy host.
 JOB_STOP_S = 30
 # How long a restart may take when it has no worker to wait for.
 RESTART_S = 120
@@ -34,7 +35,7 @@ def list_single_workers_and_jobs(layer: Layer) -> tuple[dict[str, Worker], dict[
 
 
 def lock_needs(layer: Layer) -> tuple[Need, ...]:
-    """Return the `Need` for the lock by which the guards elect one host; nothing without single workers or jobs."""
+    """Return the `Need` for the guards' lock, or nothing if the application has no single workers or jobs."""
     return (Need("lock"),) if AppOptions.of(layer).needs_dcs else ()
 
 
@@ -47,7 +48,7 @@ def per_host_workers(layer: Layer) -> dict[str, Worker]:
 
 
 def service_name(layer: Layer, kind: str, name: str) -> str:
-    """Return the service of a worker or a job."""
+    """Return the name of the systemd service of a worker or a job. ``kind`` is "worker" or "job"."""
     return f"{app_name(layer)}-{kind}-{name}.service"
 
 
@@ -130,7 +131,7 @@ def guard_parts(context: Context) -> Iterator[Part]:
         "lock": layer.name,
         "host": context.host.name,
         "tls": tls_dir,
-        "endpoints": [f"{broker.host.address}:{broker.offer.port}" for broker in _brokers_local_first(context)],
+        "endpoints": [f"{server.host.address}:{server.offer.port}" for server in _lock_servers_local_first(context)],
         "target": single_target_name(layer),
         "units": [*units, *(service_name(layer, "job", name) for name in jobs)],
         "jobs": {name: _job_settings(layer, name, job) for name, job in jobs.items()},
@@ -177,12 +178,12 @@ def _timer(layer: Layer, name: str) -> str:
 
 
 def _certificates(host: str, folder: str) -> Iterator[Part]:
-    names = {"ca.crt": "pki/ca/lock.crt", "host.crt": f"pki/lock/{host}.crt", "host.key": f"pki/lock/{host}.key"}
+    pki_names = {"ca.crt": "pki/ca/lock.crt", "host.crt": f"pki/lock/{host}.crt", "host.key": f"pki/lock/{host}.key"}
     yield Directory(folder, mode=0o700)
-    for name, content in names.items():
+    for name, pki_name in pki_names.items():
         # The guard reads these files again for each connection, so a change needs no restart.
-        yield File(f"{folder}/{name}", value_mark(content), mode=0o600, sensitive=name.endswith("key"))
+        yield File(f"{folder}/{name}", value_mark(pki_name), mode=0o600, sensitive=name.endswith("key"))
 
 
-def _brokers_local_first(context: Context) -> list[Binding[LockTerms]]:
-    return sorted(context.bindings_of(LockTerms), key=lambda broker: broker.host != context.host)
+def _lock_servers_local_first(context: Context) -> list[Binding[LockTerms]]:
+    return sorted(context.bindings_of(LockTerms), key=lambda server: server.host != context.host)

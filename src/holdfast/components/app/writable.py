@@ -1,6 +1,7 @@
-"""Folders that a Debian package writes to.
+"""The option ``writable``: folders that an application from a Debian package writes to.
 
-A folder of the application is mounted over each of them, so the package's own folder stays unchanged.
+A folder from the application's data is mounted over each of them, so the folder that the package installed stays
+unchanged.
 """
 
 import re
@@ -18,10 +19,10 @@ _SYSTEM_FOLDER = re.compile(r"(apt|dbus|debconf|dpkg|holdfast.*|journal|pam|priv
 
 
 def writable_mounts(spec: Spec, layer: Layer) -> tuple[tuple[str, str], ...]:
-    """Return the application's folders, each with its mount point in the package.
+    """Return a pair (source folder, mount point) for each path that the option ``writable`` lists.
 
-    If a mount point's path ends in a folder that the option ``files`` lists, that data folder is mounted there.
-    Every other mount point gets a scratch folder.
+    The listed path is the mount point. If it ends in an entry of the option ``files``, the source is the data folder
+    of that entry. Otherwise the source is a scratch folder, which is neither shared nor backed up.
     """
     shared_folders = shared_folder_paths(spec, layer)
     entries = {path: _files_entry(layer, path) for path in AppOptions.of(layer).writable}
@@ -32,16 +33,16 @@ def writable_mounts(spec: Spec, layer: Layer) -> tuple[tuple[str, str], ...]:
 
 
 def scratch_folders(layer: Layer) -> dict[str, str]:
-    """Map the writable folders that are neither shared nor backed up to their mount points."""
+    """Return the mount point of each scratch folder. A scratch folder is neither shared nor backed up."""
     paths = (path for path in AppOptions.of(layer).writable if not _files_entry(layer, path))
     return {f"{app_data_dir(layer)}/writable/{path[1:].replace('/', '+')}": path for path in paths}
 
 
 def folders_in_code(layer: Layer) -> tuple[str, ...]:
-    """Return the folders under ``files`` that a PHP site finds in its release, or in its package's document root.
+    """Return the entries of the option ``files`` that appear as folders inside the code of a PHP site.
 
-    A folder that the option ``writable`` mounts elsewhere is left out, because in the document root visitors could
-    download its files.
+    The code is the site's release, or the document root of its package. An entry that the option ``writable`` mounts
+    elsewhere is left out. If it also appeared in the document root, visitors could download its files.
     """
     options = AppOptions.of(layer)
     mounted_elsewhere = {_files_entry(layer, path) for path in options.writable}
@@ -51,11 +52,12 @@ def folders_in_code(layer: Layer) -> tuple[str, ...]:
 
 
 def _files_entry(layer: Layer, path: str) -> str:
+    """Return the longest entry of the option ``files`` that ``path`` ends in, or "" if there is none."""
     return max((folder for folder in AppOptions.of(layer).files if path.endswith(f"/{folder}")), key=len, default="")
 
 
 def _folder_below_root(path: str) -> str:
-    """Return the first name of a path below one of `ROOTS`, or "" if the path is elsewhere."""
+    """Return the name that follows one of `ROOTS` in a path ("x" for /var/lib/x/y), or "" if it is in no root."""
     for root in ROOTS:
         if path.startswith(f"{root}/"):
             return path.removeprefix(f"{root}/").partition("/")[0]
@@ -87,7 +89,8 @@ def check_writable_paths(spec: Spec, layer: Layer) -> Iterator[Problem]:
         if path not in public_paths and (public_path := public_by_entry.get(_files_entry(layer, path))):
             message = f"{path} and {public_path} would be the same folder, and visitors can read the second one"
             yield Problem(option_path, message, "give one of them its own entry under files, with more of its path")
-    # The application could turn the path to the inner folder into a symlink, and root would mount at its target.
+    # One writable folder must not lie inside another. The application could replace a part of the inner path with a
+    # symlink, and root would then mount the inner folder wherever that symlink points.
     site_folders = [f"{options.php}/{folder}" for folder in folders_in_code(layer)]
     for outer, inner in permutations((*options.writable, *site_folders), 2):
         if f"{inner}/".startswith(f"{outer}/") and {outer, inner} & {*options.writable}:

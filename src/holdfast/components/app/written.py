@@ -30,7 +30,7 @@ _WRITTEN_FILE = re.compile(
 
 
 def written_folders(names: Collection[str], root: str = ".") -> tuple[str, ...]:
-    """Return the folders that belong under `files`, sorted.
+    """Return the folders that the site writes to, sorted. The option ``files`` should list them.
 
     ``names`` are the paths of all files in the source, and ``root`` is the document root within the source.
     """

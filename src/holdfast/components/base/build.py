@@ -50,7 +50,7 @@ def build(context: Context) -> tuple[Part, ...]:
         # These units have no `Unit` part, because they belong to the system. We manage only their configuration.
         File(JOURNAL_CONFIG, render(__package__, "journald.conf.j2"), unit=JOURNAL_UNIT, effect=Effect.RESTART),
         File(SYSCTL_CONFIG, render(__package__, "sysctl.conf.j2"), unit=SYSCTL_UNIT, effect=Effect.RESTART),
-        # Restart sshd, because a socket-activated one may not survive a reload. A restart ends no session.
+        # sshd is restarted, because a reload may kill it if it is socket-activated. A restart ends no session.
         File(SSHD_CONFIG, render(__package__, "sshd.conf.j2"), unit="ssh.service", effect=Effect.RESTART),
         *_operator_key_parts(context.spec.ssh),
         launcher_file(RESERVE, "base reserve"),
@@ -60,7 +60,10 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _update_policy_parts() -> tuple[Part, ...]:
-    """Return the files that keep package updates from restarting services. An apply restarts them in turn."""
+    """Return the files that keep package updates from restarting services.
+
+    An apply restarts the services instead, one member at a time.
+    """
     return (
         File(POLICY, render(__package__, "policy.sh.j2"), mode=0o755, early=True),
         File("/etc/needrestart/conf.d/holdfast.conf", render(__package__, "needrestart.conf.j2"), early=True),

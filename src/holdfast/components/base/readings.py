@@ -4,7 +4,8 @@ from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from holdfast.model.warnings import KEYS_ONLY_REMEDY, PASSWORD_LOGIN, Code, by_code
 
-# With less free space than this, engines soon stop. Releasing the reserve frees more than this.
+# With less free space than this, engines soon stop. Deleting the disk's reserve file (see `service/reserve.py`) frees
+# more than this.
 DISK_FULL_MB = 100
 CLOCK_OFFSET_MAX_S = 0.5
 _FULL_DISK_REMEDY = (
@@ -28,7 +29,8 @@ def read_host(facts: Answer) -> Reading:
     failed_units = _describe_failed_units(facts)
     problems = [problem for problem in (failed_units, _describe_clock_problem(facts), *full_disks) if problem]
     if problems:
-        # Failed units alone are a minor problem: if customers need a unit, its own member reports the failure.
+        # If failed units are the only problem, it counts as minor. When customers depend on a unit, the probe of the
+        # member that owns the unit reports the failure too.
         minor_units = tuple(facts["failed"].split()) if problems == [failed_units] else ()
         remedy = _FULL_DISK_REMEDY if full_disks else ""
         return Reading(
@@ -70,7 +72,8 @@ def _is_nearly_full(disk: tuple[str, int, int, int]) -> bool:
 def _is_full(disk: tuple[str, int, int, int]) -> bool:
     mount, space_percent, inodes_percent, left_mb = disk
     is_full = inodes_percent >= 99 or (space_percent >= DISK_NEARLY_FULL_PERCENT and left_mb < DISK_FULL_MB)
-    # A full /boot does not count: no engine needs it, and patching, which removes old kernels, needs a healthy host.
+    # A full /boot does not count, because no engine writes there. Moreover, patching frees /boot by removing old
+    # kernels, and it runs only on a host that counts as healthy.
     return is_full and mount != "/boot"
 
 

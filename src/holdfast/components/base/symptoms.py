@@ -6,8 +6,8 @@ SYMPTOMS = (
     Symptom(Rank.MACHINE, r"^Journal started", "", unit="systemd-journald.service", reports_silent_host=True),
     Symptom(
         Rank.MACHINE,
-        # Match only messages that report a measured full disk. When a host repeats another host's message, it puts
-        # that host's name in front.
+        # Match only the messages of programs that have measured the free space. A host may log such a message
+        # about another host. It then puts "COMPONENT@HOST: " in front, which names the host with the full disk.
         r"(?:@(?P<host>[\w-]+): )?the disk of \S+ is full: |(?:stepped down|not starting yet): its disk is full",
         "the disk of {host} is full",
         "find what grows: du -xh --max-depth=3 / | sort -h | tail; holdfast apply frees the reserve first",
@@ -32,7 +32,7 @@ SYMPTOMS = (
     ),
     Symptom(
         Rank.PROCESS,
-        # Clients of a database or of a shared folder get this error from another host.
+        # A client of a database or of a shared folder also logs this error when the server's disk is full.
         r"[Nn]o space left on device",
         "{unit} on {host} could not write to a full disk, which may be another host's",
         "holdfast status shows which disks are nearly full",

@@ -25,7 +25,7 @@ from holdfast.model.templates import render
 from holdfast.model.terms import AlertsTerms, LogStoreTerms, MetricsStoreTerms, PageTerms, Terms
 
 NAME = "dashboard"
-# For access through an SSH tunnel.
+# The port on localhost at which the page is reached through an SSH tunnel.
 LOCAL_PORT = 8442
 FOLDER = f"/etc/{NAME}"
 SERVICE, SOCKET = f"{NAME}.service", f"{NAME}.socket"
@@ -34,7 +34,7 @@ STATIC_FILES = ("index.html", "login.html", "page.css", "page.js")
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the hosts that can have the floating address, and those that keep metrics."""
+    """Return the edge hosts, which can have the floating address, and the monitoring hosts that store metrics."""
     edges = (host for edge in spec.of_kind("edge") for host in edge.hosts)
     return tuple(sorted({*spec.choose_pair(layer.hosts), *edges})) if layer.hosts else ()
 
@@ -45,7 +45,7 @@ def page_of(layer: Layer) -> Page:
 
 
 def password_secret_name(user: str) -> str:
-    """Return the name of a user's password."""
+    """Return the name of the secret that holds a user's password."""
     return f"{NAME}/user/{user}"
 
 
@@ -117,7 +117,7 @@ def _settings_json(context: Context, page: Page) -> str:
         bindings = sorted(context.bindings_of(kind), key=lambda binding: binding.host != context.host)
         return [f"{binding.host.name}:{binding.offer.port}" for binding in bindings]
 
-    # All servers of a kind offer the same terms.
+    # All members that offer metrics on the same port have the same charts and limits, so keep one for each port.
     metrics = {binding.offer.port: binding.offer.terms for binding in context.bindings_of(MetricsTerms)}.values()
     stores = context.bindings_of(LogStoreTerms)
     settings = {

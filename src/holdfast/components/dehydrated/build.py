@@ -24,7 +24,8 @@ from holdfast.model.spec import EdgeOptions, Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import EdgeTerms, PublicCertificateTerms
 
-# The certificate that visitors see. Until a public one is issued, it links to the one from the cluster's own CA.
+# The folder of the certificate that visitors see. Until a public certificate is issued, `CERTIFICATE` and `KEY` are
+# links to the certificate and key from the cluster's own CA.
 FOLDER = "/etc/holdfast/public"
 CERTIFICATE, KEY = f"{FOLDER}/edge.crt", f"{FOLDER}/edge.key"
 STATE_DIR = "/var/lib/dehydrated"
@@ -56,6 +57,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
     options = EdgeOptions.of(context.layer)
     text = escape_marks(json.dumps(make_settings(context), indent=1) + "\n")
+    # The mark for the generation (see `AcmeSettings`) is inserted last, so that `escape_marks` does not disable it.
     text = text.replace('"generation": ""', f'"generation": "{value_mark(GENERATION)}"')
     exists_check = ("test", "-e", CERTIFICATE, "-o", "-L", CERTIFICATE)
     return (

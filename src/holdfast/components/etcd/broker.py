@@ -1,6 +1,6 @@
-"""The lock broker, which runs beside each member if a worker or job must run on only one host at a time.
+"""The parts of the lock broker, a program (`service/locks.py`) that takes locks in etcd on behalf of applications.
 
-The program is `service/locks.py`.
+It runs beside each etcd member if some worker or job must run on only one host at a time.
 """
 
 import json
@@ -53,8 +53,9 @@ def broker_parts(context: Context, etcd_endpoint: str, etcd_tls_folder: str) -> 
 
 
 def _build_grant(spec: Spec, layer: Layer) -> dict[str, object]:
-    # In older versions, an application's guard process takes this key directly in etcd. If the broker used another
-    # key, an old and a new host could both hold the lock during an upgrade, and workers would run twice.
+    """Return the key prefix of an application's lock, and the hosts that may use the lock, by address."""
+    # The prefix must not change. In older versions of Holdfast, applications take their lock directly in etcd, under
+    # this prefix. With another one, an old and an upgraded host could both hold the lock, and run the workers.
     name = "app" if layer.name == "app" else f"app-{layer.name}"
     hosts = {spec.host(host).address: host for host in sorted(layer.hosts)}
     return {"prefix": f"/holdfast-single/{spec.name}/{name}", "hosts": hosts}

@@ -110,7 +110,7 @@ def _render_drop_in(context: Context) -> str:
 
 
 def survive(context: Context) -> Survival:
-    """Return the command that sets the only surviving member's store aside.
+    """Return the command that renames the store of the only surviving member to FOLDER.abandoned.
 
     The member then starts with an empty store, a new cluster ID and no leases of lost hosts. Clients write their keys
     again.

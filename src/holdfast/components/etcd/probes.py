@@ -19,7 +19,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Report two leaders in one term. Raft rules that out, so the data of one of them must be damaged."""
+    """Report two leaders in one Raft term. That can happen only if one of the two has damaged data."""
     leaders: dict[str, list[str]] = {}
     for member, reading in sorted(readings.items()):
         if reading.role == "leader":

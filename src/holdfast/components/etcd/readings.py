@@ -29,7 +29,11 @@ def read_etcd(answer: Answer) -> Reading:
 
 
 def read_broker(output: Output) -> Reading:
-    """Warn if the lock broker is down. The state stays OK: the member still votes, so a dead host can be replaced."""
+    """Warn if the lock broker is down.
+
+    The state stays OK, because the etcd member still votes. A worse state would not count toward the majority that
+    is required before a dead host can be replaced.
+    """
     message = "the lock broker is down; single workers and jobs need one. See holdfast plan, journalctl -u etcd-locks"
     return Reading(State.OK, warnings={Code.LOCK_BROKER_DOWN: message} if output.exit_code else {})
 

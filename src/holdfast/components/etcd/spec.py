@@ -39,7 +39,7 @@ def _spread_over_zones(spec: Spec, hosts: Iterable[str], count: int) -> tuple[st
 
 
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Refuse an even number of members: it survives no more failures than one member fewer does."""
+    """Refuse an even number of members. For example, four members survive no more failures than three."""
     members = place(spec, layer)
     if len(members) % 2:
         return

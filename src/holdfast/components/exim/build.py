@@ -31,7 +31,10 @@ SENDMAIL_PATHS = ("/usr/sbin/sendmail", "/usr/lib/sendmail")
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Return the hosts of staging copies, and of applications whose mail is either delivered or kept for reading."""
+    """Return the hosts of staging copies, and the hosts of applications whose mail is sent or *caught*.
+
+    Caught mail is never delivered. It stays in a queue, where the operator can read it.
+    """
     staging_hosts = {
         staging.host for name, staging in spec.stagings.items() if staging.host in spec.layers[name].hosts
     }
@@ -41,7 +44,7 @@ def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Offer SMTP to the applications of its host."""
+    """Offer SMTP to the applications on the same host."""
     return Declaration(offers=(Offer(MailTerms(), SMTP_PORT),))
 
 
@@ -59,7 +62,7 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         Package("exim4-daemon-light", relay),
         *map(Package, ("ca-certificates", "iproute2", "msmtp", "python3")),
-        *_unprivileged_steps(),
+        *_privilege_removal_steps(),
         *(_account_parts(service) if service else ()),
         File(f"{FOLDER}/sender-domains", _render_sender_table(context.spec)),
         File(f"{FOLDER}/exim4.conf", _render_configuration(context), unit=relay, effect=Effect.RESTART),
@@ -78,7 +81,7 @@ def build(context: Context) -> tuple[Part, ...]:
     )
 
 
-def _unprivileged_steps() -> Iterator[Step]:
+def _privilege_removal_steps() -> Iterator[Step]:
     """Yield the steps that remove Exim's setuid bit and divert its sendmail. Both survive package updates."""
     override = ("dpkg-statoverride", "--force-statoverride-add", "--update", "--add", "root", "root", "0755", BINARY)
     yield Step("take the setuid bit from Exim", override, ("test", "!", "-u", BINARY), needs_only_packages=True)

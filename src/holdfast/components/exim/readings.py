@@ -29,7 +29,10 @@ def read_relay(output: Output) -> Reading:
 
 
 def _warning(group: dict[str, Any]) -> CodedWarning:
-    """Return the warning about one application's mail in one state; age and reason are those of the oldest."""
+    """Return the warning about a group of mails that have the same application and state.
+
+    The group's "age_s" and "reason" are those of its oldest mail.
+    """
     noun = "mail" if group["count"] == 1 else "mails"
     mails = f"{group['count']} {noun} of {group['application']}"
     if group["state"] == "held":

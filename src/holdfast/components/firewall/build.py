@@ -33,7 +33,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the rules of one host and the unit that loads them before the network comes up."""
     return (
         Package("nftables"),
-        # The rules name these users, so they must exist first.
+        # The outgoing rules name these users, and nft refuses a rule whose user does not exist yet.
         *(allowance.untrusted.user for allowance in context.egress.allowed),
         *_trusted_users(context),
         _file_with_reload(RULES, render_incoming_table(context)),
@@ -52,12 +52,12 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _file_with_reload(path: str, content: str) -> File:
-    # A reload has the same result as a restart, but never leaves the host unprotected.
+    # A reload has the same result as a restart, but leaves no moment in which the host has no rules.
     return File(path, content, unit=UNIT, effect=Effect.RELOAD)
 
 
 def _repair_parts() -> tuple[Part, ...]:
-    """Return the script that reloads flushed tables, and the socket that starts it whenever rules change."""
+    """Return the script that reloads flushed tables, and the socket unit that runs it on any change of the rules."""
     script = _render_with_paths(
         "repair.sh.j2", unit=UNIT, outgoing_table=OUTGOING_TABLE, more=FIREWALL_TABLES, reloaded=RELOADED_MARKER
     )
@@ -70,7 +70,7 @@ def _repair_parts() -> tuple[Part, ...]:
 
 
 def _trusted_users(context: Context) -> tuple[User, ...]:
-    """Return the users that may connect to ports without authentication.
+    """Return the users that may connect to those ports which have no authentication.
 
     They are created here, because the rules name them before their engines' packages are installed.
     """
@@ -114,7 +114,8 @@ def render_duplication_table(context: Context) -> str:
 def render_outgoing_table(context: Context) -> str:
     """Return the table that restricts the outgoing connections of one host's programs, in nft syntax."""
     user_names = (allowance.untrusted.user.name for allowance in context.egress.allowed)
-    # The packet mark of each untrusted user. A checksum of the name does not change when other users are added.
+    # The rules mark the connections of each untrusted user with a number. It is a checksum of the user's name, so
+    # that it stays the same when other users are added.
     marks = {name: crc32(name.encode()) for name in user_names}
     members = _trusted_addresses(context.spec)
     return render(
@@ -123,7 +124,10 @@ def render_outgoing_table(context: Context) -> str:
 
 
 def _trusted_addresses(spec: Spec) -> list[str]:
-    """Return the addresses at both sites that hosts trust as peers. With a tunnel, public ones are excluded."""
+    """Return the addresses that hosts trust as those of their peers, at both sites.
+
+    If the cluster uses a WireGuard tunnel, the hosts' public addresses are not among them.
+    """
     addresses: list[str | None] = []
     for site in (spec, spec.other_site) if spec.other_site else (spec,):
         addresses += (*(host.address for host in site.hosts), site.edge.vip)

@@ -1,4 +1,8 @@
-"""The parts that lock out a host which the operator has given up; see `service/lockout.py`."""
+"""The parts that lock out a *lost* host, that is, a host which the operator has given up.
+
+Each host has a secret token. The token of a lost host is published as revoked, and a host that is shown its own
+token takes itself out of service. The program is `service/lockout.py`.
+"""
 
 import json
 from collections.abc import Iterator
@@ -12,6 +16,8 @@ from holdfast.model.templates import render
 
 PORT, REASON = 7908, "which hosts were given up"
 NAME, PROGRAM = "holdfast-lockout", f"{LIBRARY}/lockout"
+# The token by which a server, restored from a snapshot of the time when it was the only one, recognises that the
+# cluster has grown since.
 GROWN_TOKEN = "lockout-grown"  # noqa: S105 (its name in the vault)
 # A lost host is contacted only for this long, because its address will be reassigned. A host that returns later has
 # most likely rebooted, and then asks the other hosts itself.
@@ -28,7 +34,7 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     public_addresses = [other.public for other in spec.hosts if spec.wireguard and other != host]
     networks = tuple(f"{address}/32" for address in (*public_addresses, *_notify_until(spec)))
     admissions = (Admission(PORT, networks, REASON),) if networks else ()
-    # The peer is transient so that diagnostics do not probe the port, because each connection starts a process.
+    # Each connection to the port starts a process. `transient` keeps diagnostics from probing the port.
     peers = () if spec.wireguard else (Peer(PORT, REASON, transient=True),)
     return Declaration(peers=peers, ports=(PORT,), admissions=admissions)
 
@@ -44,7 +50,7 @@ def lockout_parts(context: Context) -> Iterator[Part]:
         "port": PORT,
         "token": value_mark(token),
         "revoked": [revoked_token for host in spec.lost_hosts for revoked_token in host.tokens],
-        # The floating address leads to the cluster even when all its hosts have changed.
+        # The floating address is asked too, because it leads to the cluster even if all peers have been replaced.
         "peers": [*peer_addresses, spec.edge.vip] if peer_addresses and spec.edge.vip else peer_addresses,
         "notify_until": _notify_until(spec),
         "vip_if_alone": "" if peer_addresses else spec.edge.vip or "",

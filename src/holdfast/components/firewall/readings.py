@@ -8,9 +8,10 @@ from holdfast.model.warnings import Code, Warnings
 
 # The host touches this file when it has reloaded a table that was flushed.
 RELOADED_MARKER = "/run/holdfast-firewall-reloaded"
-# The marker file that `service/lockout.py` creates.
+# `service/lockout.py` creates this file when it takes the host out of service.
 LOCKOUT_MARKER = "/var/lib/holdfast/lockout/locked-out"
-_WARN_OF_RELOAD_S = 24 * 3600
+_RELOAD_WARNING_DURATION_S = 24 * 3600
+# Matches the last rule of the input chain, which counts the packets that no earlier rule has accepted.
 _DROPPED = re.compile(r"counter packets (\d+) bytes \d+ comment \"all else\"")
 
 
@@ -36,7 +37,7 @@ def read_table(answer: Answer) -> Reading:
 
 def _reload_warning(answer: Answer) -> Warnings:
     reloaded_at = answer["reloaded"].get(RELOADED_MARKER, 0)
-    if answer["now"] - reloaded_at >= _WARN_OF_RELOAD_S:
+    if answer["now"] - reloaded_at >= _RELOAD_WARNING_DURATION_S:
         return {}
     moment = datetime.fromtimestamp(reloaded_at, UTC)
     message = f"something flushed the firewall at {moment:%F %R} UTC, and the host reloaded it"
@@ -45,6 +46,7 @@ def _reload_warning(answer: Answer) -> Warnings:
 
 def read_outgoing(output: Output) -> Reading:
     """Read the listing of the chain that isolates applications."""
+    # An intact chain jumps to a chain named "of-USER" for each untrusted user.
     if output.exit_code or "jump of-" not in output.stdout:
         detail = f" ({_first_line(output.stderr)})" if output.exit_code else ""
         return Reading(State.DEGRADED, reason=f"applications can reach each other's ports and the cluster's{detail}")

@@ -68,8 +68,9 @@ def seed_parts(context: Context) -> Iterable[Part]:
     yield File(f"{UNITS}/{SEED_UNIT}", render(__package__, "seed.service.j2", program=program))
     text = render(__package__, "seed.path.j2", wanted=SEED_WANTED)
     yield from running_unit(SEED_PATH_UNIT, text)
-    # The step counts as due from the moment seeding is requested. If it became due only once the message exists, a
-    # plan made during the seeding would be outdated when the seeding ends.
+    # Filling the database is called seeding, and it leaves its outcome in a message file. The step counts as due from
+    # the moment seeding is requested. If it became due only once that file exists, a plan made during the seeding
+    # would be outdated when the seeding ends.
     reported_check = ("test", "!", "-e", SEED_MESSAGE_FILE, "-a", "!", "-e", SEED_WANTED)
     yield Step(
         "tell what the backups had",
@@ -141,7 +142,11 @@ def make_restore_test_task(context: Context, requested_at: datetime) -> Task | N
 def restore_part(
     context: Context, database: str, target: tuple[str, ...], part: tuple[str, ...], requested_at: datetime
 ) -> Task | None:
-    """Return the task that restores one table or database into the running cluster."""
+    """Return the task that restores one table or database into the running cluster.
+
+    ``database`` is the name of the engine whose backups are meant. ``part`` is the name of a MariaDB database,
+    optionally followed by the name of a table. If a table is named, the database's name may be empty.
+    """
     if database != context.member.component or not find_store_terms(context):
         return None
     names = (*part, "") if len(part) == 1 else part
@@ -162,7 +167,7 @@ def open_copy(
 
 
 def dump(context: Context, database: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
-    """Return the command that dumps one database from the backups."""
+    """Return the command that dumps the MariaDB database ``name`` from the backups of the engine ``database``."""
     if database != context.member.component or not find_store_terms(context):
         return None
     return tool_argv("dump", *target, name)

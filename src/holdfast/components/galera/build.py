@@ -70,7 +70,8 @@ from holdfast.model.templates import render
 
 # The former name of `service/switchover.py`. It must not change: apply also runs it on hosts with version 1.0.
 SWITCHOVER = "handover"
-# `service/run.py` makes the server search this folder for programs first.
+# The folder of our wrappers for the programs of a full state transfer (SST). `service/run.py` makes the server search
+# this folder first.
 SST_PROGRAMS = f"{LIBRARY}/galera-sst"
 # With these options the server reads its option files, reports errors in them, and exits.
 VERIFY_COMMAND = ("/usr/sbin/mariadbd", f"--user={USER}", "--verbose", "--help")
@@ -96,8 +97,9 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         # Before a database starts empty, it asks the backup store's program on this host whether there are backups.
         needs=(Need("store", scope="here", optional=True, connects=False),),
         identities=("sql",),
-        # The server's system user is untrusted, because an application can become MariaDB's superuser. That user
-        # holds a certificate of the `sql` CA, which other database engines accept too.
+        # The server's system user is untrusted, because an application can become MariaDB's superuser. The system
+        # user holds a certificate of the `sql` CA, which other database engines accept too, so the firewall must keep
+        # it away from their ports.
         untrusted_users=(UntrustedUser(User(USER), ("sql",)),),
     )
 
@@ -228,7 +230,8 @@ def certificate_parts(host: str, unit: str, effect: Effect) -> Iterable[Part]:
         yield File.private(
             f"{folder}/ca.crt", value_mark(authority), USER, unit, effect if folder == TLS else Effect.RESTART
         )
-        # Append the root CA. A renewed certificate's chain lacks it, and MariaDB's own tools refuse such a chain.
+        # Append the root CA's certificate. The chain of a renewed certificate lacks it, and MariaDB's own tools
+        # refuse a chain without its root.
         yield File.private(
             f"{folder}/host.crt", value_mark(f"{identity}.crt") + value_mark(authority), USER, unit, effect
         )
@@ -315,7 +318,7 @@ def _render_settings(context: Context, startup_parameters: Mapping[str, str]) ->
 
 
 def rebuild(context: Context) -> tuple[str, ...]:
-    """Return the command that gives a member a new copy of the data; none for an arbitrator."""
+    """Return the command that gives a member a new copy of the data. The command is empty for an arbitrator."""
     return () if is_arbitrator(context) else tool_argv("rebuild")
 
 

@@ -6,7 +6,7 @@ from holdfast.model.dump import TRUNCATED_MESSAGE, DumpError, Statement
 
 _COMPLETED = re.compile(rb"-- Dump completed(?: on[\w\s:,+-]*)?")
 _TIMESTAMP = re.compile(rb"-- \d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?: [\w/:+-]+)?")
-# Maps the first comment of a dump to the pattern that its last comment must match.
+# Maps the first comment of a dump (its header) to the pattern that its last comment (its end marker) must match.
 _MARKERS = {
     b"-- MySQL dump ": _COMPLETED,
     b"-- MariaDB dump ": _COMPLETED,
@@ -64,14 +64,16 @@ class EndCheck:
     def _feed_comment(self, comment: Statement) -> None:
         if _UNREADABLE.match(comment.text):
             raise DumpError(f"line {comment.line} says that a table could not be read: repair it, and dump again")
-        # Dumps quote table names in comments. A name with line breaks becomes several consecutive comments, one of
-        # which could imitate the end marker.
-        may_be_name = self._after_comment and self._saved_settings
-        if (self._marker or _COMPLETED).fullmatch(comment.text) and not may_be_name:
+        # Dumps mention table names in comments. A name with line breaks becomes several consecutive comments, one of
+        # which could imitate the end marker. So a marker is ignored if it follows another comment while some saved
+        # settings have not been restored yet.
+        may_be_table_name = self._after_comment and self._saved_settings
+        if (self._marker or _COMPLETED).fullmatch(comment.text) and not may_be_table_name:
             self._marker, self._at_end = None, True
         for header, marker in _MARKERS.items():
             if comment.text.startswith(header):
                 if self._marker:
-                    # A second dump begins here, as when rows follow the structure. The first one must be complete.
+                    # A second dump begins here, for example a dump of the rows that was appended to a dump of the
+                    # schema. The first dump must be complete.
                     self.require_end()
                 self._marker, self._in_header, self._at_end = marker, True, False

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from holdfast.components.galera.dump_text import SANDBOX, STRING, split_statements
 from holdfast.model.dump import DumpError
 
-# By default mariadb-dump accepts smaller rows than the server does.
+# --max-allowed-packet is raised because by default mariadb-dump refuses large rows that the server accepts.
 DUMP_COMMAND = (
     *("mariadb-dump", "--single-transaction", "--routines", "--events", "--hex-blob", "--skip-add-locks"),
     *("--max-allowed-packet=1G", "--"),
@@ -18,14 +18,17 @@ DUMP_COMMAND = (
 
 # Strings, quoted names and comments: clients do not look for commands or delimiters in them.
 _OPAQUE = re.compile(STRING + rb"|`[^`]*`|#[^\n]*|--(?=\s)[^\n]*|/\*(?!M?!).*?\*/", re.DOTALL)
+# Matches a DEFINER clause, or a collation that MySQL lacks. It matches `_OPAQUE` text too, so that neither is looked
+# for inside such text.
 _NOT_PORTABLE = re.compile(
     _OPAQUE.pattern + rb"|(?P<definer>\bDEFINER=(?:`[^`]*`)+@`[^`]*` ?)|\b(?P<charset>utf8mb[34])_uca1400_ai_ci\b",
     re.DOTALL,
 )
 _SQL_MODE = re.compile(rb"/\*!\d+ SET sql_mode +=")
+# The modes in which a backslash does not escape the quote that follows it, at least between double quotes.
 _LITERAL_BACKSLASH = re.compile(rb"NO_BACKSLASH_ESCAPES|ANSI_QUOTES")
-# MySQL's client treats /*M! … */ as a comment, and MariaDB's as code. Both split the text alike as long as it
-# contains only these characters.
+# MySQL's client treats /*M! … */ as a comment, and MariaDB's as code. Both clients split the text alike as long as
+# the comment contains only the characters of this pattern.
 _MARIADB_ONLY = re.compile(rb"/\*M![\w @=,.]*\*/")
 # The words with which a statement may begin. Any other word could be a client command, such as `system` or `source`.
 _SQL = re.compile(rb"\s*(?:\Z|/\*!|(?:ALTER|COMMIT|CREATE|DO|DROP|INSERT|SELECT|SET)\b)")
@@ -76,7 +79,7 @@ def _double_escaped_quotes(text: bytes, has_escapes: bool) -> bytes:
 
 
 def _add_delimiter(text: bytes) -> bytes:
-    """Return a statement with its delimiter. Raises DumpError if a client could find more than SQL in it."""
+    """Return a statement with its delimiter. Raises DumpError if a client could run part of it as a command."""
     # Append the delimiter first, to verify that no comment or string swallows it.
     code = _MARIADB_ONLY.sub(b"", _OPAQUE.sub(b"?", text + b";"))
     code, end = code[:-1], code[-1:]

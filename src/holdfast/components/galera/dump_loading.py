@@ -89,7 +89,11 @@ def drop_temporary_databases(database: str) -> SqlScript[None]:
 def load_into_database(
     chunks: Iterable[bytes], target: str, replace: bool, edit: EditText | None = None
 ) -> SqlScript[SqlScript[tuple[str, ...]]]:
-    """Load a dump for the database ``target``. Returns the script that swaps it in for the application's data."""
+    """Load a dump into a temporary database. Returns the script that moves its tables to the application's database.
+
+    ``target`` names the temporary database: APP-import for a real import, or APP-trial for a trial, which only tests
+    the dump and is not replicated. With ``replace``, the returned script removes the application's existing objects.
+    """
     deferred_statements, translator = list[Statement](), DumpTranslator(count_rows=False, edit=edit)
     database = target.partition("-")[0]
     import_database = target if target.endswith(TRIAL_SUFFIX) else import_database_name(database)
@@ -113,8 +117,8 @@ def _swap_in_tables(
     database: str, collation: str, deferred_statements: Iterable[Statement], replace: bool
 ) -> SqlScript[tuple[str, ...]]:
     import_database, old_database = import_database_name(database), replaced_database_name(database)
-    # This is a new session, perhaps on another member that is still applying the load. The DROP is replicated, so it
-    # returns only after that member has applied all earlier changes.
+    # This script runs in a new session, perhaps on another member that is still applying the loaded rows. The DROP
+    # DATABASE below is replicated, so it returns only after that member has applied all earlier changes.
     yield Query(_RESET_SESSION)
     yield _make_query(f"DROP DATABASE IF EXISTS {_quote_name(old_database)}")
     # A table with a trigger cannot be moved.
@@ -135,7 +139,8 @@ def _swap_in_tables(
         yield _make_query(f"ALTER DATABASE {_quote_name(database)} COLLATE {collation}")
         yield Query(f"SET character_set_collations = '{format_default_collation(collation)}'".encode(), may_fail=True)
     yield _make_query(f"USE {_quote_name(database)}")
-    # These statements have already succeeded in the import database.
+    # Create the views, triggers, routines and events again, under the dump's SET statements, because they do not move
+    # with the tables. All these statements have already succeeded in the import database.
     for statement in deferred_statements:
         yield Query(statement.text, statement.line, may_fail=classify_statement(statement.text)[0] == "SET")
     yield from drop_temporary_databases(database)

@@ -9,7 +9,7 @@ from holdfast.components.galera.dump_end import EndCheck
 from holdfast.components.galera.dump_text import STRING, extract_strings, replace_strings, split_statements
 from holdfast.model.dump import DumpContents, DumpError, EditText, FitsColumn, Statement
 
-# Galera identifies rows by primary key, so a table without one gets this column. It is invisible unless named.
+# Galera identifies rows by primary key, so a table without one gets this column. SELECT * does not show it.
 ROW_ID_COLUMN = "holdfast_row"
 SERVER_COLLATION = "utf8mb4_uca1400_ai_ci"
 _ROW_ID_DEFINITION = f"`{ROW_ID_COLUMN}` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY, ".encode()
@@ -44,7 +44,8 @@ _MODIFIERS = re.compile(
     rb"/\*M?!\d*|\*/|\bALGORITHM\s*=\s*\w+|\bSQL\s+SECURITY\s+\w+|\bOR\s+REPLACE\b|\bAGGREGATE\b|\bTEMPORARY\b",
     re.IGNORECASE,
 )
-# These objects refer to tables but do not move with them, so they are created again in the target database.
+# A dump is loaded into a temporary database, and its tables are then moved to the application's database
+# (`dump_loading.py`). Objects of these types do not move with the tables, so they are created there again.
 CODE_OBJECT_TYPES = {"VIEW", "TRIGGER", "PROCEDURE", "FUNCTION", "EVENT"}
 # Statements about privileges or the whole server.
 _SERVER_VERBS = {
@@ -113,11 +114,11 @@ def extract_table_strings(chunks: Iterable[bytes], table: str) -> Iterator[bytes
 def _reject_disputed_comment(statement: Statement) -> Statement:
     """Return a statement with `_DISPUTED_COMMENT` escaped in its strings. Raises DumpError for one outside them.
 
-    Other members apply an import's statements without checking privileges, so code in such a comment could do
-    anything.
+    The other members apply an import's statements without checking privileges. Code that only they see in such a
+    comment could therefore do anything.
     """
-    # Insert a backslash before the "!". Inside a string that changes nothing. If the server parses the text
-    # differently and sees no string there, the backslash turns the comment into an ordinary one.
+    # Insert a backslash before the "!". Inside a string, this does not change the value. If the server parses the
+    # text differently and sees no string there, the backslash turns the comment into an ordinary one.
     text, escaped = _DISPUTED_COMMENT.subn(rb"\1\\\2", statement.text)
     if escaped and _DISPUTED_COMMENT.search(_STRING.sub(b"", statement.text)):
         raise DumpError(f"line {statement.line} has a suspicious comment, and was not run: check the file's origin")
@@ -127,7 +128,8 @@ def _reject_disputed_comment(statement: Statement) -> Statement:
 class DumpTranslator:
     """Rewrites a dump's statements in order, and records its contents.
 
-    ``count_rows`` also counts the rows of each table, which is slow. ``edit`` changes the strings in the rows.
+    With ``count_rows``, it also counts the rows of each table, which is slow. If ``edit`` is given, it is applied to
+    each string in the rows.
     """
 
     def __init__(self, *, count_rows: bool = True, edit: EditText | None = None) -> None:
@@ -169,7 +171,7 @@ class DumpTranslator:
             return self._edit_insert(match, self._edit) if self._edit else text
         verb, object_type = classify_statement(text)
         if verb == "USE" or (verb in ("CREATE", "DROP") and object_type in ("DATABASE", "SCHEMA")):
-            self._select_database(statement)
+            self._require_single_database(statement)
             return b""
         if verb in _SESSION_VERBS or (verb, object_type) in (("START", "TRANSACTION"), ("ALTER", "DATABASE")):
             return b""
@@ -199,7 +201,7 @@ class DumpTranslator:
             insert.string, lambda text, position: edit(table, text, fits.get(position, lambda _: True))
         )
 
-    def _select_database(self, statement: Statement) -> None:
+    def _require_single_database(self, statement: Statement) -> None:
         match = _USE.search(_MODIFIERS.sub(b" ", statement.text))
         name = matched_name(match) if match else self._database
         if self._database and name != self._database:
@@ -252,7 +254,10 @@ class DumpTranslator:
         return b"ENGINE=InnoDB" if match["engine"] else b""
 
     def _primary_key_clause(self, table: str, columns: bytes) -> bytes:
-        """Return a primary key clause for a new table without one. Some dumps add the key only after the rows."""
+        """Return the clause that gives a new table a primary key, or b"" if the table has one.
+
+        Some dumps add the real key only after the rows. `_replace_row_id_key` then drops the column added here.
+        """
         without_strings = _STRING.sub(b"", columns)
         if _PRIMARY.search(without_strings):
             return b""
@@ -282,7 +287,11 @@ class DumpTranslator:
         return text[: match.end()] + self._auto_increment_key_clause(name, clauses, b"ADD KEY") + clauses
 
     def _replace_row_id_key(self, name: str, clauses: bytes) -> bytes:
-        """Return the clauses of an ALTER TABLE, dropping the added `ROW_ID_COLUMN` if they supply a primary key."""
+        """Return the clauses of an ALTER TABLE for the table ``name``.
+
+        If the table was given `ROW_ID_COLUMN`, and the clauses add a primary key or an AUTO_INCREMENT column that can
+        become one, the result also drops `ROW_ID_COLUMN`.
+        """
         if name not in self._tables_without_key:
             return clauses
         without_strings = _STRING.sub(b"", clauses)

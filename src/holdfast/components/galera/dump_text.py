@@ -1,6 +1,7 @@
 """Split a MySQL dump into statements. No line is ever executed as a client command.
 
-Dumps come from mysqldump, mariadb-dump, phpMyAdmin, Adminer and others, so a statement need not end with its line.
+Dumps come from mysqldump, mariadb-dump, phpMyAdmin, Adminer and others. Their layouts differ, so the splitting cannot
+rely on line breaks.
 """
 
 import re
@@ -34,14 +35,14 @@ _UNESCAPES |= {escape: escape for escape in (rb"\%", rb"\_")}
 
 @cache
 def _compile_skip_pattern(delimiter_start: bytes) -> re.Pattern[bytes]:
-    """Return a pattern for text that can be skipped: up to a possible comment or the delimiter's first byte."""
+    """Return a pattern that matches SQL text up to the next byte that may begin a comment or the delimiter."""
     slash = rb"" if delimiter_start == b"/" else rb"|/(?=[^*])"
     parts = rb"[^'\"`/#" + re.escape(delimiter_start) + rb"-]++", STRING, _NAME, rb"-(?=[^-])" + slash
     return re.compile(rb"(?:" + rb"|".join(parts) + rb"){0,9999}", re.DOTALL)
 
 
 def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
-    """Yield a dump's statements and line comments, without delimiters. Raises DumpError if the last is cut off."""
+    """Yield a dump's statements and line comments, without delimiters. Raises DumpError if the dump is cut off."""
     text, delimiter = DumpBuffer(chunks), b";"
     while True:
         text.skip_blanks()

@@ -6,11 +6,12 @@ from holdfast.model.spec import Layer, Spec
 
 LIMITATIONS = {
     Feature.DURABILITY_MODES: "MariaDB confirms a write when one server has it on disk and the others have received "
-    "it. The last server with data continues alone after the others were shut down, or with an arbitrator.",
+    "it. The last server with data continues alone if the others were shut down, or if an arbitrator supports it.",
     Feature.ISOLATION: "Whoever takes over one application can become MariaDB's superuser, and read and change the "
-    "databases of all: Galera's members run some of each other's statements unchecked.",
+    "databases of all applications, because Galera's members run some of each other's statements unchecked.",
     Feature.LARGE_CHANGES: "One very large change in MariaDB, such as altering a big table, holds up all writes.",
-    Feature.EXACT_RESTORE: "MariaDB is restored to a whole second, without the transactions that began in it.",
+    Feature.EXACT_RESTORE: "MariaDB's restore target has a precision of one second. Transactions that began in that "
+    "second are not restored.",
     Feature.RELEASE_ROLLBACK: "After a restore of MariaDB, applications keep their release; no migration runs again.",
     Feature.MIGRATION_GUARD: "A migration in MariaDB is not aborted when its locks block customers.",
     Feature.STANDBY_REWIND: "MariaDB at the standby site starts from a whole dump, and needs a new one after a "

@@ -12,6 +12,7 @@ USER = "mysql"
 ACCOUNT = "holdfast_drill"
 # The account with which the other site replicates. Its database holds the heartbeat (see `service/standby.py`).
 REPLICATION_ACCOUNT, SITE_UNIT = "holdfast_site", "galera-site.service"
+# The prefix of the names of this engine's secrets.
 SECRETS = "galera"
 CONFIGURATION = "/etc/mysql"
 SETTINGS_FILE = f"{CONFIGURATION}/mariadb.conf.d/90-holdfast.cnf"
@@ -21,20 +22,24 @@ INIT_FILE = f"{CONFIGURATION}/holdfast-init.sql"
 TLS = f"{CONFIGURATION}/tls"
 ACCOUNTS_FILE = f"{CONFIGURATION}/accounts.json"
 FACTS_FILE = "/etc/holdfast/galera.json"
+# Holds the member's state while its server is starting and does not answer yet.
 STARTING_FILE = "/run/mysqld/starting.json"
+# Marks a member that a switchover is draining.
 LEAVING_FILE = "/run/mysqld/leaving.json"
 # The folder for log lines that report damaged pages, which `service/corruption.py` verifies.
 HINTS = "/run/mysqld/hints"
+# The status service's folder below /var/lib.
 STATUS_STATE_FOLDER = "galera"
 # The units that make backups and archive the binlog. They run as root, because only root can open the repositories.
 ARCHIVE_TIMER, ARCHIVE_UNIT, BACKUP_UNIT = "galera-archive.timer", "galera-archive.service", "galera-backup.service"
 RESTORE_TEST_TIMER, RESTORE_TEST_UNIT = "galera-proof.timer", "galera-proof.service"
-# The units that seed an empty database from its backups; `service/facts.py` explains the files.
+# The units that seed an empty database from its backups, and the file whose creation starts them.
 SEED_PATH_UNIT, SEED_UNIT, SEED_WANTED = "galera-seed.path", "galera-seed.service", "/run/mysqld/seed"
 ARCHIVE_STATE_FOLDER = "/var/lib/galera-archive"
 ARCHIVE_STATE_FILE, SEED_MESSAGE_FILE = f"{ARCHIVE_STATE_FOLDER}/archive.json", f"{ARCHIVE_STATE_FOLDER}/seeded"
 DATA = "/var/lib/mysql"
 PAM_TOOL_FOLDER = "/usr/lib/mysql/plugin/auth_pam_tool_dir"
+# The socket of the server that runs a restored copy for inspection.
 COPY_SOCKET = f"{DATA}/.copies/open/socket"
 # The cluster's GTID domain. Changes that a member makes without replicating them use another domain.
 DOMAIN = 1
@@ -59,5 +64,8 @@ def replaced_database_name(database: str) -> str:
 
 
 def import_database_name(database: str) -> str:
-    """Return the name of the database that dumps are loaded into. No application's name contains a ``-``."""
+    """Return the name of the database that dumps are loaded into.
+
+    It cannot collide with an application's database, whose name never contains a ``-``.
+    """
     return f"{database}-import"

@@ -14,10 +14,12 @@ from holdfast.model.templates import read_table
 _INTEGER = re.compile(r"([-+]?[0-9]+)([KMGTPE]?)", re.IGNORECASE)
 _REAL = re.compile(r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)")
 _BOOLEANS = {"on": "ON", "true": "ON", "1": "ON", "off": "OFF", "false": "OFF", "0": "OFF"}
-# The same text goes into option files and SQL, which treat these characters differently.
+# The characters that a value must not contain. A value is written both to option files and into SQL statements, and
+# the two treat these characters differently.
 _UNSAFE = re.compile(r"[\x00-\x1f\x7f'\\]")
 
-# The variables that Holdfast manages itself, as patterns of their names, by the reason that a user is given.
+# The variables that Holdfast manages itself. Each key is the reason shown to a user who sets one, and its value is a
+# pattern of the variables' names.
 _MANAGED_VARIABLES = {
     "members and routers use it to find each other": "bind_address|extra_port|port|skip_name_resolve",
     "the programs that start the server rely on this path": (

@@ -8,7 +8,7 @@ from holdfast.model import backup_status as status
 from holdfast.model.probes import APPLY_REMEDY, Answer, Reading, State, parse_json_object
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
-# `wsrep_local_state` of a member that gives a state transfer, and of a member that has all changes.
+# Values of `wsrep_local_state`. A donor is sending a state transfer, and a synced member has all changes.
 _DONOR, _SYNCED = 2, 4
 
 
@@ -26,8 +26,8 @@ def read_member(
     only a warning, and blocks no health gate.
     """
     state = parse_json_object(answer.get("body", ""))
-    reading = _add_integrity(
-        _read_member(answer, state, force_command, convert_command), state, rebuild_command, is_alone
+    reading = _add_corruption_and_drift(
+        _read_phase_and_role(answer, state, force_command, convert_command), state, rebuild_command, is_alone
     )
     if not reading.role and "cluster" in state and state.get("position", -1) >= 0:
         # `recovery.py` compares these two facts to find the member that has the last commit.
@@ -35,6 +35,7 @@ def read_member(
             reading, facts={**reading.facts, "history": state["cluster"], "position": str(state["position"])}
         )
     if "handed_over" in state and not reading.role:
+        # This fact identifies the last restore for which the member has archived its binlog.
         reading = replace(reading, facts={**reading.facts, "handed_over": state["handed_over"] or "never"})
     if state.get("why") == "does not run":
         reading = replace(reading, facts={**reading.facts, "server": "stopped"})
@@ -45,7 +46,7 @@ def read_member(
     return replace(reading, facts={**reading.facts, "restore": restore})
 
 
-def _read_member(answer: Answer, state: dict[str, Any], force: str, convert: str) -> Reading:
+def _read_phase_and_role(answer: Answer, state: dict[str, Any], force: str, convert: str) -> Reading:
     if "phase" not in state:
         return Reading(State.DOWN, reason=f"does not report its state: {answer.get('error', 'no answer')}")
     if state["phase"] == "ready":
@@ -69,7 +70,7 @@ def _read_member(answer: Answer, state: dict[str, Any], force: str, convert: str
     )
 
 
-def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str, is_alone: bool) -> Reading:
+def _add_corruption_and_drift(reading: Reading, state: Mapping[str, Any], rebuild: str, is_alone: bool) -> Reading:
     """Return the reading with the member's corruption and drift added.
 
     Account drift is only a warning: a person has to resolve it, so it must not block a health gate.

@@ -21,7 +21,8 @@ from holdfast.model.task import Pending, Task
 
 # `HOLD_TIMEOUT_S` must be longer than the time that a member has to stop (`STOP_TIMEOUT_S` in `service/restore.py`).
 HOLD_TIMEOUT_S, FINISH_TIMEOUT_S = 900.0, 1200.0
-# Phases of a restore, as the restoring member reports them.
+# Phases of a restore, as the restoring member reports them. In the phase `HELD` the members stop, and are held back
+# from starting until the restored data is in place.
 HELD, RESTORED, DONE = "restores", "restored", "done"
 
 
@@ -51,7 +52,8 @@ def restore(
 ) -> tuple[Task, ...]:
     """Return the tasks of a restore.
 
-    One member restores the data while the cluster runs. Then all stop, the writer last, and start with that data.
+    One member restores the data while the cluster runs. Then all members stop, the writer last. Finally they
+    start again with the restored data.
     """
     contexts = tuple(context for context in contexts if not is_arbitrator(context))
     job = json.loads(target.engine_data)
@@ -62,8 +64,8 @@ def restore(
         return (_undo_task(restorer, job),)
     last_host = _find_last_to_stop({context.host.name: readings[context.member] for context in contexts}, job)
     # The host that stops last archives its binlog; the key "former" names that host. If an interrupted attempt had
-    # chosen another host, that one archives too. It may have the last commit, and after a power cut it reports no
-    # position that would show this.
+    # chosen another host, that one archives too, because it may have the last commit. This cannot be checked: after a
+    # power cut a host reports no position.
     archiving_hosts, job = {last_host, job.get("former")}, job | {"former": last_host}
     stop_order = sorted(contexts, key=lambda context: (context is not restorer, context.host.name == last_host))
     jobs_by_host = {host: job | {"former": host} for host in archiving_hosts}
@@ -72,10 +74,11 @@ def restore(
 
 
 def _find_last_to_stop(readings: Mapping[str, Reading], job: Mapping[str, Any]) -> str:
-    """Return the host whose binlog will have the last commit. It may differ when a restore is resumed."""
+    """Return the host whose binlog will have the last commit. A resumed restore may choose another host."""
     if serving_hosts := [name for name, reading in readings.items() if reading.role]:
         # The restoring host stops first, and another one takes the writes then.
         return max(serving_hosts, key=lambda name: (name != job["host"], readings[name].role == "writer"))
+    # No member serves, so compare the positions in the history that this restore ends (the key "left").
     positions = {
         name: int(reading.facts["position"])
         for name, reading in readings.items()
@@ -111,12 +114,12 @@ def _hold_task(context: Context, restorer: Context, job: Mapping[str, Any]) -> T
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         phase, reading = _read_phase(readings[restorer.member], job), readings[context.member]
-        # The last member must also have archived its binlog, which a power cut may have prevented. Its fact
-        # "handed_over" names the last restore for which it did. A host that is down has no facts, and is not waited
-        # for.
+        # The member that stops last must also have archived its binlog, which a power cut may have prevented. Its
+        # fact "handed_over" names the last restore for which it did so, and job["since"] identifies this restore. A
+        # host that is down has no facts, and is not waited for.
         owes_binlog = is_last and reading.facts.get("handed_over", job["since"]) != job["since"]
-        # The task must also run for a server that was stopped by hand. It starts that server again, because the
-        # restoring member cannot bootstrap until every member has answered.
+        # The fact "server" is set if the server was stopped by hand. The task must run then too. It starts that
+        # server again, because the restoring member cannot bootstrap until every member has answered.
         is_held = phase == HELD and not (
             reading.role or reading.timed_out or owes_binlog or reading.facts.get("server")
         )
@@ -178,5 +181,5 @@ def _undo_task(restorer: Context, job: Mapping[str, Any]) -> Task:
 
 
 def survive(_context: Context) -> Survival:
-    """Return the commands of `service/survivor.py`."""
+    """Return the commands that let the last remaining member continue alone (`service/survivor.py`)."""
     return Survival(tool_argv("survivor", "assess"), tool_argv("survivor", "detach"))

@@ -14,7 +14,7 @@ DEFAULTS: Mapping[str, str] = {
     "idle_transaction_timeout": "600",
     # Applications create triggers and functions in their own databases. Row-based replication makes that safe.
     "log_bin_trust_function_creators": "ON",
-    # MySQL's default: large rows that are imported from MySQL must fit.
+    # This is MySQL's default. It is used so that large rows that are imported from MySQL fit.
     "max_allowed_packet": "67108864",
     # If a table has no key, the other members read the whole table for each row that changes, and all writes wait for
     # that.
@@ -23,7 +23,8 @@ DEFAULTS: Mapping[str, str] = {
     # client's session. With stricter values, a change that succeeded for the client could fail on those members.
     "innodb_strict_mode": "OFF",
     "system_versioning_alter_history": "KEEP",
-    # Temporary tables are not replicated, and need no key.
+    # Temporary tables are not replicated, and so need no primary key. With InnoDB, innodb_force_primary_key would
+    # require one.
     "default_tmp_storage_engine": "Aria",
     # Do not log clients that disconnect without closing their session.
     "log_warnings": "1",
@@ -36,7 +37,8 @@ DEFAULTS: Mapping[str, str] = {
 _SYNC_WAIT = {"one": "0", "all": "7"}
 # The parameters that a restored copy must share with the members: they affect the result or the success of a replayed
 # statement, and its binlog event does not record them. Two groups are left out on purpose:
-# - Parameters that only reject statements, such as innodb_force_primary_key. They may have been off at the time.
+# - Parameters that only reject statements, such as innodb_force_primary_key. They may have been off when the
+#   statement first ran.
 # - Memory, logs and timeouts, which the copy sets itself.
 _AFFECTS_REPLAY = re.compile(
     r"aria_block_size|block_encryption_mode|(character_set|collation)_(server|collations)|column_compression_.*"

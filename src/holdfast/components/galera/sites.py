@@ -1,4 +1,4 @@
-"""A member's additional parts in a cluster with two sites; `service/site.py` does the work."""
+"""A member's additional parts in a cluster with two sites; they run `service/site.py` as a service."""
 
 import json
 
@@ -19,7 +19,8 @@ from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 
 SETTINGS = f"{CONFIGURATION}/site.json"
-# The distance between the GTID domains of two sites. Members use the numbers in between for their local changes.
+# The distance between the GTID domains of two sites. Each member uses one of the numbers in between as the domain of
+# its own unreplicated changes.
 DOMAINS_PER_SITE = 100
 
 

@@ -42,7 +42,7 @@ class GaleraOptions(Options):
     mutual_trust: bool = Field(
         default=False,
         description="Lets several applications use it, although whoever takes over one can read and change the "
-        "databases of all.",
+        "databases of all the others.",
     )
     parameters: dict[str, Scalar] = Field(
         default_factory=dict, description="Additional MariaDB variables, by name; they override the defaults."

@@ -1,4 +1,7 @@
-"""The shared folder's parts on one host: its brick, if it has one, and the mount."""
+"""The shared folder's parts on one host: the mount, and the brick if the host has one.
+
+A brick is one server's copy of all files. The bricks together form the volume, which every host mounts.
+"""
 
 import json
 from collections.abc import Iterator
@@ -28,7 +31,8 @@ from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 
-# The brick's port is below the kernel's range of ephemeral ports.
+# The ports of glusterd, the brick process and `service/witness.py`. The brick's port is chosen to lie below the
+# kernel's range of ephemeral ports.
 PORT, BRICK_PORT, WITNESS_PORT = 24007, 24010, 24011
 SERVER_UNIT, MOUNT_UNIT = "glusterd.service", "holdfast-files.service"
 RELAY, SOCKET = "holdfast-files-relay", "/run/holdfast-files.socket"
@@ -43,6 +47,7 @@ BRICKS = "/var/lib/files"
 VOLUMES, RUN_FOLDER = "/var/lib/glusterd/vols", "/run/gluster"
 # The engine runs these hooks on every server: "pre" before the volume gets a new brick, "post" a few seconds after.
 HOOKS = "/var/lib/glusterd/hooks/1/add-brick"
+# The purpose of the certificates. It selects the CA that signs them.
 PURPOSE = SharedFolderTerms.kind
 STEP_TIMEOUT_S = 240.0
 
@@ -53,8 +58,8 @@ OPTIONS = {
     "server.ssl": "on",
     # A change fails unless at least two of the three bricks have stored it.
     "cluster.quorum-type": "auto",
-    # A power cut of all servers can interrupt a rename. Without this, the name gives errors until it is repaired by
-    # hand.
+    # A power cut of all servers can interrupt a rename. Without this option, access to the renamed file fails until
+    # it is repaired by hand.
     "cluster.favorite-child-policy": "majority",
     # The interval between rounds of self-heal; the default is ten minutes.
     "cluster.heal-timeout": "10",
@@ -72,6 +77,7 @@ OPTIONS = {
     "features.cache-invalidation-timeout": "600",
     "performance.cache-invalidation": "on",
     "performance.md-cache-timeout": "60",
+    # A brick refuses writes when less than this percentage of its disk is free.
     "storage.reserve": str(100 - UPLOADS_REFUSED_PERCENT),
     # At the default level a brick logs 7 kB for every file name that is too long, and could fill the database's disk.
     # Clients still log their errors to the journal.
@@ -148,7 +154,7 @@ def _certificate_parts(host: str) -> Iterator[Part]:
 
 
 def _render_settings(context: Context) -> str:
-    """Return the program's configuration as JSON; `service/facts.py` describes the keys."""
+    """Return the configuration of the programs in `service/` as JSON; `service/facts.py` describes the keys."""
     layer, name = context.layer, context.spec.name
     folder_options = FolderOptions.of(layer)
     options = OPTIONS | dict.fromkeys(CACHE_OPTIONS, "off" if folder_options.locking else "on")
@@ -196,7 +202,7 @@ def _server_parts() -> Iterator[Part]:
 
 
 def _credential_links() -> Iterator[Part]:
-    """Yield the engine's certificates under the names that `host/peers.py` expects."""
+    """Yield links that give the engine's certificates and key the names that `host/peers.py` expects."""
     yield Directory(WITNESS_TLS)
     for name, kind in {"ca.crt": "ca", "host.crt": "pem", "host.key": "key"}.items():
         yield Link(f"{WITNESS_TLS}/{name}", f"/etc/ssl/glusterfs.{kind}")
@@ -210,7 +216,11 @@ def _witness_parts() -> Iterator[Part]:
 
 
 def _mount_parts(context: Context) -> Iterator[Part]:
-    """Yield the client. Its configuration names no server, so files stay open while hosts are added and removed."""
+    """Yield the client that mounts the volume, and the relay through which it reaches a server.
+
+    The client's configuration names no server. Adding or removing a host therefore does not restart the client, and
+    files stay open.
+    """
     volume, listener = context.layer.name, f"{RELAY}.socket"
     yield File(
         f"{UNIT_FOLDER}/{RELAY}@.service", render(__package__, "relay@.service.j2", program=PROGRAM, port=PORT)
@@ -223,7 +233,7 @@ def _mount_parts(context: Context) -> Iterator[Part]:
 
 
 def _volume_steps(context: Context) -> Iterator[Part]:
-    """Yield the steps that create the volume, on the first host only, and this host's brick."""
+    """Yield the step that creates this host's brick. The first host creates the volume in an earlier step."""
     if context.host.name == context.layer.hosts[0]:
         argv = (PROGRAM, "volume")
         yield Step("the volume of shared files", argv, (*argv, "--is-made"), timeout_s=STEP_TIMEOUT_S)
@@ -260,5 +270,5 @@ def expel(_context: Context, host: Host) -> tuple[str, ...]:
 
 
 def survive(_context: Context) -> Survival:
-    """Return the commands of `service/survivor.py`."""
+    """Return the commands for continuing with the only brick that is left; see `service/survivor.py`."""
     return Survival((PROGRAM, "survivor", "assess"), (PROGRAM, "survivor", "detach"))

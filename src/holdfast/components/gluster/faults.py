@@ -21,7 +21,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
     brick_hosts = contexts[0].layer.hosts if contexts else ()
 
-    def injections(_targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
+    def keep_majority_down(_targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         return tuple(keep_down(host, SERVER_UNIT) for host in brick_hosts[:MAJORITY])
 
     def flood_disk(host: str) -> Injection:
@@ -40,7 +40,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "nobody can read or write shared files until one is back; no file gets two versions",
             "two of the three copies of shared files are down: the last one neither reads nor writes",
-            injections,
+            keep_majority_down,
             is_drill=True,
         ),
         Fault(

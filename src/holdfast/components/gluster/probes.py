@@ -23,8 +23,8 @@ def explain_irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
     """Return the reason why a member cannot be replaced, or "" if it can.
 
     While another member is unhealthy, this member's brick may be the only one that has all files. A member that is
-    only healing does not count as unhealthy. Healing is reported only while every brick is reachable, so the
-    replacement has already begun and must be allowed to finish.
+    only healing does not count as unhealthy. Healing is reported only while every brick is reachable, including the
+    one to be replaced. This is taken to mean that the replacement has already begun, and it must be able to finish.
     """
     unhealthy_hosts = [
         member.host

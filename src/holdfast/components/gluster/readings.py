@@ -8,10 +8,11 @@ from holdfast.model.progress import Progress
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.model.warnings import Code, Warnings
 
-# With fewer reachable bricks nothing can be read or written. (A single server has only one.)
+# With fewer reachable bricks nothing can be read or written. (A single server needs only its one brick.)
 MAJORITY = 2
 HEAL_PAUSED_MESSAGE = "healing is paused until the change of hosts is finished: run holdfast apply"
-# A scrub after an unclean stop keeps the folder unhealthy for at most this long, so that it cannot block repairs.
+# A scrub compares the bricks byte for byte. After an unclean stop, the folder counts as starting until the scrub has
+# ended. This limit on that time keeps a long scrub from blocking repairs.
 SCRUB_WAIT_S = 180
 SCRUB_OVERDUE_S = 2 * 24 * 3600
 SCRUB_RUNNING_MESSAGE = "the copies are being compared after an unclean stop"

@@ -29,7 +29,7 @@ class FolderOptions(SharedFolderOptions):
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Return the problems that make the folder unsafe or unusable."""
-    return (*_check_hosts(spec, layer), *_check_users(spec, layer), *_check_write_behind(layer))
+    return (*_check_hosts(spec, layer), *_check_applications(spec, layer), *_check_write_behind(layer))
 
 
 def _check_write_behind(layer: Layer) -> Iterator[Problem]:
@@ -50,7 +50,7 @@ def _check_hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
         yield Problem(("layers", layer.name), message, "two hosts have no quorum when they lose contact")
 
 
-def _check_users(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_applications(spec: Spec, layer: Layer) -> Iterator[Problem]:
     apps = applications_using(spec, layer)
     if layer.hosts and not apps:
         hint = "list a folder under an application's `files`, and not under `local`: files: [uploads]"

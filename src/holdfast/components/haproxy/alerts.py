@@ -1,4 +1,4 @@
-"""Alerts and charts from the routers' metrics: whether the database is unreachable, and for how long it was."""
+"""Alerts and charts from the routers' metrics: whether the database is unreachable, and how long outages last."""
 
 from holdfast.model.alert import Alert
 from holdfast.model.monitoring import Chart

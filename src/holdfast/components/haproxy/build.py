@@ -14,9 +14,11 @@ from holdfast.model.templates import render
 from holdfast.model.terms import CacheTerms, LocalCacheTerms, LocalSqlTerms, Terms
 
 LEADER_PORT, REPLICA_PORT, CACHE_PORT, METRICS_PORT = 5000, 5001, 5002, 8405
+# The default database and the default cache are the layers that are named after their kind. They get the ports above.
 # A database with a custom name gets one of these pairs of ports, derived from the name.
 FIRST_DATABASE_PORT, PORT_PAIRS = 7000, 200
-# The leader port of the default database's relay, and the first port for the relays of databases with custom names.
+# A relay adds TLS for applications that lack it (see `relays.py`). These are the leader port of the default
+# database's relay, and the first port for the relays of databases with custom names.
 RELAY_PORT, FIRST_RELAY_PORT = 5003, 27000
 # A cache with a custom name gets one port from this range, derived from the name.
 FIRST_CACHE_PORT, CACHE_PORTS = 20000, 6000
@@ -31,7 +33,7 @@ STATISTICS_SOCKET = "/run/haproxy/statistics.sock"
 # The connect timeout can be short: within a site, connecting takes 1 ms, and a dead host does not answer at all.
 CONNECT_TIMEOUT_MS = 250
 # The connect timeout for the leader's backend if there are two sites. HAProxy counts a check's TLS handshake as part
-# of connecting, which then takes three round trips between the sites.
+# of connecting, so connecting takes three round trips between the sites.
 CROSS_SITE_CONNECT_MS = 1000
 # How long a check waits for its answer, once it is connected.
 CHECK_TIMEOUT_S = 2
@@ -89,7 +91,7 @@ class Database:
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Return the edge hosts, and the application hosts if there is a database, a cache or an edge."""
+    """Return the edge hosts. If there is a database, a cache or an edge, also return the application hosts."""
     app_hosts = spec.hosts_of("app") if spec.of_kind("database") or _caches(spec) else ()
     return tuple(sorted({*app_hosts, *web.place(spec)}))
 
@@ -136,7 +138,7 @@ def _used_databases(spec: Spec, host: str) -> tuple[Layer, ...]:
 
 
 def _caches(spec: Spec, host: str = "") -> tuple[Layer, ...]:
-    """Return the caches that have a leader; with ``host``, only those that its applications use."""
+    """Return the caches that have a leader; with ``host``, only those that the host's applications use."""
     if host and host not in spec.hosts_of("app"):
         return ()
     caches = (layer for layer in spec.of_kind("cache") if not isinstance(layer.options, ShardedOptions))
@@ -187,8 +189,8 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(TLS_DIR, mode=0o700),
         _tls_file("ca.crt", value_mark("pki/ca.crt")),
         *(_metrics_tls_files(context.host.name) if context.spec.of_kind("metrics") else ()),
-        File(SESSIONS_PROGRAM, _sessions_program(context.spec), unit=UNIT, effect=Effect.RELOAD),
-        *((_servers_program(context),) if context.spec.of_kind("edge") else ()),
+        File(SESSIONS_PROGRAM, _render_sessions_lua(context.spec), unit=UNIT, effect=Effect.RELOAD),
+        *((_servers_lua_file(context),) if context.spec.of_kind("edge") else ()),
         *(_drain_parts() if is_edge else ()),
         File(CONFIG, _configuration(context), mode=0o600, unit=UNIT, effect=Effect.RELOAD, sensitive=True),
         systemd_drop_in(UNIT, drop_in),
@@ -207,7 +209,7 @@ def _relay_parts(context: Context) -> Iterator[Part]:
         yield from relays.relay_parts(layer, subcommands[layer.name], routes)
 
 
-def _servers_program(context: Context) -> File:
+def _servers_lua_file(context: Context) -> File:
     spec = context.spec
     edges = [spec.host(name).address for name in spec.hosts_of("edge")]
     is_edge = web.is_edge(spec, context.host)
@@ -245,10 +247,11 @@ def _metrics_tls_files(host: str) -> tuple[File, ...]:
     return _tls_file("host.pem", pem, is_secret=True), _tls_file("clients.crt", value_mark("pki/ca/metrics.crt"))
 
 
-def _sessions_program(spec: Spec) -> str:
+def _render_sessions_lua(spec: Spec) -> str:
     connect_ms = CROSS_SITE_CONNECT_MS if spec.sites else CONNECT_TIMEOUT_MS
-    # Two of the program's waits slightly exceed the connect timeout. After "connect_ms", any connection attempt in
-    # progress has failed. Within "glance_ms", each server that is not the leader has been checked once more.
+    # Two waits of sessions.lua slightly exceed the connect timeout. It closes the sessions of a server "connect_ms"
+    # after the server went down, when no connection attempt is in progress any more. It resumes the paused checks of
+    # the servers that are not the leader for "glance_ms" at a time, which is long enough to check each server once.
     timings = {"wait_ms": LEADER_WAIT_MS, "connect_ms": connect_ms + 50, "glance_ms": connect_ms + 10}
     return render(__package__, "sessions.lua.j2", check_s=CHECK_TIMEOUT_S, **timings)
 
@@ -325,7 +328,7 @@ def routed_databases(context: Context) -> Iterator[Database]:
 
 
 def sessions_per_host(max_sessions: int, host_count: int) -> int:
-    """Return the session limit of each host, so that all hosts together do not exhaust a server."""
+    """Return the session limit of each host, so that together they stay within a database server's limit."""
     return max(MIN_SESSIONS, (max_sessions - RESERVED_SESSIONS) // host_count)
 
 

@@ -1,6 +1,7 @@
-"""Relays that encrypt database connections for applications that cannot use TLS, in front of the router.
+"""Relays that encrypt database connections for applications that cannot use TLS.
 
-HAProxy cannot do this: a database negotiates TLS inside its own protocol. The database's engine supplies the program.
+A relay stands between the application and the router. HAProxy cannot add the encryption itself, because a database
+negotiates TLS inside its own protocol. The database's component supplies the relay's program.
 """
 
 from holdfast.model.parts import Part, running_unit

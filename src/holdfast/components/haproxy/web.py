@@ -15,8 +15,8 @@ HEALTH_PORT = 7902
 # The port on which the balancer accepts requests from the edges of other hosts.
 WEB_PORT = 7906
 USER = "haproxy"
-# The Unix sockets through which this host's edge sends requests: one lets the balancer choose any server, and one
-# for each application host leads to that host.
+# The path prefix of the Unix sockets through which this host's edge sends requests. On one socket, the balancer
+# chooses any server. Each application host has a further socket, on which that host's server is preferred.
 SOCKETS = "/run/haproxy/web"
 DRAIN_PROGRAM = "/usr/local/lib/holdfast/edge-drain"
 LEAVE_PROGRAM = "/usr/local/lib/holdfast/edge-leave"
@@ -25,11 +25,11 @@ RUN_DIR = "/run/holdfast-edge"
 CHROOT_RUN_DIR, CHROOT_DRAINED_DIR = "/var/lib/haproxy/edge", "/edge/drained"
 # Marker files: a server gets no new requests while a file with its name exists here.
 DRAINED_DIR = f"{RUN_DIR}/drained"
-# This marker exists while servers are changed one by one, so that two releases may be in use.
+# This marker exists while servers are changed one by one. It tells the edge that two releases may be in use.
 CHANGING_FLAG = f"{RUN_DIR}/changing"
 # Sends a command to the balancer. A failure is ignored, because a balancer that does not run gets no requests.
 _ADMIN_SCRIPT = 'echo "$0" | socat - UNIX-CONNECT:/run/haproxy/admin.sock || true'
-# Some programs recognise headers only in this spelling. By default the balancer would lowercase all header names.
+# Some programs recognise these headers only as spelled here. By default the balancer lowercases all header names.
 HEADER_SPELLINGS = (
     *("Accept", "Accept-Language", "Authorization", "Connection", "Content-Length", "Content-Type", "Cookie", "Host"),
     *("Origin", "Referer", "Sec-Fetch-Dest", "Sec-Fetch-Mode", "Sec-Fetch-Site", "Upgrade", "User-Agent"),
@@ -50,7 +50,11 @@ class WebServer:
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """An application, for the template. ``local_server``: its server on this host, or None."""
+    """An application, for the template.
+
+    - ``health``, ``health_host``: the path and the Host header of its health check.
+    - ``local_server``: its server on this host, or None.
+    """
 
     name: str
     health: str
@@ -60,7 +64,7 @@ class Application:
 
 
 def place(spec: Spec) -> tuple[str, ...]:
-    """Return the hosts that balance applications, and the hosts that report the health of theirs."""
+    """Return the edge hosts, which balance requests, and the application hosts, which report their health."""
     return (*spec.hosts_of("edge"), *spec.hosts_of("app")) if spec.of_kind("edge") else ()
 
 
@@ -79,7 +83,7 @@ def declare(spec: Spec, host: Host) -> Declaration:
     peers = (Peer(HEALTH_PORT, "whether applications are well"),)
     if not is_edge(spec, host):
         return Declaration(needs=(Need("http", scope="here", starts_first=False),), peers=peers)
-    # Applications start later: until the first one runs, visitors get a 502.
+    # The balancer starts before the applications. Until the first one runs, visitors get a 502.
     return Declaration(
         (Offer(BalancerTerms(SOCKETS, CHANGING_FLAG), WEB_PORT, unauthenticated=True),),
         (Need("http", starts_first=False),),
@@ -98,7 +102,7 @@ def servers_by_name(context: Context) -> dict[str, Binding[HttpTerms]]:
 
 
 def applications(context: Context) -> tuple[Application, ...]:
-    """Return the applications that this host is bound to, sorted by name."""
+    """Return the applications that this host balances or checks, sorted by name."""
     bindings_by_application = group_by_key(
         (binding.server.component, (name, binding)) for name, binding in servers_by_name(context).items()
     )
@@ -136,7 +140,8 @@ def drain(context: Context, server: Member) -> Drain | None:
 def drain_host(context: Context) -> Drain | None:
     """Return the commands that make all edge hosts stop and resume sending new requests to this host.
 
-    Requests in progress continue.
+    Requests in progress continue. The commands disable and enable the two checks of each local application
+    (see `web.cfg.j2`). While these checks are disabled, this host tells the edge hosts that the application is out.
     """
     checks = [
         f"here_{application.name}/{check_name}"

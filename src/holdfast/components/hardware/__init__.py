@@ -1,4 +1,4 @@
-"""Disks, arrays, memory, temperatures, network cards and the clock of physical servers."""
+"""Monitoring of the disks, arrays, memory, temperatures, network cards and the clock of physical servers."""
 
 from holdfast.components.hardware.build import build
 from holdfast.components.hardware.probes import probes
@@ -10,7 +10,7 @@ component = Component(
     place=on_all_hosts,  # The Design cannot distinguish virtual from physical hosts.
     build=build,
     probes=probes,
-    # Not vital: moving work away from a failing disk takes an apply, so the disk's state must not block applies.
+    # Not vital: an apply is needed to move work away from a failing disk, so such a disk must not block applies.
     vital=False,
     system=True,
 )

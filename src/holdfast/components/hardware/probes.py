@@ -1,4 +1,7 @@
-"""Read the timer's last report. The probe itself queries no device: a dying disk can take minutes to answer."""
+"""Read the last report on the devices, which a timer writes periodically.
+
+The probe itself queries no device, because a dying disk can take minutes to answer.
+"""
 
 from holdfast.components.hardware.build import REPORT, TIMER
 from holdfast.components.hardware.readings import read_report

@@ -17,12 +17,14 @@ ALWAYS_WARN_COUNTERS = ("pending sectors", "mismatched sectors")
 # During a disk's first week in this host, these counters cause a warning even if they do not grow, because it is not
 # yet known whether they are stable.
 DAMAGE_COUNTERS = ("reallocated sectors", "uncorrectable errors", "media errors")
+# An SSD causes a warning once it has used this share of its rated writes, or will use all within this many days.
 WORN_PERCENT, WORN_WITHIN_DAYS = 90, 90
-# Most disks are specified up to 60 °C, most SSDs up to 70 °C.
+# Most disks are specified up to 60 °C, most SSDs up to 70 °C. A device that reports its own critical temperature
+# causes a warning MARGIN_C below that temperature.
 HOT_DISK_C, HOT_SSD_C, MARGIN_C = 60, 70, 5
-# A healthy oscillator stays within 100 ppm.
+# A healthy clock drifts by less than 100 ppm.
 DRIFT_MAX_PPM = 200
-# Every server has these devices, whether or not it reports them.
+# Every server has these kinds of devices. If no device of a kind can be read, the kind is listed as not available.
 EXPECTED_KINDS = ("disk", "memory", "sensor", "network card")
 
 _REPLACE_REMEDY = (

@@ -15,29 +15,34 @@ from holdfast.model.terms import EdgeTerms
 UNIT = "keepalived.service"
 CONFIG = "/etc/keepalived/keepalived.conf"
 INTERFACE_SCRIPT, RELEASE_SCRIPT = f"{LIBRARY}/vip-interface", f"{LIBRARY}/vip-release"
-# A separate service that runs keepalived's health checks.
+# vip-watch is Holdfast's own service, which runs the health checks for keepalived. Its code is in `service/`.
 WATCH_UNIT, WATCH_SETTINGS_FILE = "vip-watch.service", "/etc/holdfast/vip.json"
 RUN_DIR = HOLDER_FILE.rpartition("/")[0]
 INTERFACE_FILE = "/run/holdfast-vip.conf"
 VRRP_PROTOCOL, PEER_PORT = 112, 7905
-# The first standby takes over after twelve missed adverts plus VRRP's skew time, 0.25 s in all. Each further standby
-# waits 0.08 s longer: with equal timeouts two would take over at once, and neighbours might cache the one that then
-# yields. The usual three intervals (of 0.1 s) are too few: with 30 % packet loss each way, three adverts in a row are
-# lost every other second.
+# The holder of the floating address sends a VRRP advertisement (advert) at this interval.
 ADVERT_INTERVAL_S = 0.02
+# The first standby takes over after `SILENT_ADVERTS` missed adverts plus VRRP's skew time, 0.25 s in all. The usual
+# setting, three adverts at intervals of 0.1 s, is too sensitive: with 30 % packet loss each way, three adverts in a
+# row are lost every other second.
+# Each further standby waits `STEP_ADVERTS` adverts longer. With equal timeouts, two standbys would take over at once,
+# and other machines might keep in their ARP caches the one that then gives the address up.
 SILENT_ADVERTS, STEP_ADVERTS = 12, 4
 # The time without a holder after the holder has died. It was measured at 0.5 to 0.8 s.
 MOVE_S = 1.0
-# The further delay before the new holder calls the provider. It first confirms its role and locates the address.
+# If a hosting provider routes the address, the new holder calls the provider's API after this further delay. During
+# the delay, the holder confirms its role and finds out where the provider currently routes the address.
 PROVIDER_CALL_DELAY_S = 2.0
 # A host that has been silent this long no longer counts as an edge host. A host that gave up the address because
 # another seemed to hold it tries again after this time.
 PEER_MEMORY_S = 90.0
-# The interval of the holder's gratuitous ARP, by the host's rank. The intervals differ because two holders may be cut
-# off from each other, but not from clients. With equal intervals, the wrong one could always announce itself last.
+# The interval of the holder's gratuitous ARP, by the host's rank in the order of succession. The intervals differ
+# because two holders may be cut off from each other, but not from clients. Clients follow the latest announcement,
+# and with equal intervals that could always come from the wrong holder.
 ARP_INTERVALS_S = (2, 3, 5, 7, 11)
 # The first host's VRRP priority, the holder's bonus, and the penalty for a failed check. With these values a holder
-# always outranks a host that returns. A healthy host has a priority of at least 20, and a failing one at most 20.
+# always outranks a host that returns from a failure. A healthy host has a priority of at least 20, and a host whose
+# check fails has at most 20.
 FIRST_PRIORITY, HOLDER_BONUS, FAILED_CHECK_PENALTY = 120, 100, 200
 
 
@@ -81,7 +86,10 @@ def has_own_uplink(spec: Spec) -> bool:
 
 
 def drain_host(context: Context) -> Drain | None:
-    """Return a drain that hands the address over (a stop sends priority 0); None if there is no other host."""
+    """Return a drain that hands the address over; None if there is no other edge host.
+
+    When keepalived stops, it sends an advert with priority 0, and a standby takes the address at once.
+    """
     drain = Drain(("systemctl", "stop", UNIT), ("systemctl", "start", "--no-block", UNIT))
     return drain if len(context.peers) > 1 else None
 
@@ -97,7 +105,7 @@ def build(context: Context) -> tuple[Part, ...]:
             CONFIG, render(__package__, "keepalived.conf.j2", **values), mode=0o640, unit=UNIT, effect=Effect.RELOAD
         ),
         systemd_drop_in(UNIT, render(__package__, "keepalived.service.j2", **values)),
-        # The script writes the file that the configuration includes, and then has keepalived check both files.
+        # The script writes `INTERFACE_FILE`, which `CONFIG` includes, and then has keepalived check both files.
         Unit(UNIT, verify=(INTERFACE_SCRIPT, "verify")),
         *_build_watch(context, values),
     )
@@ -118,7 +126,7 @@ def _build_watch(context: Context, values: dict[str, object]) -> tuple[Part, ...
 
 
 def watch_settings(context: Context) -> dict[str, object]:
-    """Return the settings of vip-watch."""
+    """Return the settings of vip-watch; `VipWatchSettings` in `service/__main__.py` documents the keys."""
     terms = context.bindings_of(EdgeTerms)[0].offer.terms
     return {
         "folder": RUN_DIR,

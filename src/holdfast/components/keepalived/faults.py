@@ -11,7 +11,7 @@ from holdfast.model.quoting import shell_argv
 
 _TABLE = "holdfast_drill_announce"
 # keepalived's ARP packets bypass the kernel's ARP filter, so they are dropped at egress.
-# Arguments: the file that names the interfaces, floating address, table.
+# Arguments: the file that names the network interfaces, the floating address, the name of the nft table.
 _DROP_ANNOUNCEMENTS = """
 set -eu
 device=$(sed -n 's/^.CARRIER=//p' "$1")
@@ -79,6 +79,6 @@ def _block_announcements(context: Context) -> Injection:
 
 
 def read_announcement_filter(output: Output) -> str:
-    """Report the dropped announcements. Only a new holder sends any, so the table's existence is enough."""
+    """Report the dropped announcements. A standby sends none, so the existence of the nft table is evidence too."""
     has_table = output.exit_code == 0 and _TABLE in output.stdout
     return read_dropped_packets(output) or ("outgoing announcements are blocked" if has_table else "")

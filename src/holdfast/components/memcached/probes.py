@@ -5,7 +5,8 @@ from holdfast.components.memcached.readings import read_stats
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe, command
 
-# Ignores SIGPIPE, to read the error message of a server that rejects the connection. Arguments: address, port.
+# Prints a server's response to `stats`. The script ignores SIGPIPE, so that it can still read the error message of a
+# server that rejects the connection. Arguments: address, port.
 STATS_SCRIPT = r"""
 trap '' PIPE
 exec 3<> "/dev/tcp/$1/$2" || exit 1

@@ -27,7 +27,7 @@ class MemcachedOptions(ShardedOptions):
         return self.megabytes * 2**20
 
     def memory_percent(self, _host: str) -> int:
-        """Return 10 %, or 0 if the cluster file sets ``maxmemory``."""
+        """Return the share of a host's memory that the cache claims; 0 if the cluster file sets ``maxmemory``."""
         return 0 if "maxmemory" in self.model_fields_set else 10
 
     @property

@@ -47,12 +47,13 @@ HOLD_S = 5
 CLOSING_FLAG = "/run/holdfast-edge/closing"
 # This file exists while the disk is too full for uploads.
 DISK_FULL_FLAG = "/run/holdfast-edge/no-room"
-# This file grows by a byte with each upload, which starts a check of the free space.
+# nginx appends a byte to this file for each upload. systemd watches the file, and then checks the free disk space.
 UPLOAD_TRIGGER = "/run/holdfast-uploaded"
 DISK_CHECK_PROGRAM, DISK_CHECK_UNIT = "/usr/local/lib/holdfast/edge-room", "nginx-room"
-# An internal server name: health checks test the public port without taking a path from the application.
+# Health checks request this internal server name on the public port, so they occupy no URL path of an application.
 LOCAL_NAME = "edge.holdfast.internal"
-# A local server that answers 404 to everything, which makes nginx serve a stale cache entry.
+# The port of a local server that answers 404 to everything. When another edge host asks for a cached asset, nginx
+# uses this server as the upstream: the 404 makes nginx serve its cache entry even if that is stale.
 NOT_FOUND_PORT = 7903
 # The access log has one JSON object per line.
 ACCESS_LOG = LogFileTerms(
@@ -67,10 +68,13 @@ LOG_SETTINGS, LOG_UNIT = "/etc/logrotate.d/nginx", "nginx-logrotate"
 LOG_FILE_MB, LOGS_MB = 100, 500
 # How long transfers may continue after a reload, and how long a stream may be idle.
 WORKER_SHUTDOWN_S, STREAM_IDLE_S = 300, 3600
-# The kinds of static assets; see nginx.conf.
+# The kinds of static assets in nginx.conf. "code" is scripts, styles and fonts. "unsaid" is such a file that is known
+# only by its extension, because the client did not say what it requests (Sec-Fetch-Dest).
 ASSET_KINDS = ("code", "picture", "unsaid")
+# These two values limit the number of concurrent uploads; see `max_concurrent_uploads`.
 ALL_UPLOADS_BYTES, CONCURRENT_UPLOADS_MIN = 4 * 1024**3, 8
-# Bodies of up to this size fit into a tenth of the memory of a server with 2 GB.
+# nginx buffers request bodies in a tenth of the server's memory. A body of this size fits there on a server with
+# 2 GB. If the cluster file allows larger bodies, the largest ones are buffered on disk.
 IN_MEMORY_BYTES = 128 * 1024**2
 SIZE_UNITS = {"k": 1024, "m": 1024**2, "g": 1024**3}
 # After a reload, the old workers finish their requests. Only the workers of this many reloads are kept running.
@@ -160,7 +164,10 @@ def _build_staging_password(staging: Binding[StagingTerms]) -> File:
 
 
 def _build_upload_limit() -> tuple[Part, ...]:
-    """Return the parts that check free space after each upload; a timer alone would let gigabytes through."""
+    """Return the parts that check the free disk space after each upload, and refuse uploads if it is short.
+
+    A timer alone would let gigabytes through between two checks.
+    """
     script = _render("room.sh.j2", uploads_until=UPLOADS_REFUSED_PERCENT, small_until=DISK_NEARLY_FULL_PERCENT)
     return (
         File(DISK_CHECK_PROGRAM, script, mode=0o755),
@@ -235,7 +242,10 @@ def served_certificate_path(context: Context) -> str:
 
 
 def routes(context: Context) -> tuple[tuple[str, str], ...]:
-    """Return (pattern of host and path, application) pairs in matching order: wildcards last, long paths first."""
+    """Return pairs of a regular expression for host name and path, and the application that serves such requests.
+
+    nginx tries them in this order. Exact domains come before wildcards, and within each group longer paths are first.
+    """
     entries = {
         (binding.offer.terms.path, domain, binding.server.component)
         for binding in context.bindings_of(HttpTerms)
@@ -256,7 +266,10 @@ def path_prefix_pattern(path: str) -> str:
 
 
 def max_concurrent_uploads(options: NginxOptions) -> int:
-    """Return how many large uploads may be in progress at once: as many as fit in 4 GB, but at least 8."""
+    """Return how many large uploads one client may have in progress at once.
+
+    That is as many bodies of the maximum size as fit in 4 GB, up to ``connections_per_client``, but at least 8.
+    """
     return max(
         CONCURRENT_UPLOADS_MIN, min(ALL_UPLOADS_BYTES // largest_body_bytes(options), options.connections_per_client)
     )

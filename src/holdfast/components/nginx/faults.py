@@ -62,7 +62,8 @@ for sent in itertools.count(1):
         print("flooded", flush=True)
     time.sleep(0.003)
 """
-_FLOODED_PERCENT = 97
+# The disk is filled to this level before the flood begins.
+_PREFILL_PERCENT = 97
 
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
@@ -169,7 +170,7 @@ def read_full_log_disk(output: Output) -> str:
 
 def _flood_with_requests(host: str) -> Injection:
     flood_argv = python_argv(_FLOOD, str(HTTPS_PORT))
-    return fill_disk(host, _FLOODED_PERCENT, flood_argv, "flooded", "over 3,300 requests of 39 kB were sent")
+    return fill_disk(host, _PREFILL_PERCENT, flood_argv, "flooded", "over 3,300 requests of 39 kB were sent")
 
 
 def _expire_edge_certificate(host: str) -> Injection:

@@ -12,7 +12,11 @@ _SOCKET_OPTIONS = "default_server backlog=4096 so_keepalive=60s:10s:6"
 
 @dataclass(frozen=True, slots=True)
 class Listeners:
-    """The arguments of the ``listen`` directives of one server block. ``ipv6_file`` has their IPv6 equivalents."""
+    """The ``listen`` directives of one server block.
+
+    - ``ports``: the arguments of each directive: a port, followed by its options.
+    - ``ipv6_file``: the path of the file that has the same directives for IPv6.
+    """
 
     ports: tuple[str, ...]
     ipv6_file: str
@@ -21,8 +25,9 @@ class Listeners:
     def ipv6_pattern(self) -> str:
         """A glob that matches `ipv6_file` only if the kernel has IPv6, for use in an ``include`` directive.
 
-        Without IPv6, nginx would fail to start if it included that file. Unlike a check at installation, the glob
-        stays correct if the host later boots with IPv6 switched on or off.
+        Without IPv6, nginx would fail to start if it included that file. The glob leads through /proc/sys/net/ipv6,
+        which exists only with IPv6, and nginx ignores a glob that matches nothing. Unlike a check at installation,
+        the glob stays correct if the host later boots with IPv6 switched on or off.
         """
         return f"/proc/sys/net/ipv[6]/../../../..{self.ipv6_file}"
 

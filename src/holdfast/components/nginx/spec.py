@@ -15,7 +15,7 @@ from holdfast.model.floating_address import find_vip_error
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.spec import EdgeOptions, Layer, Problem, Spec
 
-# How soon a load balancer stops using a dead host, given the health check in docs/how-to/real-servers.md.
+# How soon an external load balancer stops using a dead host, given the health check in docs/how-to/real-servers.md.
 # This value is assumed, not measured.
 BALANCER_FAILOVER_S = 15.0
 # Top-level domains that exist in private networks only.

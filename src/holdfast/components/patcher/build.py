@@ -14,6 +14,7 @@ from holdfast.model.terms import DcsTerms
 from holdfast.model.updates import PROGRAM
 
 PORT = 7907
+# The purpose of the certificates with which the patchers of different hosts authenticate each other.
 PURPOSE = "patch"
 SETTINGS_FOLDER, STATE_FOLDER, UNIT_FOLDER = "/etc/holdfast/patch", "/var/lib/holdfast/patch", "/etc/systemd/system"
 USER = "holdfast-patch"
@@ -23,8 +24,8 @@ SERVICE, RELEASE_CHECK = "holdfast-patch.service", "holdfast-release-check.servi
 def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Declare the port for queries between hosts, and the need for a dcs if patching is scheduled.
 
-    The firewall need not admit this host to the dcs. Only the hosts that run the dcs access it, on behalf of the
-    others.
+    The dcs holds the lock by which hosts take turns. The firewall need not admit this host to the dcs, because the
+    hosts that run the dcs take and release the lock on behalf of the others.
     """
     needs = (Need("dcs", starts_first=False, connects=False),) if spec.patch_every else ()
     return Declaration(needs=needs, peers=(Peer(PORT, "whether a host may be patched"),), identities=(PURPOSE,))
@@ -71,7 +72,7 @@ def _build_units(context: Context) -> Iterator[Part]:
     }
     for name in ("patch.service", "patch@.service", "patch-answers@.service", "patch-peers@.service"):
         yield File(f"{UNIT_FOLDER}/holdfast-{name}", render(__package__, f"{name}.j2", user=USER, **template_values))
-    # Enabled by a link, not as a `Unit`: it runs only while there is a patch request.
+    # A link enables `SERVICE`. It is not a `Unit` part, because it runs only while there is a patch request.
     yield Link(f"{UNIT_FOLDER}/multi-user.target.wants/{SERVICE}", f"{UNIT_FOLDER}/{SERVICE}")
     for name in (
         "patch-answers.socket",
@@ -105,7 +106,10 @@ def build_host_settings(context: Context, neighbours: tuple[Neighbour, ...]) -> 
 
 
 def _build_release_check(context: Context, neighbours: tuple[Neighbour, ...]) -> Iterator[Part]:
-    """Yield the unit that compares releases with the other hosts at boot, if there is anything to compare."""
+    """Yield the unit that checks at boot whether this host has missed a release of an application.
+
+    The unit is left out if the host has no application with releases, or if there is no other host to compare with.
+    """
     released_apps = (neighbour for neighbour in neighbours if neighbour.application in context.spec.sources)
     services = [service for neighbour in released_apps for service in neighbour.services]
     if services and len(context.peers) > 1:

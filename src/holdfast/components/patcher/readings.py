@@ -7,7 +7,7 @@ from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
 DAY_S = 86400
-# The timer fetches apt's lists four times a day.
+# apt's package lists count as stale at this age. Normally a timer fetches them four times a day.
 STALE_DAYS = 2
 _MAX_LISTED_NAMES = 3
 _VULNERABILITY_KINDS = {
@@ -17,7 +17,15 @@ _VULNERABILITY_KINDS = {
 
 
 def read_patching(answer: Answer) -> Reading:
-    """Return the reading for the patcher's state files."""
+    """Return the reading for the patcher's state files. The answer has these keys:
+
+    - ``folder``: the listing of the state folder.
+    - ``open``: the pending updates; see `OpenUpdates` in `service/pending.py`. Its key ``holes`` has the known
+      vulnerabilities.
+    - ``turn``: this host's current or last turn at patching; see `Turn`.
+    - ``result``: how the last patch request ended; see `Outcome` in `service/state.py`.
+    - ``now``: the host's time.
+    """
     if not answer.get("folder"):
         reason = f"cannot tell which updates are pending: {answer.get('error', 'the patcher is not installed')}"
         return Reading(State.UNKNOWN, reason=reason, remedy="holdfast apply")

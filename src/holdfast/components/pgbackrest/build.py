@@ -1,4 +1,7 @@
-"""Declare a member's WAL archive for the databases on its host, and build its files and units."""
+"""Offer WAL archiving to the databases on a member's host, and build the member's files and units.
+
+A host *serves* a repository if it makes the backups in it. That may be its own repository or an off-site one.
+"""
 
 import json
 from collections.abc import Iterable
@@ -55,11 +58,11 @@ SPOOL = "/var/spool/pgbackrest"
 RUNTIME = "/run/pgbackrest"
 # This folder has a file for each repository that has missed WAL of a database, with the time of the first miss.
 MISSED_FOLDER = f"{SPOOL}/missed"
-# The results of the last upkeep run.
+# The results of the last run of UPKEEP_UNIT, which makes the backups that are due.
 UPKEEP_STATE = f"{SPOOL}/note.json"
 # The results of uploading the cluster's state to each repository.
 UPLOAD_RESULTS = f"{SPOOL}/state.json"
-# WAL that no repository accepts may fill a leader's disk up to this level.
+# WAL that no repository accepts may fill a leader's disk up to this level. Above it, such WAL is dropped.
 FULL_PERCENT = 85
 # The results of the last restore tests on this host.
 RESTORE_TEST_RESULTS = f"{SPOOL}/proofs.json"
@@ -70,7 +73,8 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     offer = Offer(ArchiveTerms(push=f"{PUSH_SCRIPT} %p", fetch=f"{FETCH_SCRIPT} %f %p", restore=PROGRAM), PORT)
     return Declaration(
         offers=(offer,) if host.name in wal_database_hosts(spec) else (),
-        # A member needs to know the databases' settings, but never connects to them: it uses the other members' port.
+        # A member needs the databases' settings, but opens no network connection to a database. It reaches a database
+        # on another host through the pgBackRest server of that host.
         needs=(Need("wal", starts_first=False, optional=True, connects=False),),
         peers=(Peer(PORT, "backups and log"),),
         identities=("archive",) if wal_database_hosts(spec) else (),
@@ -179,7 +183,10 @@ def _build_config_file(
     databases: tuple[Binding[WalTerms], ...],
     spool: str = "",
 ) -> File:
-    """Return a configuration file for some repositories and databases. ``spool``: the folder for archiving state."""
+    """Return a configuration file for the given repositories and databases.
+
+    ``spool`` is the folder in which asynchronous archiving keeps its state; "" if the file is not used for archiving.
+    """
     # pgBackRest numbers the servers of a database, and treats the first as the local one.
     servers = {
         name: sorted(
@@ -305,5 +312,8 @@ def history(context: Context) -> History | None:
 
 
 def _site_gate_file(context: Context) -> str:
-    """Return the file that must exist for backups and restore tests: only the site in charge archives WAL."""
+    """Return the file without which systemd starts no backup or restore test; "" if there is only one site.
+
+    The file exists only at the site in charge, because only that site archives WAL.
+    """
     return IN_CHARGE if context.spec.sites else ""

@@ -93,7 +93,8 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 
 def _fill_repository_disk(context: Context) -> Injection:
-    # Undoing the fault runs another backup, because the cluster stays unhealthy until a backup has succeeded.
+    # The backup command is passed twice. The first run must be refused. The second follows once the space is free
+    # again, because the cluster stays unhealthy until a backup has succeeded.
     backup_argv, percent = (PROGRAM, "run"), BACKUPS_REFUSED_PERCENT + 1
     return fill_disk(
         context.host.name, percent, backup_argv, "kept for databases", "the backup was refused", backup_argv

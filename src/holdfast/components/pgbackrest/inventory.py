@@ -30,7 +30,8 @@ def read_inventory(output: Output, locations: Mapping[int, str]) -> tuple[Backup
     """
     if output.exit_code:
         return ()
-    # Until an edit of the cluster file is applied, servers may report repositories that it no longer has.
+    # Servers still report a repository that was removed from the cluster file, until that change is applied. Such a
+    # repository is not in ``locations``, so it is named after its number.
     entries = ((entry["repository"], entry) for entry in json.loads(output.stdout))
     return tuple(
         replace(_parse_backups(entry, locations.get(number, f"repo{number}")), repository_number=number)
@@ -43,8 +44,8 @@ def _parse_backups(entry: dict[str, Any], location: str) -> BackupListing:
     tested_at = from_unix_time(entry["proven"]) if entry.get("proven") else None
     if not backups:
         return BackupListing(entry["stanza"], location, tested_at=tested_at, problem=entry["error"])
-    # A gap in the WAL has no end until a later backup is made. Recovery cannot go beyond the start of such a gap, but
-    # it can always reach the end of the first backup.
+    # A gap is a period that cannot be restored because WAL is missing. Its end is 0 until a later backup is made.
+    # Recovery cannot go beyond the start of such an open gap, but it can always reach the end of the oldest backup.
     archived_until = min([entry["newest"], *(begin for begin, end in entry["gaps"] if not end)])
     gaps = tuple((from_unix_time(begin), from_unix_time(end)) for begin, end in entry["gaps"] if end)
     restorable_until = max(from_unix_time(archived_until), backups[0].ended)

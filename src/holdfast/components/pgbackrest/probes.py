@@ -28,7 +28,9 @@ def probes(context: Context) -> tuple[Probe, ...]:
         return ()
     served_repositories = repositories_served(context.spec, context.layer, context.host.name)
     databases = {
-        database.server.component: _list_paths(context, database.server.component, database.offer.terms.data_folder)
+        database.server.component: _collector_paths(
+            context, database.server.component, database.offer.terms.data_folder
+        )
         for database in local_databases(context)
     }
     state: dict[str, Any] = {"documents": {"tests": RESTORE_TEST_RESULTS} if databases else {}}
@@ -46,7 +48,8 @@ def probes(context: Context) -> tuple[Probe, ...]:
     return (Probe("backup", collector, reader, units),)
 
 
-def _list_paths(context: Context, database: str, data_folder: str) -> dict[str, object]:
+def _collector_paths(context: Context, database: str, data_folder: str) -> dict[str, object]:
+    """Return the paths that `service/probe.py` examines for one database."""
     missed_files = {
         repository.location: f"{MISSED_FOLDER}/{database}.{repository.number}"
         for repository in repositories(context.spec, context.layer)

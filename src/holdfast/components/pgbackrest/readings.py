@@ -12,8 +12,14 @@ from holdfast.model.warnings import Code, CodedWarning, by_code
 def read_backup(answer: Answer, locations: Mapping[str, str]) -> Reading:
     """Return the reading for the data that `service/probe.py` collects.
 
-    ``locations`` has the location of each repository that the host serves, by number. The JSON values are explained
-    by `LastRun` and `UploadResult` in `service/`, and by `RestoreTest` in `host/restore_tests.py`.
+    ``locations`` has the location of each repository that the host serves, by number. The answer has these keys:
+
+    - ``databases``: the times that `service/probe.py` describes, for each database on the host.
+    - ``last_run``: a `LastRun` of `service/backups.py`. Its key ``kept`` maps "DATABASE NUMBER" to a `BackupState`.
+    - ``uploads``: an `UploadResult` of `service/cluster_state.py` for each repository.
+    - ``tests``: a `RestoreTest` of `host/restore_tests.py` for each database and repository.
+    - ``units``: the state of the unit that makes backups, if the host has one.
+    - ``term``: the modification time of the term's file, which is the time of the last site switch.
     """
     now, switched_at = int(answer["now"]), max(answer.get("term", {}).values(), default=0)
     databases, last_run, upload_results = (answer.get(key, {}) for key in ("databases", "last_run", "uploads"))
@@ -35,7 +41,7 @@ def read_backup(answer: Answer, locations: Mapping[str, str]) -> Reading:
         facts |= {f"{key} of {name}": str(times[key]) for key in ("copy", "given") if key in times}
     facts |= status.restore_test_fact(tests)
     awaits_first_backup = not problems and "units" in answer and not (newest_ends and all(newest_ends))
-    # This is only a warning, so that no gate waits for the first backup, which may take hours.
+    # Having no backup yet is only a warning, so that no health gate waits hours for the first backup.
     warnings = by_code(
         ((Code.NO_BACKUP_YET, "there is no backup yet" if awaits_first_backup else ""), *_damage_warnings(last_run))
     )
@@ -68,7 +74,7 @@ def _archiving_faults(databases: Mapping[str, Any], now: int) -> Iterator[CodedW
 def _backup_faults(
     last_run: Mapping[str, Any], unit_state: str, now: int, switched_at: int
 ) -> Iterator[CodedWarning]:
-    # The record is written at the end of a run, and a backup may take hours.
+    # ``last_run`` is written at the end of a run, which may take hours. So its age means nothing during a run.
     is_running = unit_state in ("activating", "active")
     if not is_running:
         # The timer does nothing at a standby site, so the time before a site switch does not count as a stall.
@@ -82,6 +88,6 @@ def _backup_faults(
             message = f"backup {backup_state['damaged']} {subject} is damaged"
             yield Code.RESTORE_TEST_FAILED, f"{message}, and a new full one was made; remove it with expire --set"
         elif now - switched_at > status.STALLED_AFTER_S and not backup_state.get("flagged"):
-            # A running backup gets one more day, but no longer: it may be hung.
+            # While a backup runs, the warning is postponed. It is postponed by only a day, as the backup may hang.
             grace_s = DAY_S if is_running else 0
             yield from status.overdue_backup_warnings(subject, backup_state["newest"], now - grace_s)

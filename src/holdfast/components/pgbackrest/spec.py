@@ -10,7 +10,7 @@ from holdfast.model.finding import Finding, Severity
 from holdfast.model.spec import Layer, Problem, Spec
 from holdfast.model.storage import BackupOptions, Repository, exposed_hosts, repositories
 
-# The most repositories that pgBackRest can number.
+# The maximum number of repositories that pgBackRest supports.
 MAX_REPOSITORIES = 8
 # The shortest sensible retention: a mistake made on Friday is often noticed only on Monday.
 WEEKEND_DAYS = 3
@@ -25,8 +25,8 @@ _KEY_FILE_FORMATS = {
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the hosts that have a repository or a database with WAL; none if the cluster has no backup layer.
 
-    If there are no such hosts, the layer's first host still gets a member that runs nothing. Without a member, the
-    layout would not record the layer's `repository_locations`.
+    If there are no such hosts, the layer's first host still gets a member that runs nothing. Holdfast records the
+    `repository_locations` only of a layer that has a member.
     """
     if not layer.hosts:
         return ()
@@ -74,7 +74,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def credential_files(layer: Layer) -> Mapping[str, str]:
-    """Return the user's credential files for off-site storages, by the path of their option."""
+    """Return the user's credential files for off-site storages, by option, such as ``to.0.s3.ca``."""
     return {
         f"to.{index}.{kind}.{option}": path
         for index, target in enumerate(BackupOptions.of(layer).to)

@@ -7,26 +7,26 @@ from holdfast.model.storage import S3, OffsiteStorage, Sftp
 
 
 def storage_settings(
-    storage: OffsiteStorage, cluster: str, secret_prefix: str, credential_prefix: str
+    storage: OffsiteStorage, folder: str, secret_prefix: str, credential_prefix: str
 ) -> Mapping[str, str]:
-    """Return the engine's settings for an off-site repository.
+    """Return pgBackRest's settings for an off-site repository.
 
-    The names of the storage's secrets begin with ``secret_prefix``, and the paths of its credential files with
-    ``credential_prefix``.
+    ``folder`` is the folder of this cluster or site in the storage. The names of the storage's secrets begin with
+    ``secret_prefix``. The paths of its credential files begin with ``credential_prefix``.
     """
     match storage:
         case S3():
-            return _s3_settings(storage, cluster, secret_prefix, credential_prefix)
+            return _s3_settings(storage, folder, secret_prefix, credential_prefix)
         case Sftp():
-            return _sftp_settings(storage, cluster, credential_prefix)
+            return _sftp_settings(storage, folder, credential_prefix)
     raise TypeError(f"no settings for {storage.location}")
 
 
-def _s3_settings(storage: S3, cluster: str, secret_prefix: str, credential_prefix: str) -> Mapping[str, str]:
+def _s3_settings(storage: S3, folder: str, secret_prefix: str, credential_prefix: str) -> Mapping[str, str]:
     hostname, _, port = storage.endpoint.partition(":")
     return {
         "type": "s3",
-        "path": f"/{cluster}",
+        "path": f"/{folder}",
         "s3-endpoint": hostname,
         **({"storage-port": port} if port else {}),
         "s3-bucket": storage.bucket,
@@ -39,11 +39,11 @@ def _s3_settings(storage: S3, cluster: str, secret_prefix: str, credential_prefi
     }
 
 
-def _sftp_settings(storage: Sftp, cluster: str, credential_prefix: str) -> Mapping[str, str]:
+def _sftp_settings(storage: Sftp, folder: str, credential_prefix: str) -> Mapping[str, str]:
     hostname, _, port = storage.server.partition(":")
     return {
         "type": "sftp",
-        "path": f"{storage.path.rstrip('/')}/{cluster}",
+        "path": f"{storage.path.rstrip('/')}/{folder}",
         "sftp-host": hostname,
         "sftp-host-port": port or "22",
         "sftp-host-user": escape_marks(storage.user),

@@ -60,7 +60,10 @@ def open_copy(
 
 
 def dump(context: Context, database: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
-    """Return the command that dumps ``name`` from the backups; None if ``database`` does not run on this host."""
+    """Return the command that restores the server ``database`` to ``target``, and dumps its database ``name``.
+
+    The server is restored as a copy beside production. Returns None if it does not run on this host.
+    """
     return (PROGRAM, "dump", database, *target, "--part", name) if _local_terms(context, database) else None
 
 

@@ -33,6 +33,9 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def host_certificate(host: Host, purpose: str = "") -> Certificate:
-    """Return a host's certificate, valid for its name, its address and localhost."""
+    """Return a host's certificate, valid for its name, its address and localhost.
+
+    ``purpose`` names the service that the certificate grants access to; "" if it only identifies the host.
+    """
     name = f"pki/{purpose or 'host'}/{host.name}"
     return Certificate(name, host.name, (host.name, "localhost"), (host.address, "127.0.0.1"), purpose)

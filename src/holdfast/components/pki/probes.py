@@ -10,8 +10,8 @@ from holdfast.model.probes import Probe, own_collector
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe for the expiry of the host's certificates and of the CA."""
-    # The probe does not check the copies that other components hold. An apply renews those later, after a health gate
-    # that waits for this probe, so an expired copy would block its own renewal.
+    # Other components hold copies of these certificates, which the probe does not check. An apply renews the copies
+    # only after a health gate that waits for this probe, so an expired copy would block its own renewal.
     own_file, *purpose_files = (
         f"{CERTIFICATES_DIR}/{host_certificate(context.host, purpose).name}.pem"
         for purpose in ("", *context.identities)

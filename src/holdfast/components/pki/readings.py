@@ -5,14 +5,16 @@ from datetime import UTC, datetime
 from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.thresholds import CERTIFICATE_WARN_DAYS
 
-# The CA is valid for ten years. Only an apply can renew it, and does so when two years are left.
+# Warn when the CA has fewer days left than this. It is valid for ten years. Only an apply can renew it, and does so
+# when two years are left.
 WARN_AUTHORITY_DAYS = 365
 
 
 def read_certificates(answer: Answer, authority: str, folder: str, unit: str) -> Reading:
     """Judge the certificate that is closest to its warning limit.
 
-    ``authority`` is the CA's file, ``folder`` holds the host's certificates, and ``unit`` renews them.
+    ``authority`` is the path of the CA's certificate. ``folder`` holds the host's certificates, and ``unit`` renews
+    them.
     """
     if "error" in answer:
         return Reading(State.DOWN, reason=f"no certificate can be read: {answer['error']}")

@@ -16,7 +16,7 @@ def list_accounts(context: Context) -> tuple[str, ...]:
 
 
 def list_roles(context: Context) -> list[dict[str, object]]:
-    """Return the fields of each `Role` of `service/roles.py`.
+    """Return the roles that the server should have, each as the fields of a `Role` of `service/roles.py`.
 
     While passwords are rotated, every role also has a stand-in: a second role that accepts the new password.
     """

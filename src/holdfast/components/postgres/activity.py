@@ -10,7 +10,7 @@ from holdfast.model.component import Context
 from holdfast.model.probes import Output
 
 SAMPLE_INTERVAL_S = 0.1
-# The superuser's sessions belong to the cluster itself, and are excluded.
+# The superuser's sessions are those of Patroni and Holdfast, and are excluded.
 _SAMPLE_QUERY = """select json_build_object('type', wait_event_type, 'event', wait_event, \
 'statement', left(query, 1000))
 from pg_stat_activity where state = 'active' and backend_type = 'client backend' and usename <> 'postgres'"""

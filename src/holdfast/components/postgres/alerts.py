@@ -3,7 +3,7 @@
 from holdfast.model.alert import Alert, alerts_for_two_sites
 from holdfast.model.spec import Durability, Layer, Spec
 
-# For five minutes after its own restart, Prometheus keeps the last samples of a member that died meanwhile.
+# If a member dies while Prometheus restarts, Prometheus still returns the member's last samples for five minutes.
 # Multiplying by `up` turns those samples into 0.
 _ONLY_IF_UP = "* on (job, host) up"
 WITHOUT_LEADER = Alert(

@@ -109,7 +109,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _once_per_host(context: Context, *parts: Part) -> tuple[Part, ...]:
-    """Return ``parts`` only for the first cluster on a host, so that the host gets them once."""
+    """Return ``parts`` only for the first of a host's PostgreSQL layers, so that the host gets them once."""
     layers = context.spec.of_kind(context.layer.kind)
     local_layers = (
         layer for layer in layers if layer.engine == context.layer.engine and context.host.name in layer.hosts
@@ -127,8 +127,8 @@ def _verify_command(context: Context) -> tuple[str, ...]:
 
 def _packages(context: Context) -> tuple[Package, ...]:
     names = own_names(context)
-    # Debian's package of Patroni only recommends the dcs client. Both are Python code that the unit loads at startup,
-    # so an update of either restarts the unit.
+    # The dcs client is installed explicitly, because Debian's package of Patroni only recommends it. Both packages
+    # are Python code that the unit loads at startup, so an update of either restarts the unit.
     python_packages = (Package(name, names.unit) for name in ("patroni", _dcs_terms(context).client_package))
     extensions = resolve_dependencies(PostgresOptions.of(context.layer).extensions)
     package_names = [f"postgresql-{names.version}", f"postgresql-client-{names.version}"]
@@ -159,7 +159,10 @@ def _script_parts(context: Context) -> tuple[Part, ...]:
 
 
 def _facts(context: Context) -> dict[str, object]:
-    """Return a member's settings for the programs on the server: the stored keys of `MemberFacts`."""
+    """Return a member's *facts*: the settings that Holdfast's programs on the server read.
+
+    `MemberFacts` in `service/facts.py` describes them, and maps these keys to its fields.
+    """
     names, options = own_names(context), PostgresOptions.of(context.layer)
     return {
         "unit": names.unit,
@@ -195,8 +198,8 @@ def _guard_parts(context: Context) -> tuple[Part, ...]:
     """Return the service that runs `service/guard.py`, if another member could take over."""
     names = own_names(context)
     service = render(__package__, "guard.service.j2", layer=context.layer.name, command=names.program("guard"))
-    # The digest covers only the code. If it covered the facts too, each change of them would restart the guard, and
-    # make `apply` go member by member. The guard rereads its facts anyway.
+    # A change of this digest restarts the guard. It covers only the guard's code, because the guard rereads the facts
+    # by itself. A restart for each change of the facts would force `apply` to change one member at a time.
     digest_file = code_digest_file(names.guard_unit, "postgres guard")
     return (digest_file, *running_unit(names.guard_unit, service)) if context.peers[1:] else ()
 
@@ -217,7 +220,7 @@ def _maintenance_parts(context: Context) -> tuple[Part, ...]:
 def _pre_promote_script(context: Context) -> File:
     """Return the script that Patroni runs before it promotes this member.
 
-    The dcs gateway encodes keys and values in base64, so the script gets them in that form.
+    The JSON API of the dcs (its *gateway*) encodes keys and values in base64, so the script gets them in that form.
     """
     names = own_names(context)
 
@@ -295,7 +298,8 @@ def _render_patroni_config(context: Context, shared_config: dict[str, Any]) -> s
         initdb=INITDB,
         archive=_archive_terms(context),
         bootstrap_config=shared_config | {"synchronous_mode": bool(shared_config["synchronous_mode"])},
-        # While the passwords of the roles themselves change, members log in as their stand-ins.
+        # During a password rotation each role has a stand-in: a second role that accepts the new password. In the
+        # phase in which the roles' own passwords change, the members log in as these stand-ins.
         user=stand_in_role if context.spec.rotation is Phase.SWITCH else str,
         stand_in=stand_in_role,
         replicator=value_mark(f"{names.secret_prefix}/replicator"),

@@ -13,7 +13,7 @@ from holdfast.model.terms import ArchiveTerms
 # The ttl is Patroni's minimum. With a loop_wait of 1 s, Patroni detects a killed server within a second, and commits
 # resume a second after a promotion. A retry_timeout of 5 s lets the dcs hold an election (1 to 2 s, or twice that on
 # a split vote) without the database's leader stepping down. A leader that is cut off stops writing after loop_wait +
-# retry_timeout = 6 s. Its key expires after 19 s at the earliest, and only then can another member lead.
+# retry_timeout = 6 s. The leader key expires after 19 s at the earliest, and only then can another member lead.
 TTL_S, LOOP_WAIT_S, RETRY_TIMEOUT_S = 20, 1, 5
 
 # A new leader starts a new WAL segment (see templates/promoted.sh.j2), and its first commit waits until the rest of
@@ -63,7 +63,8 @@ _PARAMETERS: Mapping[str, str] = {
     "wal_receiver_status_interval": "1s",
     "wal_retrieve_retry_interval": "1s",
     "wal_keep_size": "512MB",
-    # An absent replica may retain this much WAL on the leader, until postgres-upkeep has measured the disk.
+    # The leader retains at most this much WAL for an absent replica. The timer postgres-upkeep later replaces this
+    # value with one that suits the disk.
     SLOT_LIMIT: "1GB",
     "wal_log_hints": "on",
     # Reads on replicas are not cancelled by the vacuum of the leader.
@@ -117,14 +118,15 @@ def dynamic_configuration(
         "primary_start_timeout": 0,
         # A fast stop that hangs (a stuck archive, a client that does not read) must not hold up a demotion.
         "primary_stop_timeout": 10,
-        # If the dcs is lost, the leader continues as long as every other member confirms it.
+        # If the dcs is lost, the leader stays leader as long as every other member answers it.
         "failsafe_mode": True,
         "maximum_lag_on_failover": 1048576,
         **_synchronous_settings(durability, options),
         "postgresql": {
             "use_pg_rewind": True,
             "use_slots": True,
-            # Patroni would delete the data. postgres-rewind moves it into quarantine instead.
+            # Patroni would delete a data directory that cannot be rewound. Holdfast's script postgres-rewind moves
+            # it into quarantine instead.
             "remove_data_directory_on_rewind_failure": False,
             "remove_data_directory_on_diverged_timelines": False,
             "parameters": _merge_parameters(options, host_count, tls_dir, archive),

@@ -1,9 +1,9 @@
 """Convert a pg_dump archive (``--format=custom``) into the text that pg_restore would produce.
 
-`pg_restore -f -` cannot replace this. Every statement is checked and rewritten on the operator's computer
-(`dump_rules.py`), where pg_restore may be missing or older than the archive. On a database host, a C parser would
-read an untrusted file beside production, and the dump would cross the network three times: to the host, back as
-text, and to the host again.
+`pg_restore -f -` cannot replace this module. Every statement is checked and rewritten on the operator's computer
+(`dump_rules.py`), where pg_restore may be missing or older than the archive. Running pg_restore on a database host
+is no better: a C program would parse an untrusted file beside production. The dump would also cross the network three
+times: to the host, back as text, and to the host again.
 
 The layout is that of PostgreSQL's pg_backup_archiver.c: a table of contents, then the tables' rows in the same order.
 """
@@ -20,7 +20,7 @@ _DAMAGED_MESSAGE = "the archive is damaged: make or copy it again"
 _CUSTOM_FORMAT = 1
 _ROWS_BLOCK, _LARGE_OBJECTS_BLOCK = 1, 3
 _UNCOMPRESSED, _GZIP = 0, 1
-# Archive versions, as written by PostgreSQL 8.3 and 18.
+# The supported versions of the archive format range from that of PostgreSQL 8.3 to that of PostgreSQL 18.
 _OLDEST_VERSION, _NEWEST_VERSION = (1, 10), (1, 16)
 
 

@@ -11,14 +11,15 @@ _CREATE = re.compile(
 )
 _FILLED_RELATION = re.compile(rb"(?:COPY |INSERT INTO |SELECT pg_catalog\.setval\(')([^\s']+)")
 
-# pg_cron can exist in only one database, so a load into a trial database skips the extension and its tables.
+# A trial import loads a dump into a separate database. pg_cron can exist in only one database, so such a load skips
+# the extension and its tables.
 CRON_OBJECTS = {"pg_cron", "cron.job", "cron.jobid_seq", "cron.job_run_details", "cron.runid_seq"}
 # The name and schema of every extension.
 EXTENSION_SCHEMAS_QUERY = """
 SELECT extname, nspname FROM pg_extension JOIN pg_namespace ON pg_namespace.oid = extnamespace
 """
-# The application's own extensions. Those that a superuser's extension requires are left out, because dropping them
-# would drop that extension too.
+# The application's own extensions. An extension is left out if one that a superuser owns depends on it, because
+# dropping it would drop the superuser's extension too.
 REPLACEABLE_EXTENSIONS_QUERY = """
 SELECT extname FROM pg_extension AS candidate WHERE pg_has_role(extowner, 'USAGE') AND extname <> 'plpgsql'
 AND NOT EXISTS (
@@ -31,8 +32,8 @@ EXTENSION_OWNED_SCHEMAS_QUERY = """
 SELECT extnamespace FROM pg_extension
 UNION SELECT objid FROM pg_depend WHERE classid = 'pg_namespace'::regclass AND deptype = 'e'
 """
-# Generates the statements that drop all objects in those schemas, except the extensions and their members. Internal
-# objects are dropped with their parent.
+# Generates the statements that drop all objects in those schemas, except the extensions and their members. An
+# internal object, such as a table's row type, needs no statement: it is dropped with the object that it belongs to.
 CLEAR_SCHEMAS_QUERY = f"""
 SELECT format('DROP %s IF EXISTS %s CASCADE', CASE WHEN classid = 'pg_proc'::regclass THEN 'routine'
     WHEN classid = 'pg_type'::regclass THEN 'type' ELSE replace(type, ' object', '') END, identity)

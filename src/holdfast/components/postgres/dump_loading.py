@@ -50,6 +50,7 @@ _SCHEMAS = (
     "SELECT nspname FROM pg_catalog.pg_namespace "  # noqa: S608
     f"WHERE {_IS_USER_SCHEMA} AND oid NOT IN ({EXTENSION_OWNED_SCHEMAS_QUERY}) ORDER BY 1"
 )
+# A load that replaces the contents appends this to the names of the existing schemas, and drops them when it commits.
 _FORMER_SUFFIX = " before the import"
 # Matches a COPY statement without strings or comments. In such a statement, a semicolon can only be part of a quoted
 # name.
@@ -86,12 +87,12 @@ def list_tables(_database: str) -> SqlScript[tuple[str, ...]]:
 def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, int | None]]:
     """Return the number of rows in each table, without those of its child tables; None if the server refuses."""
     counts: dict[str, int | None] = {}
-    # A dump omits the rows of an extension's table that the extension itself created.
+    # In an extension's table, count only the rows that a dump contains. It omits those that the extension created.
     config_tables = yield from _fetch_rows(CONFIG_TABLES_QUERY)
     conditions = {table: row_filter for table, row_filter, *_ in config_tables}
     read_only_tables = _read_only_tables(config_tables, database)
     for table in (name for name in tables if name not in read_only_tables):
-        # The name comes from the dump, but through a pattern that matches only identifiers.
+        # The table's name comes from the dump. It is safe here, because it was read by a pattern for identifiers.
         query = f"SELECT count(*) FROM ONLY {table} {conditions.get(table, '')}".rstrip()  # noqa: S608
         # A refusal must not end the transaction of the load.
         yield _query("SAVEPOINT counted")
@@ -140,7 +141,7 @@ def load_dump(chunks: Iterable[bytes], database: str, replace: bool) -> SqlScrip
         reason = _WRAPPER_CONTEXT.sub("", str(error))
         raise DumpError("\n".join((reason, *(f"refused before: {refusal}" for refusal in refusals)))) from None
     for extension in dropped_extensions:
-        # The cluster file may list an extension that the dump lacks.
+        # Recreate each dropped extension that the dump did not create, because the cluster file may require it.
         quoted_name = _quote_identifier(extension)
         create_sql = f"SET search_path = public; CREATE EXTENSION IF NOT EXISTS {quoted_name} CASCADE"
         yield from _try_statement(Statement(create_sql.encode(), 0), extension_schemas)
@@ -153,8 +154,8 @@ def _confine_to_transaction(statement: Statement, may_fail: bool = False) -> Que
         if b";" in statement.text and not _PLAIN_COPY.fullmatch(statement.text):
             raise DumpError(f"line {statement.line} has a COPY that pg_dump does not write. Check the file's origin")
         return Query(statement.text, statement.line, statement.rows)
-    # EXECUTE refuses COMMIT and other transaction control. The dollar quotes are tagged with the statement's hash,
-    # which the statement cannot contain, so it cannot close them.
+    # EXECUTE refuses COMMIT and other transaction control. The dollar quotes are tagged with the statement's hash.
+    # A statement cannot contain its own hash, so it cannot close the quotes.
     tag = sha256(statement.text).hexdigest()[:24].encode()
     block = b"DO $a%b$BEGIN EXECUTE $b%b$%b\n$b%b$; END$a%b$" % (tag, tag, statement.text, tag, tag)
     return Query(block, statement.line, may_fail=may_fail)
@@ -189,15 +190,16 @@ def _commit_load(former_schemas: Iterable[str], refusals: Iterable[str]) -> SqlS
     for schema in former_schemas:
         yield _query(f"DROP SCHEMA {_quote_identifier(schema + _FORMER_SUFFIX)} CASCADE")
     yield _query("COMMIT")
-    # Otherwise the first queries would be planned without statistics.
+    # Without ANALYZE, the first queries would be planned without statistics.
     yield _query("ANALYZE")
     return tuple(refusals)
 
 
 def _drop_extensions() -> SqlScript[tuple[str, ...]]:
-    """Drop the application's own extensions, because a database cannot hold an old and a new copy of one.
+    """Drop the application's own extensions, and return their names.
 
-    Returns their names. Sessions that use them are blocked until the load ends.
+    Unlike a schema, an extension cannot be set aside until the commit, because a database can hold it only once.
+    Sessions that use these extensions are blocked until the load ends.
     """
     extensions = yield from _fetch_names(REPLACEABLE_EXTENSIONS_QUERY)
     for extension in extensions:
@@ -207,8 +209,8 @@ def _drop_extensions() -> SqlScript[tuple[str, ...]]:
 
 def _set_schemas_aside() -> SqlScript[tuple[str, ...]]:
     """Rename all schemas, and return their former names. Other sessions still see those names until the commit."""
-    # The schema of a remaining extension must keep its name, so it is emptied instead. Sessions that use it are
-    # blocked until the load ends.
+    # A schema that contains an extension must keep its name, so that schema is emptied instead. Sessions that use it
+    # are blocked until the load ends.
     for (statement,) in (yield from _fetch_rows(CLEAR_SCHEMAS_QUERY)):
         yield _query(statement)
     for table, row_filter, is_writable, is_table in (yield from _fetch_rows(CONFIG_TABLES_QUERY)):

@@ -24,7 +24,7 @@ _BETWEEN_ROWS = re.compile(rb"\)\s*,\s*\(")
 _SCHEMA = re.compile(rb"CREATE\s+SCHEMA\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _QUALIFIED_NAME, re.IGNORECASE)
 _SEARCH_PATH = re.compile(rb"SET\s+search_path\s*(?:=|TO)\s*" + _QUALIFIED_NAME, re.IGNORECASE)
 _CONNECT = re.compile(rb"\\c(?:onnect)?\s+(?:-\S+\s+)*(\S.*)")
-# The psql meta-commands that pg_dump writes. Any other is not part of a dump.
+# The psql meta-commands that pg_dump writes. Apart from `\connect`, any other one makes the import fail.
 _HARMLESS_COMMANDS = (b"\\restrict", b"\\unrestrict", b"\\encoding")
 # The comments with which a dump begins and ends. In the output of pg_dumpall, such pairs are nested.
 _MARKER = re.compile(rb"-- PostgreSQL database (?:cluster )?dump(?P<end> complete)?")
@@ -48,8 +48,8 @@ _SKIPPED_SILENTLY = {
     "START TRANSACTION", "SET ROLE", "SET SESSION", "RESET SESSION", "SET DEFAULT_TABLESPACE",
     "CREATE DATABASE", "ALTER DATABASE", "DROP DATABASE", "COMMENT DATABASE", "COMMENT EXTENSION", "SECURITY LABEL",
 }  # fmt: skip
-# The whole dump is loaded in one transaction, in which the server refuses these statements. pg_dump writes them
-# around large objects.
+# pg_dump writes such statements around large objects. They are left out too, because the whole dump is loaded in one
+# transaction.
 _TRANSACTION_CONTROL = ("BEGIN", "COMMIT", "END", "ABORT", "ROLLBACK")
 # Dumps of PostgreSQL 18 may contain statistics. They are recomputed after the load.
 _STATISTICS = re.compile(rb"SELECT \* FROM pg_catalog\.pg_restore_\w+_stats\b")
@@ -70,7 +70,7 @@ def leading_keywords(text: bytes) -> str:
 
 
 def _find_entry(keywords: str, entries: Container[str]) -> str:
-    """Return the entry that equals a statement's `leading_keywords`, or else its first keyword; "" for none."""
+    """Return the entry that equals both ``keywords`` of a statement, or else equals the first one; "" for none."""
     return next((entry for entry in (keywords, keywords.partition(" ")[0]) if entry in entries), "")
 
 

@@ -1,4 +1,7 @@
-"""Split the text of a PostgreSQL dump into statements and rows. psql never reads it, so no meta-command is run."""
+"""Split the text of a PostgreSQL dump into statements and rows.
+
+The dump is never passed to psql, so the meta-commands in it are never run.
+"""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -76,7 +79,7 @@ def _statement_length(text: DumpBuffer) -> int:
 
 
 def _is_unfinished(text: bytes) -> bool:
-    """Return whether the semicolon after ``text`` ends only a nested statement, in BEGIN ATOMIC or a rule."""
+    """Return whether the semicolon after ``text`` is inside a BEGIN ATOMIC block or the action list of a rule."""
     if text[:6].upper() != b"CREATE":
         return False
     if _ATOMIC.search(text):

@@ -42,8 +42,8 @@ def catalogue() -> Mapping[str, Extension]:
     """Return every extension by the name that CREATE EXTENSION takes."""
     rows = [line.split() for line in read_table(__package__, "extension_catalogue")]
     superuser_extensions = {name for name, _, creator, *_ in rows if creator != "owner"}
-    # If an extension requires one that only the superuser can create, the superuser creates both: its script may have
-    # to own the other extension's types.
+    # If an extension requires one that only the superuser can create, the superuser creates both. The script of the
+    # dependent extension may run statements that only the owner of the required extension's types is allowed to run.
     return {
         name: Extension(name, package, superuser_extensions.isdisjoint((name, *dependencies)), tuple(dependencies))
         for name, package, _, *dependencies in rows

@@ -33,7 +33,7 @@ kill -s "$1" "$pid"
 _SHOW_PROCESS_STATE = """
 pid=$(head -n 1 "$1/postmaster.pid") && sed -n 's/^State:[[:space:]]*//p' "/proc/$pid/status"
 """
-# Kills an application's oldest session, as the OOM killer would.
+# Kills an application's oldest session, as the OOM killer would. The arguments are a command that prints its PID.
 _KILL_BACKEND = """
 pid=$("$@") || exit 1
 [ -n "$pid" ] || { echo "no application is connected here" >&2; exit 1; }
@@ -68,7 +68,8 @@ _MAKE_SLOT = "select pg_create_physical_replication_slot('holdfast_drill', true)
 _DROP_SLOT = "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = 'holdfast_drill'"
 _SHOW_SLOT = """select coalesce(wal_status, 'unknown') || ' ' || pg_wal_lsn_diff(pg_current_wal_lsn(), restart_lsn)
     from pg_replication_slots where slot_name = 'holdfast_drill'"""
-# Patroni drops an unknown slot within a second; the journal is then the only evidence.
+# Runs a command, and then prints a unit's recent journal. Patroni drops an unknown slot within a second, and the
+# journal is then the only evidence that the slot existed.
 _SHOW_WITH_JOURNAL = 'unit=$1; shift; "$@"; journalctl --quiet --no-pager --output=cat --since=-20s --unit="$unit"'
 # Flips 8 bytes in the middle of the first page of the application's largest table. The original page is saved
 # beside the data for inspection. It is not put back, as the server may have written to the page since.
@@ -131,7 +132,8 @@ sys.exit("the rebuild did not end within 90 s")
 """
 
 MILESTONES = (
-    # The leader key has expired and this member queries the others' positions, or its own server has crashed.
+    # A replica logs the first message when the leader key has expired and it asks the other members for their WAL
+    # positions. A leader logs the second message when its own server has crashed.
     Milestone("detect", "", r"Got response from \S+ https?://|Primary crashed"),
     Milestone("elect", "", r"promoted self to leader by acquiring session lock"),
     # This does not match a starting replica, which is "ready to accept read-only connections".
@@ -203,7 +205,7 @@ def _process_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
 
 
 def _fails_over_early(by_host: dict[str, Context]) -> bool:
-    """Return whether early failover is active, which detects a hung postmaster."""
+    """Return whether early failover is active. Early failover detects a hung postmaster."""
     return any(context.options.fails_over_early(context.spec, context.layer.hosts) for context in by_host.values())
 
 

@@ -9,13 +9,15 @@ from holdfast.model.spec import Layer, Spec
 
 # Each cluster has a folder below this prefix in the dcs.
 NAMESPACE = "/holdfast/"
-# The name of a database and of its owner. Both always exist, for clients that the cluster file does not list.
+# The name of the default database, and of the role that owns it. Both always exist, for use by clients that the
+# cluster file does not list.
 ACCOUNT = "app"
 CONFIG_ROOT = "/etc/patroni"
 DATA_ROOT = "/var/lib/postgresql"
-# The launchers of the programs that all databases of a host share, and of the program that runs restored copies.
+# TOOL_LAUNCHER starts the programs in `service/`, which all databases of a host share. COPY_LAUNCHER starts the
+# program that runs a restored copy of a database.
 TOOL_LAUNCHER, COPY_LAUNCHER = f"{LIBRARY}/postgres-tool", f"{LIBRARY}/postgres-copy"
-# Where Python finds ``sitecustomize``, which it loads before Patroni.
+# The folder of ``sitecustomize``, the module with Holdfast's patches to Patroni. Python loads it before Patroni.
 PATCHES_DIR = f"{LIBRARY}/patroni"
 # A cluster with a custom name listens on one of these pairs of ports, derived from its name.
 FIRST_PORT, PORT_PAIRS = 5500, 200
@@ -131,7 +133,7 @@ class PostgresNames:
 
     @property
     def strict_marker(self) -> str:
-        """A file that exists while a restore has enabled strict synchronous mode. It holds the previous value."""
+        """A file that exists while a restore has enabled ``synchronous_mode_strict``. It holds the previous value."""
         return f"{self.data}.strict"
 
     @property
@@ -144,7 +146,7 @@ class PostgresNames:
         return f"{self.scripts_dir}/postgres-{name}"
 
     def program(self, name: str) -> tuple[str, ...]:
-        """Return the command that runs one of the programs for this cluster, without further arguments."""
+        """Return the command that runs a program of `service/` for this cluster. The caller appends arguments."""
         return (TOOL_LAUNCHER, name, self.facts_file)
 
 

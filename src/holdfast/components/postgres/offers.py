@@ -31,12 +31,12 @@ def offers(
 def _sql_terms(names: PostgresNames, options: PostgresOptions) -> SqlTerms:
     return SqlTerms(
         environment=database_environment,
-        # Patroni still reports a dying leader as healthy for 0.5 s. But its response has a WAL position only if the
-        # database itself has just answered.
+        # Patroni still reports a dying leader as healthy for 0.5 s. The check therefore also requires a WAL position,
+        # which Patroni's response contains only if the database itself has just answered.
         leader=HttpCheck(names.api_port, "/primary", expected_text='"xlog": {"location"'),
         # A replica serves no reads if it lags by more than 16 MB, which an import can write in a second. Patroni
         # measures the lag against the position that the leader reported within the last second.
-        # `service/sitecustomize.py` sets the tag `readable`.
+        # `service/sitecustomize.py` sets the tag `readable` on a replica that has caught up and is not corrupt.
         replica=HttpCheck(names.api_port, "/replica?lag=16MB&tag_readable=true", "OPTIONS"),
         account=ACCOUNT,
         secret_prefix=names.secret_prefix,
@@ -83,8 +83,9 @@ def _wal_terms(names: PostgresNames) -> WalTerms:
 
 
 def _failover_terms(names: PostgresNames, *, has_several_databases: bool) -> FailoverTerms:
-    # PostgreSQL's process titles have the cluster's name before the type of the process.
-    title = f": {names.scope}" if has_several_databases else ""
+    # A process title has the form "postgres: CLUSTER: walreceiver". The cluster's name distinguishes the processes of
+    # several databases on one host.
+    title_prefix = f": {names.scope}" if has_several_databases else ""
     return FailoverTerms(
         prefix=f"{NAMESPACE}{names.scope}/",
         unit=names.unit,
@@ -93,8 +94,8 @@ def _failover_terms(names: PostgresNames, *, has_several_databases: bool) -> Fai
         # Any PATCH wakes Patroni, even one that changes nothing.
         wake_path="/config",
         pid_file=f"{names.data}/postmaster.pid",
-        receiver_title=f"{title}: walreceiver",
-        recovery_title=f"{title}: startup",
+        receiver_title=f"{title_prefix}: walreceiver",
+        recovery_title=f"{title_prefix}: startup",
         login_program=names.script("login"),
         socket=names.socket,
         # An SSLRequest. The server answers it with one byte before it checks anything else, and does not log a client

@@ -4,7 +4,8 @@ A restore's ``record`` is a `RestoreRecord` (`service/restore_note.py`) as a dic
 
 - ``to``, ``timeline``, ``at``, ``what``: the recovery target's arguments, timeline, time and description.
 - ``since``, ``until``: when the restore was planned, and when the cluster accepted the restored data.
-- ``host``: the member on which the data is restored. ``alone``: it is the only member.
+- ``host``: the member on which the data is restored.
+- ``alone``: whether the database has only one member.
 - ``former``, ``before``: the leader before the restore, and its timeline.
 - ``leads``: the member that must start first.
 - ``given_up``: the operator cancels the restore.
@@ -49,7 +50,7 @@ def switchover(context: Context, to_host: str) -> Task:
 
 
 def rebuild(context: Context) -> tuple[str, ...]:
-    """Return the command that has a member cloned again. It also starts Patroni, in case it was stopped."""
+    """Return the command that makes Patroni clone a member again. It also starts Patroni, if that is stopped."""
     names = own_names(context)
     quarantine_argv = (*AS_POSTGRES, *names.program("rebuild"), "requested")
     return ("sh", "-c", '"$@" && systemctl start --no-block "$0"', names.unit, *quarantine_argv)
@@ -97,13 +98,14 @@ def restore(
 ) -> tuple[Task, ...]:
     """Return a restore's tasks: stop every member, the leader last, and then restore one member.
 
-    The others then follow the restored member. If possible, that member is not the former leader. In any case the
-    former leader keeps its data until the restore has ended.
+    The others then follow the restored member. If possible, the restored member is not the former leader. In any case
+    the former leader keeps its data until the restore has ended.
     """
     record = json.loads(target.engine_data) | ({"without_undo": True} if target.without_undo else {})
     hosts = [context.host.name for context in contexts]
     leadership = _current_leadership(contexts, readings)
-    # A restore that was interrupted before all members had stopped may have left a new leader, on a new timeline.
+    # If a restore was interrupted before all members had stopped, they may have elected a new leader, on a new
+    # timeline. In that case the record is updated with the new leader, and the member to restore is chosen again.
     is_unfinished = not ("until" in record or record.get("leads") or record.get("given_up"))
     is_resumed = "former" in record
     if not is_resumed or (is_unfinished and leadership["former"]):
@@ -140,8 +142,9 @@ def _has_restored_leader(readings: Mapping[Member, Reading], old_timeline: int) 
 
 def _hold_task(context: Context, record: Mapping[str, Any], is_resumed: bool) -> Task:
     member, is_last = context.member, context.host.name == record["former"]
-    # A leader that has had a power cut stops without having archived its last WAL, so its task is done only after the
-    # archiving. If there was no leader, any member may have that WAL, so every task waits for the archiving.
+    # A member's reading has the fact "held" once the member has stopped, and "archived" once it has also tried to
+    # archive its last WAL. The former leader's task waits for "archived", because a power cut may have left WAL
+    # unarchived. If there was no leader, any member may have such WAL, so every task waits for "archived".
     done_fact = "archived" if is_last or not record["former"] else "held"
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
@@ -215,6 +218,6 @@ def _undo_task(context: Context, record: Mapping[str, Any]) -> Task:
 
 
 def survive(context: Context) -> Survival:
-    """Return the commands of `service/survivor.py`."""
+    """Return the commands that let the last remaining member continue alone. See `service/survivor.py`."""
     program = own_names(context).program("survivor")
     return Survival((*program, "assess"), (*program, "detach"))

@@ -78,7 +78,7 @@ RISKS = (
     Risk("default_tablespace|temp_tablespaces", other_than("", "pg_default"), "Holdfast creates no tablespaces"),
 )
 # Libraries that come with the server and are not extensions.
-_MODULES = {"auth_delay", "auto_explain", "passwordcheck", "plpgsql"}
+_BUNDLED_LIBRARIES = {"auth_delay", "auto_explain", "passwordcheck", "plpgsql"}
 
 
 def parameter_risks(
@@ -93,7 +93,7 @@ def parameter_risks(
     yield from find_risky_parameters(layer, values, RISKS)
     installed_extensions = extensions.resolve_dependencies(("pg_stat_statements", *extension_names))
     packages = {extension.package for extension in installed_extensions}
-    installed_libraries = _MODULES | {
+    installed_libraries = _BUNDLED_LIBRARIES | {
         name for name, extension in extensions.catalogue().items() if extension.package in packages
     }
     for name in (key for key in values if key.endswith("_preload_libraries")):

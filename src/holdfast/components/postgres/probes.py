@@ -11,12 +11,13 @@ from holdfast.model.member import Member
 from holdfast.model.probes import Probe, Reading, Watch, WatchSample, own_collector
 from holdfast.model.templates import render
 
-# The watch keeps one session open over the local socket. The session ends when its server stops or, because of
-# ON_ERROR_STOP, when a query fails.
+# During a drill, a watch (see `watches`) keeps one psql session open over the local socket. The session ends when its
+# server stops or, because of ON_ERROR_STOP, when a query fails.
 _AS_SUPERUSER = (*AS_POSTGRES, "env", "PGAPPNAME=holdfast-watch")
-_SESSION = ("-XqAt", "-v", "ON_ERROR_STOP=1", "-d")
-# A leader commits a message, which waits for replicas like a client's write, so a deposed leader does not answer.
-# The timeline is the prefix of the name of the WAL file that receives the message.
+_PSQL_OPTIONS = ("-XqAt", "-v", "ON_ERROR_STOP=1", "-d")
+# On a leader, the query writes a message to the WAL and commits it. Like a client's write, that commit waits for the
+# replicas. A deposed leader has no replicas left, so it does not answer. The timeline is read from the first eight
+# digits of the name of the WAL file that receives the message.
 _LEADER_QUERY = """select case when pg_is_in_recovery() then 'replica' else 'leader '
     || ('x' || left(pg_walfile_name(pg_logical_emit_message(true, 'holdfast', '')), 8))::bit(32)::int end;"""
 
@@ -54,10 +55,10 @@ def watches(context: Context) -> tuple[Watch, ...]:
     leads.
     """
     query = " ".join(_LEADER_QUERY.split())
-    # psql is called directly, because Debian's Perl wrapper starts slowly. The session is reopened again and again
-    # while a server is down, which would take CPU time from the servers that are starting.
+    # psql is called directly, because Debian's Perl wrapper starts slowly. While a server is down, psql is started
+    # again and again, and the wrapper would take CPU time from the servers that are starting.
     names = own_names(context)
-    argv = (*_AS_SUPERUSER, f"{names.bin_dir}/psql", *_SESSION, names.conninfo())
+    argv = (*_AS_SUPERUSER, f"{names.bin_dir}/psql", *_PSQL_OPTIONS, names.conninfo())
     layer = context.layer.name
     return (Watch(f"{layer} leader", f"leads the {layer}", argv, query, read_leader_sample),)
 
@@ -71,7 +72,7 @@ def read_leader_sample(answer: str) -> WatchSample | None:
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Return a message if several members accept writes, since one of them will lose acknowledged data."""
+    """Return a message if several members accept writes. Writes that one of them has acknowledged will be lost."""
     leaders = [(member, reading) for member, reading in sorted(readings.items()) if reading.role == "leader"]
     if len(leaders) < 2:
         return ()

@@ -8,12 +8,12 @@ from holdfast.model.progress import Progress
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
 _LAG_LIMIT_BYTES = 64 * 1024 * 1024
-_UNPATCHED = "one of Holdfast's patches does not fit this version of Patroni, so "
-_UNLOGGED = (
+_UNPATCHED_PREFIX = "one of Holdfast's patches does not fit this version of Patroni, so "
+_UNLOGGED_MESSAGE = (
     "unlogged tables are on no replica and in no backup, and a switchover empties them; SELECT relname FROM pg_class "
     "WHERE relpersistence = 'u' finds them, and ALTER TABLE … SET LOGGED keeps their rows"
 )
-_CORRUPT = "its data is corrupt: a page failed its checksum"
+_CORRUPT_MESSAGE = "its data is corrupt: a page failed its checksum"
 _STARTING = frozenset({"starting", "restarting", "initializing new cluster", "running custom bootstrap script"})
 
 
@@ -25,7 +25,7 @@ def read_postgres(
 ) -> Reading:
     """Interpret the member's status, the cluster's, and the details that `service/probe.py` collects.
 
-    - ``patronictl``, ``rebuild_command``: the commands that remedies name.
+    - ``patronictl``, ``rebuild_command``: the commands that a remedy tells the operator to run.
     - ``is_only_member``: the database has one member, which therefore cannot be rebuilt. Corruption is then only a
       warning, so that it does not block a health gate.
     """
@@ -52,8 +52,8 @@ def read_postgres(
 def _progress(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> Progress | None:
     """Return a member's progress in receiving and replaying WAL; None if it is not far behind.
 
-    Crash recovery and a rewind report no position. Their progress is empty, so the gate measures disk traffic
-    instead.
+    Crash recovery and a rewind report no position. An empty `Progress` is returned for them, which makes the health
+    gate measure disk traffic instead.
     """
     if not _role(status):
         return Progress()
@@ -64,9 +64,9 @@ def _progress(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> Progress
 
 
 def _warnings(status: Mapping[str, Any], details: Mapping[str, Any]) -> Iterator[CodedWarning]:
-    yield from ((Code.ENGINE_PATCH_SKIPPED, _UNPATCHED + consequence) for consequence in details.get("unpatched", ()))
+    yield from ((Code.ENGINE_PATCH_SKIPPED, _UNPATCHED_PREFIX + effect) for effect in details.get("unpatched", ()))
     if details.get("is_corrupt"):
-        yield Code.DATA_CORRUPT, _CORRUPT
+        yield Code.DATA_CORRUPT, _CORRUPT_MESSAGE
     if folder := details.get("quarantine"):
         yield Code.DATA_QUARANTINED, f"its data from before a rebuild is in {folder}: delete that to free the space"
     changed_settings = [*details.get("drift of unsafe", ()), *details.get("drift of settings", ())]
@@ -79,7 +79,7 @@ def _warnings(status: Mapping[str, Any], details: Mapping[str, Any]) -> Iterator
         if changes:
             yield code, f"not as in the cluster file: {'; '.join(changes)}. Run {APPLY_REMEDY}"
     if details.get("has_unlogged") and _role(status) == "leader":
-        yield Code.TABLE_UNLOGGED, _UNLOGGED
+        yield Code.TABLE_UNLOGGED, _UNLOGGED_MESSAGE
     if names := ", ".join(details.get("unavailable", ())):
         remedy = "add it to extensions in the cluster file and apply, or drop it"
         yield Code.EXTENSION_MISSING, f"a database uses {names}, for which this host has no package: {remedy}"
@@ -92,7 +92,8 @@ def _held_reading(answer: Mapping[str, Any]) -> Reading:
         f"{restore['leads']} leads" if restore["leads"] else f"the database is restored on {restore['host']}"
     )
     remedy = "if the restore was interrupted: holdfast restore resumes it, also with another --to; --undo cancels it"
-    # The restore continues even if the archiving has failed, because damaged data may be the reason for the restore.
+    # The restore waits for the fact "archived". That fact is set even if archiving the member's last WAL has failed:
+    # damaged data may be the cause of the failure, and also the reason for the restore.
     facts = {"held": restore["host"]}
     if answer.get("archived"):
         facts["archived"] = "not all WAL" if archive_error else "all WAL"
@@ -155,7 +156,7 @@ def _list_problems(
 ) -> tuple[str, ...]:
     unsafe_settings = ", ".join(details.get("drift of unsafe", ()))
     return (
-        _CORRUPT if details.get("is_corrupt") else "",
+        _CORRUPT_MESSAGE if details.get("is_corrupt") else "",
         f"data is at risk: {unsafe_settings}" if unsafe_settings else "",
         "Patroni runs without a patch that protects data" if details.get("lacks_safety_patch") else "",
         "paused: automatic failover is switched off" if status.get("pause") else "",
@@ -217,7 +218,7 @@ def _facts(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> dict[str, s
 
 
 def _usage_facts(details: Mapping[str, Any]) -> dict[str, str]:
-    """Return the used share of each limited resource, as facts."""
+    """Return one fact for each limited resource, such as transaction IDs: the fraction of it that is used."""
     return {f"share of {name}": f"{max(0.0, share):.6f}" for name, share in details.get("shares", {}).items()}
 
 

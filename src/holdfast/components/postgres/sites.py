@@ -13,7 +13,7 @@ from holdfast.model.templates import render
 from holdfast.model.terms import ArchiveTerms
 
 # A replication slot that keeps WAL for the other site. Patroni maintains it on all members, so that it survives a
-# failover, but not while this site is the standby.
+# failover. The slot is not maintained while this site is the standby site.
 SLOTS: dict[str, Any] = {"slots": {"other_site": {"type": "physical", "cluster_type": "primary"}}}
 
 
@@ -70,7 +70,8 @@ def forget_sites(context: Context) -> tuple[str, ...]:
     """Return the command that drops the function which served archived WAL to the other site.
 
     Patroni drops the replication slot itself. The table of heartbeats stays, because it records which host wrote each
-    timeline. Besides, a restore to the moment before the last drop would mistake its removal for a user's DROP.
+    timeline. Besides, if that table were dropped, `holdfast restore --before-drop` would take this for the user's
+    last DROP.
     """
     drop_sql = "IF NOT pg_is_in_recovery() THEN DROP FUNCTION IF EXISTS public.holdfast_segment; END IF;"
     psql = ("runuser", "-u", "postgres", "--", "psql", "-X", "-d", own_names(context).conninfo())

@@ -78,7 +78,7 @@ class PostgresOptions(Options):
     )
 
     def memory_bytes(self, _host: str) -> int:
-        """Return the size of the shared buffers, which PostgreSQL counts in pages."""
+        """Return the size of the shared buffers in bytes. PostgreSQL counts them in pages of 8 kB."""
         parameters = {name.lower(): value for name, value in self.parameters.items()}
         return int(numeric_value("shared_buffers", parameters.get("shared_buffers", SHARED_BUFFERS)) or 0) * 8192
 
@@ -223,7 +223,7 @@ def outage(context: Context, loss: Loss) -> Outage:
     if not loss.surviving_hosts:
         return _outage(UNTIL_REPAIRED, "the database is down")
     if "dcs" in loss.missing_kinds:
-        # As long as all other members confirm it, the leader continues without the dcs.
+        # In Patroni's failsafe mode, the leader continues without the dcs as long as it reaches all other members.
         return _outage(UNTIL_REPAIRED, "the database has no quorum") if dead_count else NO_OUTAGE
     if spec.promises.durability is not Durability.PERFORMANCE and dead_count > options.sync_replicas:
         return _outage(UNTIL_REPAIRED, "no replica is promoted, because it may lack the latest commits")

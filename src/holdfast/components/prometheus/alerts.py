@@ -15,10 +15,10 @@ _FREE_BYTES, _SIZE_BYTES = _DISKS.format("avail"), f"({_DISKS.format('size')} un
 
 
 def _label_template(metric: str, label: str, keys: tuple[str, ...] = ("host", "member")) -> str:
-    """Return a template that looks up a label of a member's metric.
+    """Return an alert template that prints the value of ``label`` in the metric ``holdfast_member_<metric>``.
 
-    The label's text is looked up instead of being a label of the alert, because every change of an alert's labels
-    restarts the alert.
+    The template selects the sample whose labels ``keys`` equal those of the alert. The value is not made a label of
+    the alert itself, because every change of an alert's labels restarts the alert.
     """
     matchers, values = ",".join(f"{key}=%q" for key in keys), " ".join(f"$labels.{key}" for key in keys)
     query = f'printf "holdfast_member_{metric}{{{matchers}}}" {values}'
@@ -30,7 +30,8 @@ _DISK_REMEDY = "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
 # This alert fires for an hour after a host dies. It is sent to nobody, and only inhibits the alerts that are
 # consequences of that host's failure.
 DIED_RECENTLY = "HostDiedLately"
-# During the first ten minutes of its patching, a host may be down without raising an alert.
+# During the first ten minutes of its patching, a host may be down without raising an alert. `_BEING_PATCHED` matches
+# a host whose fact is 1 now, and was still 0 at some time in the last ten minutes.
 _PATCH_FACT = 'holdfast_member_fact{fact="being patched"}'
 _BEING_PATCHED = f"(last_over_time({_PATCH_FACT}[10m]) == 1 and min_over_time({_PATCH_FACT}[10m]) == 0)"
 _PATCH_REMEDY = "holdfast host patch; holdfast status names the packages"

@@ -77,7 +77,7 @@ def _certificates(host: str, is_server: bool) -> Iterable[Part]:
     if not is_server:
         yield client_ca
         return
-    # The mesh between the Alertmanagers reads this file only at startup.
+    # For its connections to the other Alertmanager (the mesh), Alertmanager reads this file only at startup.
     yield replace(client_ca, unit=ALERTMANAGER_UNIT, effect=Effect.RESTART)
     yield File(f"{TLS}/ca.crt", value_mark("pki/ca.crt"))
     yield File(f"{TLS}/client.crt", value_mark(f"pki/metrics/{host}.crt"))
@@ -159,7 +159,7 @@ def _alertmanager(context: Context) -> Iterable[Part]:
         effect=Effect.RESTART,
     )
     # Alertmanager's error does not show whether the notification log or the silences are damaged, so both are moved
-    # into quarantine. The other Alertmanager sends them again.
+    # into quarantine. The other Alertmanager then sends its copy of both.
     pre_start = quarantine_setting(
         ALERTMANAGER_UNIT, "prometheus", ALERTMANAGER_DATA, "proto: |unexpected EOF|snapshot", "nflog", "silences"
     )
@@ -175,7 +175,7 @@ def data_folders(context: Context) -> tuple[str, ...]:
 def history(_context: Context) -> History:
     """Return the files that are copied when the metrics move to another host: the data blocks and the WAL.
 
-    The new server starts on them as it would after a crash, and fills `chunks_head` again.
+    The new server starts from these files as it would after a crash, and fills `chunks_head` again.
     """
     block_pattern = "[0-9]" + "?" * 25
     return History(

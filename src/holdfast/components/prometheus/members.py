@@ -1,4 +1,4 @@
-"""Every host probes its own members and exports the readings as metrics, which record their history."""
+"""Every host probes its own members and exports the readings as metrics, so that their history is recorded."""
 
 from holdfast.components.prometheus.rules import DEFAULT_INTERVAL_S
 from holdfast.model.component import Context, Drain, Neighbour
@@ -26,7 +26,8 @@ def build_probing_parts(_context: Context, neighbours: tuple[Neighbour, ...]) ->
 def drain_host(_context: Context) -> Drain:
     """Return the `Drain` that announces the patching of this host, so that its reboot raises no alert.
 
-    It exports the host's metrics at once, which include the fact "being patched", and waits for the next scrape.
+    The drain exports the host's metrics at once, and waits for the next scrape. Among the metrics is the fact "being
+    patched", which suppresses the alerts.
     """
     export_now = ("systemctl", "start", "--no-block", SERVICE)
     return Drain(export_now, export_now, settle_s=DEFAULT_INTERVAL_S)

@@ -21,7 +21,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     """Return probes that request a cheap page from every service on the host."""
     base_url = f"https://{context.host.address}"
     if context.host.name not in server_hosts(context.spec, context.layer):
-        # This host has no client certificate for metrics, so the exporter is expected to refuse it.
+        # This host has no client certificate for metrics, so the exporter is expected to refuse the request.
         request = http_request(f"{base_url}:{EXPORTER_PORT}/", ca_file="/etc/holdfast/ca.crt")
         return (Probe("refusal", request, read_refusal, (EXPORTER_UNIT,), LOCAL_REQUEST_TIMEOUT_S),)
 

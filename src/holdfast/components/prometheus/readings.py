@@ -13,7 +13,7 @@ def read_http_status(answer: Answer) -> Reading:
 
 
 def read_refusal(answer: Answer) -> Reading:
-    """Interpret a request without a client certificate: an exporter that demands one is healthy."""
+    """Interpret the answer to a request without a client certificate. A healthy exporter refuses the request."""
     if "certificate required" in answer.get("error", ""):
         return Reading(State.OK)
     return Reading(State.DOWN, reason=answer.get("error", "accepts clients without a certificate"))

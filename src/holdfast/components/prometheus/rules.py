@@ -10,7 +10,8 @@ from holdfast.model.grouping import group_by_key
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.terms import AlertsTerms
 
-# To report a dead host within half a minute, jobs with fast alerts are scraped and evaluated more often.
+# An alert is *fast* if its ``for_s`` is shorter than the default interval. Jobs with fast alerts or recording rules
+# are scraped and evaluated at the fast interval, so that a dead host is reported within half a minute.
 FAST_INTERVAL_S, DEFAULT_INTERVAL_S = 5, 15
 
 Metrics = tuple[Binding[MetricsTerms], ...]

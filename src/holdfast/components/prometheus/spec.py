@@ -89,7 +89,7 @@ def server_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return all hosts, because all are monitored; none if the layer has no hosts."""
+    """Return all hosts of the cluster, because each runs an exporter; none if the layer has no hosts."""
     return tuple(host.name for host in spec.hosts) if layer.hosts else ()
 
 

@@ -32,7 +32,9 @@ PROGRAM = f"{LIBRARY}/restic-files"
 KEY, DATABASE_KEY = "backup/files", "backup/databases"
 RESTORE_STATUS_FOLDER = "/var/lib/restic/known"
 UNITS = "/etc/systemd/system"
-SOCKET, SERVER, TLS_PROXY, REPOSITORY = "door.socket", "server.service", "door.service", "repository.service"
+# The suffixes of an endpoint's units. A connection to SOCKET passes through systemd's SOCKET_PROXY to SERVER, which
+# terminates TLS, and from there to REPOSITORY, which is restic's REST server.
+SOCKET, SERVER, SOCKET_PROXY, REPOSITORY = "door.socket", "server.service", "door.service", "repository.service"
 TIMER, MAINTENANCE_UNIT, CHECK_UNIT = "restic-upkeep.timer", "restic-upkeep.service", "restic-check.service"
 STATE_TIMER, STATE_UNIT = "restic-state.timer", "restic-state.service"
 
@@ -45,7 +47,7 @@ class Endpoint:
 
     - ``name``: the repository's folder in an off-site storage.
     - ``folder``: the repository's path on a host.
-    - ``port``: the port for clients. A connection starts the REST server, which listens on ``port + 1``.
+    - ``port``: the port for clients. A connection starts the TLS server, which listens on ``port + 1``.
     - ``purpose``: the name of the CA.
     - ``prefix``: distinguishes the names of its units and certificate files from those of the other endpoint.
     """
@@ -77,8 +79,8 @@ def _has_repository(spec: Spec, layer: Layer, host: str) -> bool:
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Declare a member's offers, needs and ports.
 
-    The member needs the terms of the local applications, but does not start after them. It is they that wait, until
-    their files are restored.
+    The member needs to know which folders the applications on its host keep, but it does not wait for them to start.
+    Instead, the applications wait until the member has restored their files.
     """
     host_endpoints = endpoints(spec, layer, host.name)
     return Declaration(
@@ -115,7 +117,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(FOLDER, mode=0o700),
         Directory("/var/lib/restic", mode=0o700),
         File(f"{FOLDER}/key", value_mark(KEY), mode=0o600, sensitive=True),
-        *(_store_key_parts() if DATABASES in host_endpoints else ()),
+        *(_database_key_parts() if DATABASES in host_endpoints else ()),
         *_signing_key_parts(context),
         *(part for endpoint in host_endpoints for part in _certificate_parts(endpoint, host, has_repository)),
         *(part for repository in all_repositories for part in _storage_parts(repository)),
@@ -134,7 +136,7 @@ def _repository_parts(context: Context, host_endpoints: tuple[Endpoint, ...]) ->
         yield from _server_parts(endpoint, context.host.address)
 
 
-def _store_key_parts() -> Iterable[Part]:
+def _database_key_parts() -> Iterable[Part]:
     yield Secret(DATABASE_KEY, length=48, no_rotation_reason=KEY_NOT_ROTATED_REASON)
     yield File(f"{FOLDER}/{DATABASES.name}.key", value_mark(DATABASE_KEY), mode=0o600, sensitive=True)
 
@@ -155,7 +157,8 @@ def _initial_restore_step(name: str) -> Step:
 
 
 def _certificate_parts(endpoint: Endpoint, host: str, has_repository: bool) -> Iterable[Part]:
-    # The server reads certificates only at startup, and does not exit while clients keep connecting.
+    # The TLS server reads certificates only at startup, and does not exit while clients keep connecting. So it must
+    # be reloaded when they change.
     unit, effect = (endpoint.unit(SERVER), Effect.RELOAD) if has_repository else ("", Effect.NONE)
     path_prefix, name = f"{FOLDER}/{endpoint.prefix}", f"pki/{endpoint.purpose}/{host}"
     pem = f"{value_mark(f'{name}.crt')}\n{value_mark(f'{name}.key')}\n"
@@ -252,7 +255,7 @@ def _server_parts(endpoint: Endpoint, address: str) -> Iterable[Part]:
     server, socket = endpoint.unit(SERVER), endpoint.unit(SOCKET)
     # The server does not exit while clients keep connecting, so it must be reloaded when its unit changes.
     effects = {SERVER: (server, Effect.RELOAD), SOCKET: (socket, Effect.RESTART)}
-    for suffix in (REPOSITORY, SERVER, TLS_PROXY, SOCKET):
+    for suffix in (REPOSITORY, SERVER, SOCKET_PROXY, SOCKET):
         text = render(
             __package__,
             f"restic-{suffix}.j2",

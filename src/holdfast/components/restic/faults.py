@@ -1,4 +1,4 @@
-"""The fault specific to these repositories: a backup that is larger than the free space."""
+"""The fault that drills inject into restic's repositories: a backup that is larger than the free space."""
 
 from holdfast.components.injections import HEADROOM_PERCENT, fill_disk, on_each_host
 from holdfast.components.restic.build import DATABASES, PROGRAM, endpoints

@@ -12,7 +12,10 @@ from holdfast.model.terms import KeptFilesTerms
 
 
 def inventory(context: Context, _thorough: bool, folder: str = "") -> Inventory:
-    """Return the query that lists the backups in all repositories that a member reaches."""
+    """Return the query that lists the backups in all repositories that a member reaches.
+
+    With ``folder``, it lists the backups of the site that uses this folder in the off-site storages.
+    """
     applications = (binding.offer.terms for binding in context.bindings_of(KeptFilesTerms))
     expected = frozenset(
         _backup_set_name(terms.application, context.host.name) for terms in applications if terms.folders
@@ -25,14 +28,17 @@ def _backup_set_name(application: str, host: str) -> str:
 
 
 def read_inventory(output: Output) -> tuple[BackupListing, ...]:
-    """Parse the listing into one entry per repository, application and host."""
+    """Parse the output of `restic-files list` into one entry per repository, application and host.
+
+    A repository that lists no backups gets an empty entry for each application and host that other repositories list.
+    """
     if output.exit_code:
         return ()
     listings = [(listing, _parse_repository_listing(listing)) for listing in json.loads(output.stdout)]
-    names = {backups.database for _, backup_sets in listings for backups in backup_sets}
+    backup_set_names = {backups.database for _, backup_sets in listings for backups in backup_sets}
     empty_repositories = (
         BackupListing(name, listing["place"], problem=listing["error"])
-        for name in names
+        for name in backup_set_names
         for listing, backup_sets in listings
         if not backup_sets
     )
@@ -43,11 +49,11 @@ def _parse_repository_listing(listing: Mapping[str, Any]) -> tuple[BackupListing
     """Parse one repository. "place" is its name, and "proven" is the time of its last successful verification."""
     verified_at = from_unix_time(listing["proven"]) if listing["proven"] else None
     by_name: dict[str, list[Backup]] = {}
-    faults = {}
+    newest_backup_faults = {}
     for backup in listing["backups"]:
         name = _backup_set_name(backup["application"], backup["host"])
         by_name.setdefault(name, []).append(parse_full_backup(backup))
-        faults[name] = f"backup {backup['id']} {backup['fault']}" if backup.get("fault") else ""
+        newest_backup_faults[name] = f"backup {backup['id']} {backup['fault']}" if backup.get("fault") else ""
     # The latest restorable time is the start of the newest backup, but never before the end of the first one.
     return tuple(
         BackupListing(
@@ -57,7 +63,7 @@ def _parse_repository_listing(listing: Mapping[str, Any]) -> tuple[BackupListing
             max(backups[-1].begun, backups[0].ended),
             tested_at=verified_at,
             problem=listing["error"],
-            newest_backup_problem=faults[name],
+            newest_backup_problem=newest_backup_faults[name],
         )
         for name, backups in by_name.items()
     )

@@ -1,4 +1,4 @@
-"""The probe of file backups and of repository verification."""
+"""The probe that reports on the backups of files, and on the verification of repositories."""
 
 from functools import partial
 

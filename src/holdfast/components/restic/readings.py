@@ -16,9 +16,9 @@ SHRUNK_SHARE, MANY_FILES = 0.1, 10
 def read_files(report: Answer, has_files: bool, storages: Sequence[str] = ()) -> Reading:
     """Return the reading for the state files that the probe collects.
 
-    ``has_files``: the host has files to back up. ``storages``: the off-site storages to which it uploads the
-    cluster's state. The key "note" of ``report`` is the `BackupProgress` of `service/progress.py`, under its stored
-    keys.
+    - ``report``: the result of `collect` in `service/probe.py`, which explains its keys.
+    - ``has_files``: whether the host has files to back up.
+    - ``storages``: the off-site storages to which the host uploads the cluster's state.
     """
     now, progress, checks = report["now"], report["note"], report["checks"]
     state_faults = _state_upload_faults(report, storages)
@@ -42,7 +42,10 @@ def read_files(report: Answer, has_files: bool, storages: Sequence[str] = ()) ->
 
 
 def _state_upload_faults(report: Mapping[str, Any], storages: Sequence[str]) -> list[str]:
-    """Return a fault for every storage that lacks the newest state; "" while the upload may still be pending."""
+    """Return one text for every storage that lacks the newest state of the cluster.
+
+    The text says what is wrong. It is empty if the upload has not failed and is not late yet.
+    """
     changed_at, recorded_uploads = report.get("changed", 0), report.get("sent", {})
     is_late = report["now"] - changed_at > status.STATE_LAG_S
     late_reason = f"it was not sent since it changed at {status.format_utc_minute(changed_at)}" if is_late else ""
@@ -56,7 +59,7 @@ def _state_upload_faults(report: Mapping[str, Any], storages: Sequence[str]) -> 
 
 def _find_warnings(report: Mapping[str, Any], awaits_first_backup: bool) -> Iterator[CodedWarning]:
     if awaits_first_backup:
-        # Only a warning, so that no gate waits for the first backup, which may take hours.
+        # This is only a warning, so that no health gate waits for the first backup, which may take hours.
         yield Code.NO_BACKUP_YET, "there is no backup of the files yet"
     for name, started_at in report["note"].get("slow", {}).items():
         message = (
@@ -64,7 +67,7 @@ def _find_warnings(report: Mapping[str, Any], awaits_first_backup: bool) -> Iter
         )
         yield Code.BACKUP_OVERDUE, f"{message}; if they are not that large, look for sparse files among them"
     for name, path in report["note"].get("left_out", {}).items():
-        message = f"backups of {name} leave out sparse files that are larger than their disk"
+        message = f"backups of {name} leave out sparse files that are larger than the whole disk"
         yield Code.BACKUP_INCOMPLETE, f"{message}, such as {path[:200]!a}: delete them"
     for name, (file_count, peak_count) in report["note"].get("counts", {}).items():
         if peak_count >= MANY_FILES and file_count < peak_count * SHRUNK_SHARE:

@@ -48,7 +48,7 @@ def has_database_backup_access(spec: Spec, layer: Layer, host: str) -> bool:
 
 
 def signed_layers(spec: Spec, layer: Layer, host: str) -> tuple[str, ...]:
-    """Return the layers whose signing key a host has.
+    """Return the layers whose signing key a host has. With that key, hosts sign the backups of the layer's files.
 
     A host that stores a repository has the keys of all layers. Any other host has those of the layers that it runs.
     """

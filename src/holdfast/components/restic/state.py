@@ -7,7 +7,7 @@ from holdfast.model.spec import Layer, Spec
 from holdfast.model.storage import offsite_folder_of, repositories
 from holdfast.model.templates import render
 
-# The name of the state's repository, which lies beside that of the backups.
+# The name of the repository that holds the cluster's state. In a storage, it lies beside the repositories of backups.
 STATE_REPOSITORY = "sealed"
 
 

@@ -16,8 +16,8 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
     tasks, participating_hosts = [], {context.host.name for context in contexts}
     for context in contexts:
         if names := layers_with_files(context.spec, context.host.name):
-            # An application's first host backs up its shared folders. If that host takes no part, --shared makes this
-            # host do it.
+            # An application's first host backs up its shared folders. If that host is not among ``contexts``,
+            # --shared makes this host back them up.
             first_hosts = {context.spec.layers[name].hosts[0] for name in names}
             argv = (PROGRAM, "run", *(("--shared",) if first_hosts - participating_hosts else ()))
             destinations = " and ".join(

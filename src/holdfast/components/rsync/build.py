@@ -1,4 +1,7 @@
-"""The parts of one host: the server that the other site reads from, and the mirror that reads from that site."""
+"""The parts of one host: an rsync server, and the mirror service.
+
+The server offers this site's shared folder to the other site. The mirror copies that site's folder to this one.
+"""
 
 import json
 

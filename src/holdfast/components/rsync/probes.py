@@ -1,4 +1,8 @@
-"""The mirror's probe: whether both services run, why the last copy failed, and whether a lost site left files."""
+"""The mirror's probe.
+
+It reports whether the rsync server and the mirror run, and why the last copy failed. After this site was declared
+lost and has returned, it also reports the folder with the files that the other site never received.
+"""
 
 from holdfast.components.rsync.build import MIRROR, SERVER
 from holdfast.components.rsync.readings import read_mirror

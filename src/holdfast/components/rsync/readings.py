@@ -5,7 +5,10 @@ from holdfast.model.warnings import Code
 
 
 def read_mirror(answer: Answer) -> Reading:
-    """Read the states of both units, the last failure, and any folder with the files of a lost site."""
+    """Return the reading for the states of the rsync server and of the mirror, and for the mirror's last failure.
+
+    "lost" in ``answer`` names a folder with files that the mirror set aside after this site was declared lost.
+    """
     server, mirror = answer["units"]
     if {server, mirror} != {"active"}:
         return Reading(State.DOWN, reason=f"its server is {server}, and its mirror {mirror}")

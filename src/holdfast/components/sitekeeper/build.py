@@ -1,6 +1,7 @@
 """Build the service that keeps the term on every host, and the host's gate.
 
-The gate is a file that exists while the host's site is in charge. Programs of applications run only while it is open.
+The gate is a file that exists while the host's site is in charge. The gate is called open while that file exists.
+Programs of applications run only while the gate is open.
 """
 
 import json
@@ -17,11 +18,11 @@ NAME, CERTIFICATE_PURPOSE, PORT = "holdfast-site", "site", 8470
 UNIT, FOLDER = f"{NAME}.service", f"/etc/{NAME}"
 COMMAND = (f"{LIBRARY}/site-tool", f"{FOLDER}/settings.json")
 AS_SERVICE_USER = ("setpriv", f"--reuid={NAME}", f"--regid={NAME}", "--clear-groups")
-# The folders with the term and with the gate. They are deleted when the sites are removed: if the host later joined
-# new sites, its old term would be higher than theirs, and would override them.
+# The folders with the term and with the gate. They are deleted when the cluster no longer has two sites. If a second
+# site is added later, terms start at 1 again, and the host's old, higher term would override them.
 STATE_DIRS = (f"/var/lib/{NAME}", f"/run/{NAME}")
 # The command that opens the gate. The service then leaves it open, unless the term names the other site. The command
-# does nothing on a host that has not finished joining, which may have neither the folder nor the user.
+# does nothing on a host that has not finished joining, where the gate's folder and the service's user may be missing.
 _RUN_IF_GATE_CLOSED = f'[ -e {IN_CHARGE} ] || [ ! -d /run/{NAME} ] || "$@"'
 OPEN_GATE = ("sh", "-c", _RUN_IF_GATE_CLOSED, "sh", *AS_SERVICE_USER, "touch", IN_CHARGE)
 

@@ -8,8 +8,8 @@ from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.site_state import SiteView
 from holdfast.model.warnings import Code
 
-# Writing a heartbeat, reading it at the standby and reporting it each take up to a second. Only a delay longer than
-# this counts as replication lag.
+# A database's lag is measured with a heartbeat, which the site in charge writes and the standby site reads. Writing,
+# reading and reporting it each take up to a second, so only a delay longer than `MAX_LAG_S` counts as lag.
 MAX_LAG_S = 10.0
 # Files may lag longer, because they are copied in passes, and a pass may have to examine every file.
 MAX_FILES_LAG_S = 600.0
@@ -19,7 +19,7 @@ Layers = Mapping[str, Sequence[str]]
 def read_site(
     answer: Answer, site: str, local_layers: Layers, remote_layers: Layers, file_layers: Sequence[str] = ()
 ) -> Reading:
-    """Interpret the host's `SiteView` at the host's time.
+    """Interpret a host's `SiteView`. Its age is measured with that host's own clock.
 
     ``local_layers`` and ``remote_layers`` map each replicated layer to its hosts at this site and at the other
     site. ``file_layers`` names the layers that hold shared folders.

@@ -1,4 +1,7 @@
-"""The parts of a staging copy. It is built as an ordinary application, with a database server as its only worker."""
+"""The parts of a staging copy of an application. The original application is called production.
+
+The copy is built as an ordinary application. It has its own database server, which runs as its only worker.
+"""
 
 import json
 import posixpath
@@ -38,7 +41,7 @@ from holdfast.model.templates import render
 from holdfast.model.terms import LocalSqlTerms
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 
-# Production has priority, also when memory runs out.
+# The resource limits of the copy's units. They give production priority, also when memory runs out.
 LIMITS = ("CPUWeight=20", "IOWeight=20", "MemoryMax=1G", "OOMScoreAdjust=500")
 PHP_CHILDREN = 6
 
@@ -119,7 +122,8 @@ def _database_arguments(names: StagingNames) -> str:
 def declare(spec: Spec, production: Layer, host: Host) -> Declaration:
     """Declare that the copy is offered to the edge.
 
-    The copy needs production's database only to learn how such a server is run. The firewall blocks access to it.
+    The copy declares a need for production's database only to get that engine's terms, which include the program that
+    runs the copy's own database server. The firewall blocks the copy's access to production's database.
     """
     names, declaration = StagingNames(production), declare_application(spec, staging_layer(spec, production), host)
     terms = StagingTerms(_domain(spec, production), names.password_secret, production_domains(spec, production))
@@ -135,12 +139,16 @@ def declare(spec: Spec, production: Layer, host: Host) -> Declaration:
 
 
 def _without_fixed_uid(user: User) -> User:
-    """Drop the fixed UID: the copy shares no folder, and must not take a UID that a later application needs."""
+    """Return the user with ``uid=0``, which lets the system choose the UID.
+
+    Applications have fixed UIDs for the sake of shared folders. The copy shares no folder, and must not take a UID
+    that a later application needs.
+    """
     return replace(user, uid=0)
 
 
 def build(context: Context) -> tuple[Part, ...]:
-    """Return the parts of the copy. Its units run from the start, and wait for `holdfast staging create`."""
+    """Return the parts of the copy. Its units start at once, but wait until `holdfast staging create` loads data."""
     production, names, app_context = context.layer, StagingNames(context.layer), _as_application(context)
     properties, web_unit = _unit_properties(production, app_context.layer), app_unit(app_context.layer)
     variables = {"names": names, "current": working_dir(production), "installed": DEPENDENCY_BIN_DIRS}
@@ -175,7 +183,7 @@ def _as_application(context: Context) -> Context:
     bindings = [binding for binding in context.bindings if not isinstance(binding.offer.terms, SqlTerms)]
     for binding in context.bindings_of(SqlTerms)[:1]:
         terms = replace(binding.offer.terms, secret_prefix=f"{names.secret_prefix}database", rotation_user=None)
-        # Keep production's account name, because views and triggers name their owner.
+        # Keep production's account name, because the views and triggers in its dump name that account as their owner.
         need = replace(binding.need, account=database_account(context.layer))
         bindings.append(replace(binding, offer=Offer(terms, port), need=need))
         route = Offer(LocalSqlTerms(port, (port, port)), port)

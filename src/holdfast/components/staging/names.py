@@ -23,7 +23,10 @@ class StagingNames:
 
     @property
     def layer(self) -> str:
-        """The copy's layer name. Real layers have no _ in their names, so users and folders cannot collide."""
+        """The copy's layer name.
+
+        No layer of the cluster file has _ in its name, so the copy's user and folders cannot collide with a layer's.
+        """
         return f"staging_{self.production.name}"
 
     @property
@@ -58,7 +61,10 @@ class StagingNames:
 
     @property
     def password_secret(self) -> str:
-        """The secret name of the visitors' password. Its hyphen keeps it distinct from any variable name."""
+        """The name of the secret that holds the password for visitors of the copy.
+
+        The name contains a hyphen, so it cannot collide with the secret of an environment variable.
+        """
         return f"{self.secret_prefix}visitor-password"
 
     def config_path(self, name: str) -> str:

@@ -35,20 +35,26 @@ def fill_task(context: Context, dump: tuple[str, ...], requested_at: datetime) -
 
 
 def halt_command(production: Layer) -> tuple[str, ...]:
-    """Return the command that stops a copy's programs, if the host has a copy. Its units remain and wait."""
+    """Return the command that stops a copy's programs, if the host has a copy.
+
+    The command marks the copy as empty and restarts its unit, which then waits until the copy is filled again.
+    """
     names = StagingNames(production)
     return ("sh", "-c", '[ ! -e "$0" ] || { rm "$0" && systemctl try-restart "$1"; }', names.created_file, names.user)
 
 
 def purge_command(production: Layer) -> tuple[str, ...]:
-    """Return the command that removes a copy's leftovers from a host once it has left the design."""
+    """Return the command that removes a copy's user and data from a host, once the copy has left the design."""
     names = StagingNames(production)
     folders = (names.folder, f"/var/lib/{names.user}", names.config_path(""))
     return ("bash", "-c", _PURGE, "purge", ROOT, names.user, *folders)
 
 
 def update_command(production: Layer, plugins: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the command that updates the copy's WordPress or installs ``plugins``; empty without PHP."""
+    """Return the command that updates the copy's WordPress or installs ``plugins``.
+
+    Returns () if the application is not a PHP site.
+    """
     document_root = AppOptions.of(production).php
     return (
         ("php", StagingNames(production).config_path("update.php"), document_root, *plugins) if document_root else ()

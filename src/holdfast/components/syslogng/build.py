@@ -44,7 +44,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def sender_unit(server: str) -> str:
-    """Return the unit that sends lines to a host."""
+    """Return the unit that sends lines to the log server on the host ``server``."""
     return f"{NAME}-{server}.service"
 
 
@@ -62,6 +62,7 @@ def _sender_parts(context: Context, server: Binding[LogStoreTerms]) -> Iterable[
         files=[_log_file_variables(log_file.offer.terms) for log_file in context.bindings_of(LogFileTerms)],
         line_max_bytes=LINE_MAX_BYTES,
     )
+    # This comment changes when the trusted CAs do, which restarts the sender.
     text += context.spec.rotation.comment
     yield File.private(config, text, NAME, unit, Effect.RESTART)
     service = render(__package__, "sender.service.j2", name=NAME, to=server_name, config=config)

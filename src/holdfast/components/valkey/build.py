@@ -53,7 +53,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(Secret(names.secret(user)) for user in USERS),
         Package("valkey-tools"),
         File(names.settings_file, _render_settings(context), mode=0o600, sensitive=True),
-        # It is installed early: a primary needs it to switch over before it is updated.
+        # The launcher is written before all other files, because a primary runs it to switch over before its update.
         replace(launcher_file(TOOL, "valkey"), early=True),
         *(_server_parts(context) if host_name in context.layer.hosts else ()),
         *(_sentinel_parts(context) if host_name in sentinel_hosts(context.spec, context.layer) else ()),
@@ -71,6 +71,7 @@ def _flush_parts(names: CacheNames) -> tuple[Part, ...]:
 def switchover(context: Context, to_host: str) -> Task:
     """Return the task that promotes the replica on ``to_host``, or any replica, without losing a write."""
     target = (context.spec.host(to_host).address,) if to_host else ()
+    # "handover" is the command name of `service/switchover.py`.
     return Task(
         context.member,
         (*names_of(context.layer).program("handover"), *target),
@@ -107,6 +108,7 @@ def _render_settings(context: Context) -> str:
 
 
 def _render_warning_script(context: Context) -> str:
+    """Return the script that the sentinel runs for each of its warnings (its ``notification-script``)."""
     names = names_of(context.layer)
     return render(
         __package__,

@@ -50,7 +50,8 @@ def _cache_name(context: Context) -> str:
 def read_accepts_writes(answer: str) -> WatchSample | None:
     """Parse a server's role and its count of good replicas, and return whether it accepts writes.
 
-    A primary with 0 good replicas refuses writes. The count is ``-`` if the primary needs no replica.
+    A replica is *good* if it is connected and does not lag too much. A primary with 0 good replicas refuses writes.
+    The count is ``-`` if the primary needs no replica.
     """
     role, _, good_replicas = answer.partition(" ")
     if role not in ("master", "slave") or not good_replicas:
@@ -69,7 +70,10 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
 
 
 def irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
-    """Return why a member cannot be replaced, or "" if it is not the primary and enough sentinels remain."""
+    """Return why a member cannot be replaced by an empty one, given the readings of all other members.
+
+    Returns "" if another member is the primary and a majority of the sentinels remains.
+    """
     if not any(reading.role == PRIMARY for reading in other_readings.values()):
         return "no other member is the primary, so the data may be on its disk alone"
     reachable_hosts = [

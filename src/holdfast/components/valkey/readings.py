@@ -28,7 +28,7 @@ def read_server(output: Output) -> Reading:
 
 
 def _read_progress(info: dict[str, str], done_field: str, total_field: str) -> Progress:
-    """Return the progress of a load or sync. A sync straight from the primary's memory has no total."""
+    """Return the progress of a load or sync. The total size of a diskless sync is unknown."""
     done_bytes, total_bytes = int(info.get(done_field, 0)), int(info.get(total_field, 0))
     return Progress(done_bytes, total_bytes - done_bytes if total_bytes > done_bytes else None)
 

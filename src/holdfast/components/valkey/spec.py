@@ -58,7 +58,10 @@ class ValkeyOptions(Options):
         return _parse_bytes(self.maxmemory)
 
     def memory_percent(self, _host: str) -> int:
-        """Return a small share, as saving the data can double the memory use; 0 if ``maxmemory`` is set."""
+        """Return the cache's share of the host's memory; 0 if the cluster file sets ``maxmemory``.
+
+        The share is small, because the server's memory use can double while it saves its data.
+        """
         return 0 if "maxmemory" in self.model_fields_set else 6
 
 

@@ -114,9 +114,9 @@ def history(context: Context) -> History:
 
     Copying the live data as files would duplicate lines, because hosts also send their journals to a new server.
     """
-    # The program's source is passed as an argument, because a leaving host may have an older version installed. The
-    # lock waits for a backfill that a killed apply has left running.
-    # Version 1.0 keeps the modules that it imports directly in `LIBRARY`.
+    # The source of `service/upkeep.py` is passed as an argument, because a leaving host may have an older version
+    # installed. It imports Holdfast's modules from `CURRENT_VERSION` or, on a host with Holdfast 1.0, from the
+    # working directory `LIBRARY`. flock waits for any backfill that a killed apply has left running.
     environment = ("env", f"--chdir={LIBRARY}", f"PYTHONPATH={CURRENT_VERSION}")
     python = (*environment, "python3", "-Bs", "-c", program_source(__package__, "upkeep"))
     backfill = ("runuser", "-u", NAME, "--", "flock", ARCHIVE, *python, FOLDER, f"{context.host.name}:{PORT}")

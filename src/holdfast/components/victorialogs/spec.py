@@ -38,7 +38,7 @@ class LogsOptions(Options):
 
     @property
     def max_lines_per_day(self) -> int:
-        """The number of lines per day that fit in the quota if all are retained for `keep`."""
+        """The number of lines per day that fit in the quota, if each line is kept for the full retention period."""
         return self.quota_gb * 10**9 // LINE_BYTES // int(self.keep[:-1])
 
     def hosts_with_files(self, spec: Spec, hosts: tuple[str, ...]) -> tuple[str, ...]:

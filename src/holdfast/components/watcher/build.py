@@ -69,7 +69,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Declare the watcher's ports, and its needs: the dcs, and the database's `FailoverTerms`.
 
-    The second need opens no port, because the database's API is already open to the database's other hosts.
+    The need for the database opens no port, because its API is already open to the database's other hosts.
     """
     port = names_of(layer).port
     return Declaration(
@@ -106,6 +106,7 @@ def build(context: Context) -> tuple[Part, ...]:
 def lift_fence_command(context: Context, host: Host) -> tuple[str, ...]:
     """Return the command that lifts this host's fence if it is directed against ``host``.
 
+    A fence is a set of nftables rules that cuts this host off from an old leader (see `service/fencing.py`).
     The command works even if the watcher's files are gone.
     """
     script = 'if "$1" list table inet "$2" | grep -qF "ip daddr $3 "; then "$1" delete table inet "$2"; fi'
@@ -115,7 +116,7 @@ def lift_fence_command(context: Context, host: Host) -> tuple[str, ...]:
 def _certificates(names: WatcherNames, host: str) -> Iterable[File]:
     """Yield the client certificates, keys and trusted CAs for the dcs and for the database's API."""
     for peer, purpose, ca_certificate in (("store", "dcs", "pki/ca/dcs.crt"), ("database", "sql", "pki/ca.crt")):
-        # A reload only adds trusted CAs. Removing one takes a restart.
+        # A changed CA file restarts the watcher, because a reload can add trusted CAs but cannot remove one.
         yield _restarting_file(names, f"{names.tls}/{peer}-ca.crt", value_mark(ca_certificate))
         path, certificate = f"{names.tls}/{peer}", f"pki/{purpose}/{host}"
         yield File(f"{path}.crt", value_mark(f"{certificate}.crt"), unit=names.unit, effect=Effect.RELOAD)

@@ -8,12 +8,12 @@ from holdfast.model.probes import Answer, Reading, State
 STALE_AFTER_S = 20.0
 # An election in the dcs is shorter than this, so a longer silence is reported as a problem.
 DCS_SILENT_S = 10.0
-# How long the status mentions that a hung database was killed.
+# For this long after the watcher has killed a hung database, `holdfast status` mentions it.
 REPORT_KILL_FOR_S = 3600.0
 
 
 def read_watch(answer: Answer) -> Reading:
-    """Interpret the watcher's status file at the host's time.
+    """Interpret the watcher's status file. The times in it are compared with the clock of the watcher's host.
 
     `Watcher._status` in `service/watcher.py` explains the keys of that file.
     """

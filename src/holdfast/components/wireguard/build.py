@@ -53,7 +53,8 @@ def build(context: Context) -> tuple[Part, ...]:
         File(SETTINGS, json.dumps(tunnel_settings(context), indent=2) + "\n", unit=UNIT, effect=Effect.RELOAD),
         File(f"/etc/systemd/system/{UNIT}", unit, unit=UNIT, effect=Effect.RELOAD),
         Unit(UNIT),
-        # The unit stays "active" when somebody removes the interface or adds a peer.
+        # The unit stays "active" when somebody removes the interface or adds a peer, so this step checks the
+        # interface itself.
         Step("load the peers", ("systemctl", "reload-or-restart", UNIT), unless=(PROGRAM, "check")),
         # This step runs only once, so that a dead host does not block later applies.
         Step(
@@ -69,7 +70,8 @@ def build(context: Context) -> tuple[Part, ...]:
 def _switch_phase_parts() -> tuple[Part, ...]:
     """Return the parts of a key rotation's second phase, in which each host switches to its new key.
 
-    The follower unit notices when a peer starts to use its new key. No host switches before it runs on all hosts.
+    The follower unit notices when a peer starts to use its new key. No host switches until that unit runs on all
+    hosts.
     """
     follower = running_unit(FOLLOWER_UNIT, render(__package__, "follow.service.j2", program=PROGRAM, tunnel=UNIT))
     # The effect RESTART makes hosts switch one at a time. If two switched at once, their handshakes could collide and
@@ -90,7 +92,8 @@ def tunnel_settings(context: Context) -> dict[str, object]:
         "mtu_bytes": MTU_BYTES,
         "prefix": spec.network.prefixlen,
         "routes": [str(other_site.network)] if other_site else [],
-        # Keys are generated after planning, so this flag lets the plan show that the file will change.
+        # The program does not read this flag. New keys are generated only after planning, so without the flag the
+        # plan would not show that a key rotation changes this file.
         "rotating": spec.rotation.overlaps,
         # This entry includes the host's own public keys, so that a new key triggers a reload.
         "host": _host_settings(context.host),

@@ -35,7 +35,8 @@ from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, format_rough
 from holdfast.model.spec import Durability, Spec
 from holdfast.model.storage import repositories
 
-# A server stops about once a year. In 8 % of the years its hardware fails, too (Vishwanath and Nagappan, 2010).
+# A server stops about once a year. In addition, its hardware fails with a probability of 8 % a year (Vishwanath and
+# Nagappan, 2010).
 FAILURES_PER_YEAR = 1.08
 # Monthly updates interrupt a cluster for a switchover (docs/measured.md), and a single server for a reboot.
 UPDATES_PER_YEAR, SWITCHOVER_S, REBOOT_S = 12, 0.7, 3 * MINUTE_S
@@ -50,11 +51,11 @@ MANUAL_RESPONSE_S = {
     Staff.PART_TIME: 12 * HOUR_S,
     Staff.NOBODY: DAY_S,
 }
-# The outage after a server fails: at a web host, in managed cloud hosting, and with failover by DNS.
+# The outage after a server fails: at a web hosting company, in managed cloud hosting, and with failover by DNS.
 HOSTER_S, MANAGED_S, DNS_S = 2 * HOUR_S, 2 * MINUTE_S, 3 * MINUTE_S
 # Time to set up a new server, and to restore each GB of its backups.
 REBUILD_S, RESTORE_GB_S = 2 * HOUR_S, 40.0
-# The limits of shared hosting for one site, and the largest disk of a VPS.
+# The limits of shared hosting for one website, and the largest disk of a VPS.
 SHARED_PROCESSORS, SHARED_GB, VPS_GB = 2, 50, 600
 # Application servers get at most this many processors, so that the failure of one removes little capacity.
 APP_PROCESSORS = 16
@@ -92,7 +93,8 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
     costs = _monthly_costs(answers, prices, sizes, sum(len(site.hosts) > 1 for site in (main_site, *standby_sites)))
     updates_s = UPDATES_PER_YEAR * (SWITCHOVER_S if has_failover else REBOOT_S)
     downtime_s = FAILURES_PER_YEAR * (DAY_S if isinf(outage_s) else outage_s) + updates_s + site_downtime_s
-    # The monthly work: a base, plus an hour for failover and for every two servers or three applications.
+    # The monthly work is 2 hours, plus 1 hour for failover, 1 for every two servers, 3 for a standby site, and 1 for
+    # every three applications.
     labour_hours = (
         2
         + has_failover
@@ -105,10 +107,11 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
 
 
 def _cluster_resilience(answers: Answers, design: Design) -> tuple[bool, float, Loss | None]:
-    """Return whether the cluster survives any one server's failure, and the outage and data loss that it causes."""
+    """Return whether the cluster survives the failure of any one server, the longest outage, and the data loss."""
     spec, names = design.spec, [host.name for host in design.spec.hosts]
-    # In two cases the design does not show how visitors fail over, so `entry_failover_s` estimates it. A cluster file
-    # cannot describe failover by DNS, and the lab's floating address is only a placeholder for the real entry point.
+    # In two cases the design does not show how long visitors are routed to a failed server, so `entry_failover_s`
+    # estimates that time. One is failover by DNS, which a cluster file cannot describe. The other is a design with
+    # the lab's floating address, which is only a placeholder for the real entry point.
     uses_dns_failover = answers.hosting is Hosting.VPS and not (spec.edge.vip or spec.edge.is_behind_balancer)
     is_entry_estimated = uses_dns_failover or spec.edge.vip == LAB_VIP
     ignored_edges = {layer.engine for layer in spec.of_kind("edge") if uses_dns_failover}
@@ -126,7 +129,7 @@ def _cluster_resilience(answers: Answers, design: Design) -> tuple[bool, float, 
 
 
 def _single_server_resilience(answers: Answers, has_standby: bool) -> tuple[bool, float, Loss | None]:
-    """Return that a single server has no failover, and the outage and data loss that its failure causes."""
+    """Return the same values as `_cluster_resilience` for a single server, which never has failover."""
     if has_standby:
         return False, MANUAL_RESPONSE_S[answers.staff], Loss.SECONDS
     return False, rebuild_s(answers), None if answers.second_place is SecondPlace.NONE else Loss.HOUR
@@ -198,7 +201,7 @@ def app_server_count(answers: Answers) -> int:
 
 
 def minimum_price(answers: Answers, prices: Prices) -> int:
-    """Return the price of the smallest server, excluding the costs that later answers add."""
+    """Return the monthly price of the cheapest server and its disk, without other costs such as off-site backups."""
     size = Size(1, "", min(prices.servers, key=lambda server: server.price), 0, Hardware(0, 0, MIN_DISK_GB))
     return sum(price for item, price in _monthly_costs(answers, prices, [size], 0) if item in ("servers", "disks"))
 

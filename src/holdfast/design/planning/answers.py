@@ -1,4 +1,8 @@
-"""The parsed answers to `holdfast init`, which describe what a business needs."""
+"""The parsed answers to `holdfast init`, which describe what a business needs.
+
+Each member of a `Choice` below is written as its name, followed by the description that the menu shows. The words
+after a colon in the description are examples, by which the user can also select that member.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -46,7 +50,7 @@ class Extra(Choice):
 
 
 class Loss(Choice):
-    """How much confirmed data a server failure may lose, ordered from most to least."""
+    """How much confirmed data may be lost when a server fails. The members are ordered from most loss to least."""
 
     DAY = "day", "up to a day's changes: yesterday, last night's backup, nightly backup, daily backup"
     HOUR = "hour", "the last minute of the database, and the last hour of uploads"
@@ -87,7 +91,7 @@ class Hosting(Choice):
 
     @property
     def provider(self) -> str:
-        """The provider's name under `announce`, or "" if Holdfast cannot move a floating address there."""
+        """The provider's name in the edge's option `announce`; "" if Holdfast cannot move its floating addresses."""
         return self.lower() if self in (Hosting.HETZNER, Hosting.DIGITALOCEAN) else ""
 
 
@@ -108,7 +112,7 @@ class SecondPlace(Choice):
 
 @dataclass(frozen=True, slots=True)
 class App:
-    """One or more applications of the same software. ``name`` is the menu name that the answer matched."""
+    """One or more applications of the same software. ``name`` is the name that the user chose from the menu."""
 
     name: str
     count: int
@@ -136,6 +140,8 @@ class Answers:
     - ``data_growth_gb`` and ``uploads_growth_gb``: the growth per year.
     - ``outage_s``: the longest acceptable outage after a server failure.
     - ``downtime_s``: the acceptable total downtime per year; infinite if there is no goal.
+    - ``logs_s``: how long logs must be kept.
+    - ``page_ms``: the processor time that one request takes.
     - ``servers``: the number of servers that the user wants; 0 for as many as needed.
     - ``existing``: the number of servers that the user already has. ``existing_size`` is their hardware, if known.
     - ``texts``: the text that the user gave, by question key. The answers to all other questions are assumed.
@@ -208,7 +214,7 @@ class Answers:
 
     @property
     def fits_web_host(self) -> bool:
-        """Whether an ordinary web host could run all applications."""
+        """Whether an ordinary web hosting company could run all applications."""
         return all(app.software.fits_web_host and "queue" not in self.caches(app) for app in self.apps)
 
     @property

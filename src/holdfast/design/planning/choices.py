@@ -8,10 +8,11 @@ from typing import Any, NamedTuple, Self
 from holdfast.design.planning.units import NEGATION, normalize_answer
 from holdfast.model.fields import FieldError, quote_input
 
-# Maps each choice to its description. The user selects a choice by its `str`, or by one of the examples that follow
-# a colon in its description.
+# Maps each choice to its description. The user selects a choice by one of its names. These are `str(choice)` and the
+# comma-separated examples that follow a colon in its description.
 Menu = Mapping[Any, str]
-# Maps a choice to the broader choices that it overrides, so that "part-time admin" is not ambiguous.
+# Maps a choice to the broader choices that it overrides, if an answer names both. For example, "part-time admin"
+# selects "part-time", although "admin" is a name of the choice "administrator".
 _OVERRIDES: dict[str, tuple[str, ...]] = dict.fromkeys(("part-time", "on call"), ("developer", "administrator"))
 _OVERRIDES |= {
     "site": ("records",),
@@ -43,7 +44,12 @@ class Choice(StrEnum):
 
 
 class Pick(NamedTuple):
-    """A selected choice, the ``name`` that matched it, its ``quantity``, and the unmatched text (``rest``)."""
+    """A choice that an answer selects.
+
+    - ``name``: the name of the choice that the answer used.
+    - ``quantity``: the count given with the name, such as 12 in "12 wordpress"; 1 by default.
+    - ``rest``: the text of the answer that did not select the choice.
+    """
 
     choice: Any
     name: str
@@ -69,23 +75,26 @@ def parse_picks(text: str, menu: Menu, fallback: Choice | None = None) -> list[P
 
 
 def parse_pick(text: str, menu: Menu, fallback: Choice | None = None) -> Pick:
-    """Return the choice that ``text`` names, else ``fallback``. Raises FieldError if it is ambiguous or negated."""
+    """Return the choice that ``text`` names, or ``fallback`` if it names none.
+
+    Raises FieldError if the text is ambiguous or contains a negation, or if there is no choice to return.
+    """
     phrase, quantity = re.sub(r"^(.+) [x×] ?([0-9]+)$", r"\2 \1", re.sub("^(an?|our|my|the) ", "", text)), 1
     if count_match := re.fullmatch(r"([1-9][0-9]{0,2})(?: ?[x×] ?| )(?!year)(.+)", phrase):
         phrase, quantity = count_match[2], int(count_match[1])
     phrase = {str(number): str(choice).lower() for number, choice in enumerate(menu, start=1)}.get(phrase, phrase)
-    names, rest = find_choices(phrase, menu)
+    matches, rest = find_choices(phrase, menu)
     choices = [
         choice
-        for choice in names
-        if not any(str(choice) in _OVERRIDES.get(str(candidate), ()) for candidate in names)
+        for choice in matches
+        if not any(str(choice) in _OVERRIDES.get(str(candidate), ()) for candidate in matches)
     ]
     if len(choices) == 1 and not re.search(NEGATION, rest):
-        name, broader_names = names[choices[0]], [names[choice] for choice in names if choice not in choices]
+        name, broader_names = matches[choices[0]], [matches[choice] for choice in matches if choice not in choices]
         rest = " ".join(broader_names if re.fullmatch(_FILLER, rest) else [*broader_names, rest])
         is_version = re.fullmatch("[0-9.]+", rest)
         return Pick(choices[0], name, quantity, f"{name} {rest}" if is_version else rest)
-    if fallback and not names and re.search("[a-z]", phrase):
+    if fallback and not matches and re.search("[a-z]", phrase):
         return Pick(fallback, "", 1, text)
     hint = "\n  ".join(("give a number or a name, and put any remark in brackets:", *format_menu(menu)))
     fault = f"names several choices ({', '.join(map(str, choices))})" if choices[1:] else "is not one of the choices"

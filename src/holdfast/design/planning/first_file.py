@@ -28,7 +28,8 @@ LAB_VIP = f"{_LAB_PREFIX}.100"
 TOKEN_FILE = "provider.token"  # noqa: S105 (its name)
 # The answers assumed when a file is generated without any.
 DEFAULT_ANSWERS = interpret_answers({"software": "python", "uploads": "none", "hosting": "own"})
-_FOLDERS = {"python": "app", "php": "site", "static": "site"}
+# The source folder of a cluster's only application, by its `Software.sample`. By default the sample's name is used.
+_APP_FOLDERS = {"python": "app", "php": "site", "static": "site"}
 _STAMP = "\n# `holdfast init` may rewrite this file until you edit or apply it: "
 
 
@@ -52,7 +53,7 @@ class Servers:
     def network(self) -> IPv4Network:
         """The network of the main site. By default it is the first host's /24.
 
-        If the hosts do not fit into that, the smallest private network that contains them all is chosen, because
+        If the hosts do not fit into that /24, the smallest private network that contains them all is chosen, because
         clouds give each zone its own subnet.
         """
         if self.subnet:
@@ -75,7 +76,11 @@ class Servers:
         return all(map(is_public, self.hosts.values()))
 
     def check_against(self, answers: Answers) -> "Servers":
-        """Return ``self``. Raises UsageError if the servers contradict the answers, or visitors cannot fail over."""
+        """Check these servers against the answers, and return ``self``.
+
+        Raises UsageError if the servers contradict the answers, or if they lack the floating address that is needed
+        to send visitors to another server after a failure.
+        """
         hosting, has_several_hosts = answers.hosting, len(self.hosts) > 1
         if answers.servers not in (0, len(self.hosts)):
             raise UsageError(f"you named {len(self.hosts)} servers, and your answers say {answers.servers}")
@@ -107,7 +112,7 @@ def app_folders(answers: Answers) -> dict[str, App]:
     )
     first_sample = apps[0].software.sample
     return dict(
-        zip(numbered_names if len(apps) > 1 else [_FOLDERS.get(first_sample, first_sample)], apps, strict=True)
+        zip(numbered_names if len(apps) > 1 else [_APP_FOLDERS.get(first_sample, first_sample)], apps, strict=True)
     )
 
 
@@ -143,7 +148,10 @@ def first_file(name: str, servers: Servers, answers: Answers = DEFAULT_ANSWERS, 
 
 
 def _resolve_layer_clashes(text: str) -> str:
-    """Rename layers until none collide; ports and user IDs are derived from a hash of the layer name."""
+    """Return the cluster file ``text`` with layers renamed until no two of them get the same ports or user IDs.
+
+    Ports and user IDs are derived from a hash of the layer's name, so two different names can yield the same ones.
+    """
     try:
         spec_of(text)
     except SpecError as error:
@@ -157,8 +165,8 @@ def _resolve_layer_clashes(text: str) -> str:
 def _placement(servers: Servers, has_database: bool) -> dict[str, str]:
     """Return the `hosts` option for each kind of layer; "" means all hosts.
 
-    With more than five servers, the database gets three dedicated ones, as more replicas would only load the leader.
-    With four servers it also gets three, because four copies tolerate no more failures than three.
+    With more than five servers, the database gets three of them to itself, as more replicas would only load the
+    leader. With four servers, the database runs on three, because four copies tolerate no more failures than three.
     """
     hosts_by_kind: dict[str, list[str]] = {"app": [], "database": [], "files": [], "cache": []}
     for names in (list(servers.hosts), list(servers.standby)):
@@ -177,7 +185,8 @@ def _placement(servers: Servers, has_database: bool) -> dict[str, str]:
 def _backup_hosts(names: list[str], has_database: bool) -> list[str]:
     """Return the hosts that the backup layer chooses by default.
 
-    The file lists them explicitly, so that adding a bucket to that list does not move any repository.
+    The generated file lists these hosts explicitly as a backup destination. Their repositories then stay in place
+    when the user adds a bucket as another destination.
     """
     if not has_database:
         return sorted(names)[:2]

@@ -38,7 +38,10 @@ class TrafficUnit(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Traffic:
-    """The load on a usual day. A rate per hour, minute or second is that of the day's busy time."""
+    """The traffic of one day, as ``count`` units per ``period_s``.
+
+    If the period is shorter than a day, the rate is taken to be that of the day's busiest time.
+    """
 
     count: float
     unit: TrafficUnit
@@ -80,13 +83,13 @@ class Hardware:
 
 
 MAX_SERVERS = 30
-# The largest peak that may be given as a bare number, which means a multiple of the usual traffic. A larger number is
-# more likely to be a count of orders.
+# A peak that is given as a number without a unit is read as a multiple of the usual traffic. Above this limit such a
+# number is rejected, because it is more likely to be a count of orders.
 MAX_BARE_PEAK = 50
 _PERIOD = r"^(in )?an?\b|(/ ?|\ban? )(hour|day|week|month|year)|\b(per|each|every|(dai|week|month|year|annual)ly)\b"
 _COMPARISON = r"\b(as|than|like|same|more|less|fewer|faster|slower|twice|half|minus|down|drop|declin|shrink)"
-# Words beside a quantity that could change its meaning.
-_MEANINGFUL = rf"\b[0-9]|[%$€£]|^and a\b|{_PERIOD}|{_COMPARISON}(e?s?|p?ing)\b|{units.NEGATION}"
+# Words that could change the meaning of a quantity if they appear beside it.
+_QUALIFIER = rf"\b[0-9]|[%$€£]|^and a\b|{_PERIOD}|{_COMPARISON}(e?s?|p?ing)\b|{units.NEGATION}"
 _PEOPLE = "(?:unique |active )?(?:visitors?|users|customers|employees|readers|people|members|staff|"
 _PEOPLE += "students|pupils|players|patients)"
 _TRAFFIC_UNIT_PATTERNS = {
@@ -103,23 +106,23 @@ _CURRENCIES |= {code.lower(): code for code in ("EUR", "USD", "GBP", "CHF")}
 
 
 def parse_quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
-    """Parse the quantity in ``text`` with ``read``; return it and the surrounding text. Ranges use their upper end.
+    """Parse the quantity in ``text`` with ``read``; return its value and the surrounding text.
 
-    The surrounding text is ignored later, so it must not contain anything that could change the meaning: a number,
-    a unit, a period, a comparison or a negation.
+    For a range, such as "5 to 10 GB", the upper end is used. The surrounding text is ignored later, so it must not
+    contain anything that could change the meaning: a number, a unit, a period, a comparison or a negation.
     """
     text = re.sub(rf"{NUMBER}(?: ?[-–] ?| to | or )(?=[0-9])", "", text, count=1)
     # In "50 users, 200 orders a day", the number of people is skipped, because the rate is more informative.
     prefix_match = re.match(rf"(?:{NUMBER} {_PEOPLE}[,;] )?([a-z ,:]+ )?(?=[$€£]?[0-9])", text)
     prefixes = [""]
-    if prefix_match and not re.search(_MEANINGFUL, prefix_match[1] or ""):
+    if prefix_match and not re.search(_QUALIFIER, prefix_match[1] or ""):
         prefixes.append(prefix_match[0])
     for prefix in prefixes:
         tokens = text.removeprefix(prefix).split()
         for end in range(len(tokens), 0, -1):
             head, rest = " ".join(tokens[:end]).rstrip(",;"), " ".join(tokens[end:])
             is_bare = re.fullmatch(f"{NUMBER}|no|(the )?same", head) and read is not parse_server_count
-            if not (rest and (is_bare or re.search(_MEANINGFUL, rest))):
+            if not (rest and (is_bare or re.search(_QUALIFIER, rest))):
                 with suppress(FieldError):
                     return read(head), (prefix + rest).strip(" ,;:")
     return read(text), ""
@@ -128,7 +131,8 @@ def parse_quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
 def extract_hardware(text: str) -> tuple[Hardware | None, str]:
     """Return the hardware that ``text`` describes, and the rest of the text.
 
-    If processors, memory or disk are missing, the hardware is None, and its text is put in brackets as a remark.
+    The text must give processors, memory and disk. Otherwise the hardware is None, and the whole text is returned
+    with the incomplete description in brackets. Text in brackets counts as a remark, and is not parsed.
     """
     pattern = (
         r"(?i)\b(\d+(?:[.,]\d+)?) ?(?:cores?|v?cpus?|processors?|([gt]b)(?: (?:of|ram|memory|disks?|ssd|nvme))*)\b"
@@ -183,11 +187,11 @@ def parse_data_gb(text: str) -> float:
 
 
 class Multiple(float):
-    """Growth as a multiple of today's size."""
+    """Growth that is given as a factor instead of in GB: next year's size as a multiple of today's."""
 
 
 def parse_yearly_gb(text: str) -> float:
-    """Parse data growth per period, by default a year; return GB per year, or a `Multiple`."""
+    """Parse the growth of data; return GB per year, or a `Multiple`. The default period is a year."""
     quantity_text, period_s = split_period(text)
     # "The same" is not accepted as a multiple: it may mean no growth, or the same growth as in the previous answer.
     if not re.fullmatch(f"{NUMBER}|.*same.*", quantity_text):

@@ -20,7 +20,7 @@ PRICES_FILE = "prices.yaml"
 PRICES = render(__package__, "prices.yaml.j2")
 # Entries that a table may omit; they default to the built-in prices.
 _OPTIONAL = {"floating_address", "local_disk_gb", "own_disk_gb", "dedicated", "shared", "bucket_gb", "digitalocean"}
-_NOTATION = "write it without the dot, or with two decimals"
+_DOT_HINT = "write it without the dot, or with two decimals"
 Price = Annotated[float, Field(ge=0, le=1e9)]
 
 
@@ -81,7 +81,7 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
         # To YAML, 1.200 is 1.2; to many people it is 1200.
         if price := re.search(r"(?<= )[1-9][0-9]{0,2}\.[0-9]{3}\b", line.partition("#")[0]):
             errors.append(
-                LocatedError(file, line_number, price.start() + 1, f"{price[0]} can be read in two ways", _NOTATION)
+                LocatedError(file, line_number, price.start() + 1, f"{price[0]} can be read in two ways", _DOT_HINT)
             )
     if prices is None or errors:
         raise SpecError(errors)

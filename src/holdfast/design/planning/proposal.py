@@ -16,7 +16,8 @@ class Load:
     """The load that the servers must carry at the end of the planning horizon.
 
     - ``planned_per_s``: the requests per second in the busiest minutes of the busiest day.
-    - ``factors``: the steps of the calculation from the answer to this rate, as (figure, meaning).
+    - ``factors``: the steps that lead from the traffic in the user's answers to ``planned_per_s``, each as a pair
+      (figure, meaning).
     - ``data_gb``, ``uploads_gb`` and ``bucket_gb``: the sizes of the databases, of the uploads on disks, and of the
       uploads in object storage.
     - ``logs_gb``: the size of the logs for the whole retention period.
@@ -84,13 +85,20 @@ class Alternative:
         return self.monthly_price + self.labour_hours * prices.hour
 
     def has_little_margin(self, answers: Answers) -> bool:
-        """Return whether a manual repair would miss the outage goal if it took 50 % longer, as repairs often do."""
+        """Return whether a manual repair would miss the outage goal if it took 50 % longer, as repairs often do.
+
+        An outage of an hour or more is taken to be a manual repair.
+        """
         return self.outage_s >= HOUR_S and 1.5 * self.outage_s > answers.outage_s
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """Changed ``answers`` by question key; ``description`` describes what the customer would have to do."""
+    """A suggested change of the user's answers.
+
+    - ``description``: what the user would have to do.
+    - ``answers``: the new text of each changed answer, by question key.
+    """
 
     description: str
     answers: Mapping[str, str]
@@ -101,7 +109,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Remedy:
-    """A change of the answers with which planning has succeeded, and the resulting cluster, which meets all goals."""
+    """A change of the answers that is known to work: planning with it gave ``cluster``, which meets all goals."""
 
     change: Change
     cluster: Alternative
@@ -125,10 +133,12 @@ class Refusal:
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """The outcome of planning. Without ``refusals`` Holdfast fits, and the ``remedies`` are ways to save money.
+    """The outcome of planning.
 
     - ``cluster``: the cluster that the cluster file describes; None if no cluster can be built.
     - ``alternatives``: all compared ways to run the application, including that cluster, cheapest first.
+    - ``refusals``: the reasons why Holdfast does not fit the user's needs; empty if it fits.
+    - ``remedies``: ways to resolve the refusals or, if there are none, ways to save money.
     """
 
     answers: Answers

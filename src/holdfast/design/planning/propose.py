@@ -58,7 +58,7 @@ def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None
 
 
 def assess(answers: Answers, prices: Prices, design: Design) -> Proposal:
-    """Return the proposal for an existing design's hosts and layers, ignoring the answered number of servers."""
+    """Return the proposal for an existing design's hosts and layers. The answer `servers` is ignored."""
 
     def plan(variant: Answers) -> Proposal:
         proposal = _evaluate_design(replace(variant, servers=0), prices, design)
@@ -81,7 +81,8 @@ def _candidates(answers: Answers, prices: Prices) -> Iterator[tuple[Servers, Alt
         if answers.second_place is not SecondPlace.STANDBY:
             standby_counts = [0]
         elif answers.loss is Loss.NEVER:
-            # With the loss goal `never`, a site of one server could not accept writes.
+            # With the loss goal `never`, every write needs a second copy, so a site of one server could not
+            # accept writes.
             standby_counts = [min(count, MIN_SERVERS), count]
         else:
             standby_counts = [1, min(count, MIN_SERVERS), count]
@@ -98,7 +99,8 @@ def _choose_servers(answers: Answers, prices: Prices) -> Servers:
     def rank(candidate: tuple[Servers, Alternative]) -> tuple[float, ...]:
         servers, alternative = candidate
         missed_goals, is_single = dict(alternative.missed_goals).keys(), len(servers.hosts) == 1
-        # A single server ranks lower if it misses a goal, or if the user already has enough servers for a cluster.
+        # A single server is avoided if it misses a goal other than the budget, or if the user already has enough
+        # servers for a cluster.
         is_unwise_single = is_single and bool(missed_goals - {"budget"} or answers.existing >= MIN_SERVERS)
         price_over_budget = alternative.monthly_price if "budget" in missed_goals else 0
         return (
@@ -132,7 +134,7 @@ def _evaluate_design(answers: Answers, prices: Prices, design: Design) -> Propos
 def _plan_with_remedies(plan: Planner, answers: Answers) -> Proposal:
     """Return the proposal with its remedies: changed answers that resolve its first refusal, or that save much money.
 
-    Remedies that keep the budget come first.
+    Remedies that do not raise the budget come first.
     """
     proposal = plan(answers)
     key, changes = next(
@@ -149,8 +151,8 @@ def _plan_with_remedies(plan: Planner, answers: Answers) -> Proposal:
     ]
     if proposal.cluster and key in ("", "budget"):
         max_price = MAX_SAVING_RATIO * proposal.cluster.monthly_price
-        # A remedy that merely saves money must save a lot. One that resolves the refusal of the budget always counts,
-        # unless it needs another change and a higher budget as well.
+        # A remedy is kept if it costs less than max_price. If the plan was refused for exceeding the budget, a more
+        # expensive remedy is kept too, unless it combines a higher budget with another change.
         budget_fixes = [
             remedy for remedy in remedies if key and (remedy.change in changes or key not in remedy.change.answers)
         ]
@@ -165,7 +167,8 @@ def _try_change(
 ) -> Iterator[Remedy]:
     """Yield the remedies that start with ``change``, which must resolve the refusal ``refusal_key``.
 
-    If other refusals remain, the change is extended by the changes that they suggest, unless ``is_final`` is set.
+    If a refusal remains, ``change`` is combined with a further change that addresses it, and the combination is tried
+    in turn. With ``is_final``, no further change is added.
     """
     with suppress(UsageError, FieldError):
         proposal = plan(interpret_answers({**answers.texts, **change.answers}))

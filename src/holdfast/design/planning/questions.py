@@ -12,7 +12,10 @@ from holdfast.design.planning.software import DATABASES, SOFTWARE
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """A question that offers a ``menu``, parses a quantity with ``read``, or else accepts any text.
+    """A question to the user.
+
+    The answer is either a choice from ``menu``, or a quantity that ``read`` parses. A question with neither of these
+    accepts any text.
 
     - ``default``: the default answer; "" if that is derived from other answers.
     - ``unit``: the suffix, such as "_gb", that turns the question's key into the name of its field in `Answers`.
@@ -80,4 +83,5 @@ QUESTIONS = {
     "notes": Question("Does anything else matter? The plan will list it as not used.", "no"),
 }
 MULTIPLE_CHOICE_KEYS = ("software", "database", "extras")
+# The interactive interview skips these questions. They can still be answered in the answers file.
 NOT_ASKED = ("horizon", "servers", "page_ms")

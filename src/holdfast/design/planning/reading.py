@@ -39,15 +39,16 @@ ANSWERS_FILE = "answers.yaml"
 MAX_ANSWER_LENGTH = 400
 _NOT_KNOWN = r"|\?+|(i |we )?(don'?t|do not) (know|care)|unknown|no idea|not sure|n/a"
 _SMALL = "(very )?(tiny|small|little|low)|not much"
-# Extras that people mention in their answers about software or databases.
+# A menu of the extras (see `Extra`) that users often name in their answers about software or databases.
 _IMPLIED = {extra: extra.description for extra in (Extra.QUEUE, Extra.CACHE)}
+# The shortest duration that selects each goal for data loss, if the user gives that goal as a duration.
 _LOSSES_S = {Loss.DAY: DAY_S, Loss.HOUR: HOUR_S, Loss.SECONDS: 1, Loss.NONE: 0}
 _AT_PEAK = r"\b((at|during|in|on) (the |our )?(peak|busiest)\b|(?<!off.)(?<!non.)(?<!no )peak$|^peak\b)"
 _REMARK = r"\(([^()]*)\)"
 
 
 def validate_answer(key: str, text: str) -> str:
-    """Validate an answer and return it normalized, or "" for "I don't know". Raises FieldError."""
+    """Validate an answer, and return the text to store for it; "" for "I don't know". Raises FieldError."""
     text = " ".join(text.split())
     if len(text) > MAX_ANSWER_LENGTH or not text.isprintable():
         raise FieldError(f"must be at most {MAX_ANSWER_LENGTH} printable characters")
@@ -82,7 +83,8 @@ def _parse_answer(key: str, text: str) -> tuple[Any, list[str]]:
     if not question.menu:
         return text, [text] if key == "notes" and normalized not in ("no", "none", "nothing") else []
     if key == "software" and not re.search("[0-9]", normalized) and not find_choices(normalized, question.menu)[0]:
-        normalized, remarks = normalize_answer(re.sub("[()]", " ", text)), []  # As in "Omeka (PHP)".
+        # The text outside the brackets names no known software, as in "Omeka (PHP)". Search inside them too.
+        normalized, remarks = normalize_answer(re.sub("[()]", " ", text)), []
     value, leftovers = _parse_loss(normalized) if key == "loss" else _parse_menu_answer(key, normalized)
     return value, [*leftovers, *remarks]
 
@@ -167,7 +169,10 @@ def _reconcile(answers: Answers) -> Answers:
 
 
 def _build_apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> Iterator[App]:
-    """Pair each application with its database. The answer may omit applications whose database is fixed."""
+    """Pair each application with its database.
+
+    The answer about databases needs no entry for an application that supports only one database.
+    """
     # "MySQL for Drupal" applies to Drupal regardless of its position in the list.
     order = {normalize_answer(app.name): index for index, app in enumerate(app_picks)}
     positions = [
@@ -200,7 +205,7 @@ def _build_apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> It
 def _derive_default(key: str, earlier_values: Mapping[str, Any]) -> Any:
     """Derive the default of a question from the answers before it.
 
-    At constant traffic, data is assumed to grow by 25 % a year.
+    Data is assumed to grow by 25 % a year if traffic stays constant, and proportionally faster if traffic grows.
     """
     match key:
         case "peak":
@@ -272,7 +277,10 @@ def format_answer(answers: Answers, key: str) -> str:
 
 
 def load_answers(file: Path, explicit_path: Path | None = None) -> Answers | None:
-    """Load the answers from the given path, else from next to the cluster file, else None. Raises KnownError."""
+    """Load the answers from ``explicit_path``, or by default from the answers file beside the cluster file ``file``.
+
+    Return None if that default file does not exist. Raises KnownError.
+    """
     path = explicit_path or file.parent / ANSWERS_FILE
     if path == STDIN or path.exists():
         return read_answers(cluster_text(path), str(path))

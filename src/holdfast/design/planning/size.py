@@ -9,18 +9,20 @@ from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Load, Size
 from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, YEAR_S, format_months
 
-# The kinds of layers that use the resources of one server.
+# The duties of a server: the kinds of the layers that run on it, such as "app" and "database".
 Duties = frozenset[str]
 
-# Most visitors of a shop only browse, so an order takes many visits. The smaller number applies in a rush and in
-# other kinds of business, where most people come in order to buy.
+# Most visitors of a shop only browse, so an order takes many visits. MIN_VISITS_PER_ORDER applies where most
+# visitors come to buy: during a rush of at most an hour, and in any business other than a shop or a site.
 VISITS_PER_ORDER, MIN_VISITS_PER_ORDER = 30, 5
 REQUESTS_PER_VISIT = {Business.SHOP: 8, Business.SITE: 4, Business.ASSOCIATION: 5, Business.WHOLESALE: 20}
 REQUESTS_PER_VISIT |= {Business.SERVICE: 40, Business.RECORDS: 60, Business.OTHER: 20}
-# Background jobs multiply the work of requests by JOBS_FACTOR. An idle application, worker or cache takes IDLE_GB.
+# With background jobs, the processors have JOBS_FACTOR times as much work as with requests alone.
+# An idle application, worker or cache takes IDLE_GB of memory.
 JOBS_FACTOR, IDLE_GB = 1.25, 0.25
 MAX_PLANNED_CONNECTIONS = 1000
-# The busiest hour has this share of a day's traffic. Its busiest minutes have this multiple of the hour's average.
+# BUSY_HOUR is the share of a day's traffic that falls in its busiest hour. In the busiest minutes of that hour, the
+# rate is BUSY_MINUTES times the hour's average.
 BUSY_HOUR, BUSY_MINUTES = 0.12, 2.0
 # Above this processor utilization, requests start to queue.
 MAX_CPU_LOAD = 0.7
@@ -35,8 +37,8 @@ SYSTEM_MEMORY_GB, SYSTEM_DISK_GB, METRICS_GB, MIN_LOGS_GB = 2.0, 20, 8, 10
 MIN_DISK_GB, MAX_DISK_GB = 40, 30_000
 # The share of the data that should be cached in memory, and the largest useful cache.
 HOT_DATA_SHARE, MAX_HOT_GB = 0.1, 48
-# Disk space as a multiple of the data's size. A database also needs room for its log and for rebuilding indexes.
-# DATABASE_BACKUPS and UPLOAD_BACKUPS are for two weeks of compressed backups.
+# Disk space as a multiple of the data's size. DATABASE_DISK_FACTOR includes room for the transaction log and for
+# rebuilding indexes. DATABASE_BACKUPS and UPLOAD_BACKUPS each cover two weeks of compressed backups.
 DATABASE_DISK_FACTOR, DATABASE_BACKUPS, UPLOAD_BACKUPS = 1.5, 1.5, 1.2
 # The log lines of one request, the lines that an idle cluster logs in a day, and the size of a stored line.
 LINES_PER_REQUEST, QUIET_LINES_PER_DAY, LINE_GB = 3, 600_000, 50e-9
@@ -103,7 +105,7 @@ def database_cache_gb(load: Load) -> float:
 
 
 def backups_gb(load: Load, has_database: bool) -> float:
-    """Return the size of one set of backups, with or without a database."""
+    """Return the size of one repository's backups: those of the uploads, and of the database if there is one."""
     return DATABASE_BACKUPS * load.data_gb * has_database + UPLOAD_BACKUPS * load.uploads_gb
 
 
@@ -165,8 +167,8 @@ def _role(duties: Duties, has_database: bool) -> str:
 
 
 def _disk_usage_gb(answers: Answers, load: Load, duties: Duties, has_database: bool) -> float:
-    # A staging copy needs room for the data of one application. In the worst case, one kind of application has nearly
-    # all the data. The applications of that kind are assumed to share it evenly.
+    # A staging copy needs room for the data of one application. Assume the worst case: all data belongs to the kind
+    # of software that has the fewest applications, and is divided evenly among those applications.
     sharing_apps = min((app.count for app in answers.apps if app.software.sample != "static"), default=1)
     staged_share = 1 / sharing_apps if Extra.STAGING in answers.extras else 0.0
     logs_copies = 2 if load.logs_gb > MIN_LOGS_GB else 1
@@ -175,7 +177,7 @@ def _disk_usage_gb(answers: Answers, load: Load, duties: Duties, has_database: b
         "database": DATABASE_DISK_FACTOR * load.data_gb + load.data_gb,
         "files": load.uploads_gb,
         "backup": backups_gb(load, has_database),
-        # Releases, and a staging copy.
+        # 1 GB for the releases of each application after the first, plus the staging copy.
         "app": answers.app_count - 1 + staged_share * (load.data_gb + load.uploads_gb),
         "logs": load.logs_gb * logs_copies,
         "metrics": METRICS_GB,

@@ -25,6 +25,8 @@ DEFAULT_DATABASE = Database("PostgreSQL", "postgres", 200)
 MYSQL = Database("MySQL", "galera", 500)
 NO_DATABASE, EXTERNAL = Database("none"), Database("external")
 SQLITE = Database("SQLite", alternative_protection="continuous off-site backups, such as Litestream's, on one server")
+# DATABASES and SOFTWARE are menus (see `choices.Menu`). Each value is a description, in which a colon introduces
+# other names that select the same choice.
 DATABASES = {
     DEFAULT_DATABASE: "also: Postgres, PostGIS, pgvector",
     MYSQL: "also: MariaDB, Percona",
@@ -38,6 +40,7 @@ DATABASES = {
         "another database", alternative_protection="its vendor's replication"
     ): ": other, Access, Db2, Firebird, Cassandra",
 }
+# Maps a word in the answer about databases to the database extension that it stands for.
 EXTENSIONS = {"postgis": "postgis", "pgvector": "vector"}
 CACHE_DESCRIPTION = "a cache for sessions or pages: Redis"
 
@@ -50,7 +53,8 @@ class Software:
     - ``sample``: the starter application that a new cluster gets in place of the real one.
     - ``database``: the default database.
     - ``worker_gb``: the memory of one process.
-    - ``unsupported_reason``: why Holdfast cannot run the software, if so. ``advice`` then names an alternative.
+    - ``unsupported_reason``: why Holdfast cannot run the software; "" if it can.
+    - ``advice``: what to do instead, if Holdfast cannot run the software.
     """
 
     name: str

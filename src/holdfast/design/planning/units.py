@@ -1,6 +1,7 @@
 """Parse and format numbers, sizes and durations as people write them.
 
-Each parser consumes the whole text or raises FieldError. Ambiguous text is rejected with both interpretations.
+Each parser consumes the whole text or raises FieldError. If the text is ambiguous, the error shows how to write
+each of its possible meanings.
 """
 
 import math
@@ -16,7 +17,7 @@ MONTH_S = YEAR_S / 12
 _DIGITS = r"[0-9](?:[0-9.,_' ]{0,20}[0-9])?(?:e[0-9])?"
 _MULTIPLES = {"hundred": 100, "k": 1e3, "thousand": 1e3, "m": 1e6, "mio": 1e6, "million": 1e6, "billion": 1e9}
 NUMBER = rf"{_DIGITS}(?: ?(?:{'|'.join(_MULTIPLES)})\b)?"
-_TIMES = {
+_TIME_UNITS_S = {
     "ms|milliseconds?": 0.001,
     "s|secs?|seconds?": 1.0,
     "m|mins?|minutes?": MINUTE_S,
@@ -30,9 +31,10 @@ _TIMES = {
 _SIZES_GB = {"k": 1e-6, "m": 1e-3, "g": 1.0, "t": 1e3, "p": 1e6}
 _FACTORS = {"no( growth| peaks?)?|none|flat|stable|(the )?same": 1.0, "not much|(a )?little|slow(ly)?|hardly": 1.1}
 _FACTORS |= {"twice|doubl(es?|ing)": 2.0, "tripl(es?|ing)": 3.0, "tenfold": 10.0}
-_SPELLED = {
+_NUMBER_WORDS = {
     word: value for value, word in enumerate(re.split(" ", "one two three four five six seven eight nine ten"), 1)
 }
+# Phrases that stand for a number, and the number that replaces each.
 _ROUGHLY = {"half an?": 0.5, "(?:a )?few|several": 3, "a couple of": 2, "a dozen": 12, "a(?= million| thousand)": 1}
 _HEDGE = (
     r"^(?:(?:about|around|roughly|approx\.?|ca\.?|maybe|just|only|at most|up to|under|less than|we (?:have|run|use)"
@@ -44,7 +46,7 @@ NEGATION = r"\b(?:no|not|never|without|except|cannot|instead|formerly|away|\w+n'
 def normalize_answer(text: str) -> str:
     """Return ``text`` in lower case, with numbers as digits, and without hedges such as "about"."""
     text = re.sub(_HEDGE, "", " ".join(text.lower().replace("’", "'").split())).rstrip(".!")
-    for pattern, value in (_ROUGHLY | _SPELLED).items():
+    for pattern, value in (_ROUGHLY | _NUMBER_WORDS).items():
         text = re.sub(rf"\b(?:{pattern})(?= |$)", str(value), text)
     return text
 
@@ -61,7 +63,10 @@ def unclear_error(text: str) -> FieldError:
 
 
 def parse_number(text: str, is_count: bool = False) -> float:
-    """Parse a number in English or continental notation. With ``is_count``, 1.500 can only mean 1500."""
+    """Parse a number in English notation (1,234.5) or continental European notation (1.234,5).
+
+    A number such as 1.500 is rejected as ambiguous. With ``is_count`` it is read as 1500, because counts are whole.
+    """
     match = re.fullmatch(rf"({_DIGITS}) ?({'|'.join(_MULTIPLES)})?", text)
     if not match:
         raise unclear_error(text)
@@ -151,4 +156,4 @@ def format_estimate(value: float) -> str:
 
 
 def _unit_s(word: str) -> float:
-    return next((length_s for pattern, length_s in _TIMES.items() if re.fullmatch(pattern, word)), 0.0)
+    return next((length_s for pattern, length_s in _TIME_UNITS_S.items() if re.fullmatch(pattern, word)), 0.0)

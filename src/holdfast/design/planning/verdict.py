@@ -1,4 +1,7 @@
-"""Reasons why Holdfast does not fit, and changed answers that might help. `propose` verifies each change first."""
+"""Reasons why Holdfast does not fit the user's needs, and changes of the answers that might help.
+
+These changes are only candidates. `propose` plans again with each of them, and suggests only those that work.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -13,12 +16,13 @@ from holdfast.design.planning.size import MAX_DISK_GB, processors_needed
 from holdfast.design.planning.units import HOUR_S, MINUTE_S, MONTH_S, format_estimate
 from holdfast.model.spec import Spec
 
-# A cluster keeps five copies of its uploads, counting backups, which is expensive on cloud volumes. Above
-# LARGE_DATA_GB, object storage is much cheaper. Above DEDICATED_GB, dedicated servers are much cheaper too.
+# A cluster keeps five copies of its uploads, counting backups, which is expensive on cloud volumes. For more than
+# LARGE_DATA_GB of uploads, object storage is much cheaper. For more than DEDICATED_GB of databases and uploads
+# together, dedicated servers are much cheaper than cloud servers.
 LARGE_DATA_GB, DEDICATED_GB = 100, 500
 LARGE_LOGS_GB = 30
 MAX_APPS = 60
-# The hours a month for which an agency would bill.
+# The hours a month that an agency would bill for looking after the servers.
 AGENCY_HOURS = 5
 # A peak of at least this multiple of the usual traffic is too rare to buy servers for.
 RARE_PEAK = 10
@@ -27,7 +31,7 @@ _SINGLE_SERVER = Change(
     "do without failover (a dead server then costs hours, and the latest changes)", {"servers": "1"}
 )
 _ANY_SERVER_COUNT = Change("let Holdfast choose the number of servers", {"servers": "any"})
-_BUCKET = Change("keep uploads in object storage, if your software supports that", {"storage": "S3"})
+_UPLOADS_IN_BUCKET = Change("keep uploads in object storage, if your software supports that", {"storage": "S3"})
 _NO_STANDBY = Change("keep off-site backups, without a standby site", {"second_place": "backups"})
 
 
@@ -63,7 +67,7 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
         yield Refusal("budget", reason + prices.format_with_conversion(answers.budget), hosting_advice)
     if answers.has_uploads and all(app.software is software.CONTAINER for app in answers.apps):
         advice = "Keep uploads in object storage, or run the application without a container."
-        yield Refusal("storage", "containers cannot share a folder of uploads", advice, (_BUCKET,))
+        yield Refusal("storage", "containers cannot share a folder of uploads", advice, (_UPLOADS_IN_BUCKET,))
     if answers.servers == 2:
         reason = "automatic failover needs three servers: two cannot tell which of them is cut off"
         add_third = Change("add a third server", {"servers": "3"})
@@ -182,7 +186,8 @@ def _format_rounded_up(length_s: float) -> str:
 def savings(proposal: Proposal) -> Iterator[Change]:
     """Yield changes that may make the cluster cheaper.
 
-    If a change has a condition, its answer states that as a remark "(only if ...)", which the plan then shows.
+    If a change works only under some condition, the changed answer ends in a remark "(only if ...)". The plan shows
+    that remark to the user.
     """
     answers, is_shop = proposal.answers, proposal.answers.business is Business.SHOP
     grows_fast = answers.growth >= 2 or answers.data_growth_gb >= max(answers.data_gb, LARGE_DATA_GB)
@@ -202,7 +207,7 @@ def savings(proposal: Proposal) -> Iterator[Change]:
         description = "have a CDN serve four pages in five"
         yield Change(description, {"page_ms": f"{answers.page_ms / 4:.1f} (only if you {description})"})
     if proposal.load.uploads_gb > LARGE_DATA_GB:
-        yield _BUCKET
+        yield _UPLOADS_IN_BUCKET
     if proposal.load.data_gb + proposal.load.uploads_gb > DEDICATED_GB and answers.hosting is not Hosting.OWN:
         yield Change(
             "rent VPSes or dedicated servers, whose disks cost less than a cloud's", {"hosting": "dedicated"}

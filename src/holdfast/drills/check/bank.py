@@ -36,7 +36,7 @@ def check_bank(history: BankHistory) -> tuple[CheckResult, ...]:
 
 
 def _balance_snapshots(history: BankHistory) -> Iterator[tuple[str, tuple[int, ...]]]:
-    """Yield a description and the balances of each read. A read without accounts counts as a total of 0."""
+    """Yield a description and the balances of each read. A read that found no accounts counts as a total of 0."""
     for read in history.reads:
         on_node = f" on {read.node}" if read.node else ""
         yield f"read by {read.session}{on_node} at {format_time(read.started_s)}", read.balances or (0,)

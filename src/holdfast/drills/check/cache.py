@@ -16,8 +16,8 @@ def check_cache(history: CacheHistory) -> tuple[CheckResult, ...]:
 
     "Close" means at most ``history.bound_s`` before or after that start. Writes from just before it may not have been
     replicated yet, and are lost with the primary. Just after that start, a primary that is cut off together with its
-    clients still accepts writes, until it notices the partition. Any later loss is a violation even while the failure
-    lasts; otherwise a split brain would never be detected.
+    clients still accepts writes, until it notices the partition. The loss of a write that was acknowledged later is a
+    violation, even if the failure was still going on. Otherwise a split brain would never be detected.
     """
     if history.final_keys is None:
         return (unknown_result(RULE, "The keys of the cache could not be read in the end."),)

@@ -7,8 +7,10 @@ from holdfast.drills.check.messages import make_result, unknown_result
 from holdfast.drills.record import CheckResult
 
 RULE = "no stale file"
+# The drill's client creates files with ORIGINAL_TEXT. It then overwrites some with CHANGED_TEXT, which shortens them.
 ORIGINAL_TEXT, CHANGED_TEXT = "the original text, which is the longer one", "changed"
-# The kernel and the mount's client each cache a file's attributes for a second.
+# The kernel and the program that serves the mount each cache a file's attributes for a second. A listing may
+# therefore miss a change for this long.
 ATTRIBUTE_CACHE_S = 2.0
 
 
@@ -32,14 +34,14 @@ class Listing:
 
 @dataclass(frozen=True, slots=True)
 class FileHistory:
-    """The changes and listings of a shared folder's client. Times are on the drill's clock."""
+    """The changes and listings that the drill's client made in a shared folder. Times are on the drill's clock."""
 
     changes: tuple[FileChange, ...]
     listings: tuple[Listing, ...]
 
 
 def check_files(history: FileHistory) -> tuple[CheckResult, ...]:
-    """Compare every listing with the changes that were acknowledged before it started."""
+    """Compare every listing with the changes acknowledged more than `ATTRIBUTE_CACHE_S` before it started."""
     reads = [
         (listing, change)
         for listing in history.listings

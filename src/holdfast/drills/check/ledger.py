@@ -1,7 +1,7 @@
 """Rules for the ledger, a set to which clients only add keys: no acknowledged key is lost, and all reads agree.
 
-The rules are numbered as in docs/explanation/checker.md. If rules 1 to 7 (``lost`` to ``future``) all hold, then the
-writes and the reads at the primary endpoint are linearizable, and vice versa.
+docs/explanation/checker.md explains the rules. The writes and the reads at the primary endpoint are linearizable if
+and only if the first eight rules of `check_ledger` (``lost`` to ``future``) all hold.
 """
 
 from collections import Counter

@@ -53,7 +53,8 @@ class LedgerIndex:
     - ``primary_reads``, ``replica_reads``: the reads at the primary endpoint and at the replica endpoint.
     - ``final_keys``: the keys that each member had in the end, by member name.
     - ``known_since_s``: for each write, the time from which every primary read must contain its key. That is when the
-      write was acknowledged or a primary read first returned the key, or infinity if neither happened.
+      write was acknowledged or when a primary read first returned the key, whichever is earlier. It is infinity if
+      neither happened.
     """
 
     writes: tuple[Request, ...]

@@ -1,9 +1,13 @@
 """Search for a linearization of a register's history (the algorithm of Wing and Gong, with Lowe's memoization).
 
-An order of the operations is a linearization if it respects real time (an operation that ended before another began
-comes first), every acknowledged compare-and-set finds its expected value and creates the version that it returned,
-and every read sees the current value and version. An indeterminate write may take effect at any time after its
-start, or never.
+A register holds a value and a version. Every write is a compare-and-set, which raises the version by one. An order of
+the operations is a linearization if it meets three conditions:
+
+- It respects real time: an operation that ended before another began comes first.
+- Every acknowledged write finds its expected value, and creates the version that it returned.
+- Every read sees the current value and version.
+
+An indeterminate write, whose outcome the client never learned, may take effect at any time after its start, or never.
 """
 
 import math
@@ -43,7 +47,7 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class SearchState:
-    """A partial order of operations, as a node of the search.
+    """A node of the search: the operations that have been put in order so far.
 
     - ``ordered_bits``: a bitset of the calls that are already in the order.
     - ``indeterminate_bits``: a bitset of the indeterminate writes that are assumed to have taken effect.
@@ -60,7 +64,8 @@ class SearchProblem:
     """The input of the search.
 
     - ``calls``: the reads and the acknowledged writes, sorted by start time.
-    - ``indeterminate_writes``: the writes of unknown outcome, each with its bit position, by expected value.
+    - ``indeterminate_writes``: the writes of unknown outcome, grouped by the value that they expect. Each is paired
+      with its position in `SearchState.indeterminate_bits`.
     - ``acked_versions``: the versions that acknowledged writes created.
     """
 
@@ -179,7 +184,8 @@ def _write_successors(problem: SearchProblem, state: SearchState) -> Iterator[Se
     # An indeterminate write cannot have created a version that was acknowledged to another write.
     if version + 1 in problem.acked_versions:
         return
-    # Try only one of several equivalent indeterminate writes: the others can still take effect later.
+    # Indeterminate writes that expect the same value and write the same value are interchangeable. Try only one of
+    # them: the others can still take effect later.
     unused_writes = [
         (position, write)
         for position, write in problem.indeterminate_writes.get(value, ())

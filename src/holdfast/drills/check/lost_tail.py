@@ -7,9 +7,10 @@ from holdfast.drills.history import History, Outcome
 
 
 def lost_tail(history: LedgerHistory, site_lost_s: float) -> History:
-    """Return the writes that the site may have accepted before it failed at ``site_lost_s``, but no member has.
+    """Return the writes that the failed site may have accepted, and that are missing on every member in the end.
 
-    Writes that were acknowledged after that time went to the other site, and refused writes had no effect.
+    ``site_lost_s`` is the time of the site's failure. Writes that were acknowledged after that time are excluded,
+    because they went to the other site. Refused writes are excluded too, because they had no effect.
     """
     surviving_keys = {key for keys in history.final_keys.values() for key in keys}
     earlier_writes = (

@@ -1,7 +1,10 @@
 """Ordering rules for the ledger: which keys a read must contain, and whether one order explains all reads.
 
+The ledger is a set to which clients only add keys. A *primary read* reads the whole set at the primary endpoint,
+which is the address that leads to the database's leader. Sets of keys are stored as bitsets; see `ledger_index`.
+
 The rules are numbered as in docs/explanation/checker.md. One operation precedes another only if it ended strictly
-before the other began, so these rules never reject a history that has a valid order.
+before the other began. Overlapping operations may take effect in either order, so they cause no false alarm.
 """
 
 from bisect import bisect_right
@@ -45,8 +48,9 @@ def _find_stale_reads(index: LedgerIndex) -> Iterator[str]:
 def _find_incomplete_reads(
     index: LedgerIndex, timed_reads: Iterable[tuple[float, IndexedRead]], requirements: Sequence[Requirement]
 ) -> Iterator[str]:
-    """Describe each read that lacks a key which was required before the time that is paired with the read.
+    """Describe each read that lacks a required key.
 
+    ``timed_reads`` pairs each read with a time. The read must meet all ``requirements`` from before that time.
     ``requirements`` must be sorted. The reads are visited in time order, so the set of required keys only grows.
     """
     required_bits = cursor = 0
@@ -60,7 +64,7 @@ def _find_incomplete_reads(
 
 
 def _earliest_effect_s(index: LedgerIndex, indexed_read: IndexedRead) -> float:
-    """Return the earliest time a read can take effect: its start, or the latest start of a write that it saw."""
+    """Return the earliest time at which a read can take effect: after it and all writes that it saw have begun."""
     if not indexed_read.bits:
         return indexed_read.read.started_s
     return max(index.writes[indexed_read.bits.bit_length() - 1].started_s, indexed_read.read.started_s)
@@ -121,7 +125,10 @@ def _bits_from(bits: int, position: int) -> int:
 
 
 def check_dual_primary(index: LedgerIndex) -> CheckResult:
-    """Rule 8: once a newer timeline has acknowledged a write, no write begun later succeeds on an older one."""
+    """Rule 8: once a newer timeline has acknowledged a write, no write begun later succeeds on an older one.
+
+    A timeline is a number that the database reports with each write. It rises when a new leader takes over.
+    """
     acked_writes = [(write, write.timeline) for write in index.writes if write.ok and write.timeline is not None]
     if not acked_writes:
         return unknown_result("dual primary", "No acknowledgement reported its timeline.")
@@ -142,7 +149,7 @@ def _format_timelines(timelines: Sequence[int]) -> str:
 
 
 def _find_old_timeline_writes(acked_writes: Sequence[tuple[Request, int]]) -> Iterator[str]:
-    """Describe each write that an older timeline acknowledged although a newer one was active before it began."""
+    """Describe each write that succeeded on an old timeline, but began after a success on a newer timeline."""
     by_end_time = sorted(acked_writes, key=lambda pair: pair[0].ended_s)
     newest_timeline, cursor = -1, 0
     for write, timeline in acked_writes:

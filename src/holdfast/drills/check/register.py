@@ -1,4 +1,7 @@
-"""Rules for versioned registers that are updated by compare-and-set."""
+"""Rules for versioned registers that are updated by compare-and-set.
+
+A register holds a value and a version number. Every successful write raises the version by one.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -19,7 +22,8 @@ MAX_SEARCH_OPERATIONS = 5_000
 class Register:
     """The history of one register.
 
-    - ``initial_state``, ``final_state``: its (value, version) at the start, and in the end (None if not read).
+    - ``initial_state``, ``final_state``: its (value, version) at the start and in the end. ``final_state`` is None
+      if the register could not be read in the end.
     - ``acked_writes``, ``indeterminate_writes``: the writes that succeeded, and those of unknown outcome.
     - ``is_missing``: whether the final read succeeded but did not contain this register.
     """
@@ -61,7 +65,8 @@ class VersionEvent:
 class Rule:
     """A rule that checks one register at a time.
 
-    - ``count_items``: counts the operations that the rule checks. The sum replaces ``{total}`` in the texts.
+    - ``count_items``: counts the operations that the rule checks. The sum over all registers replaces ``{total}`` in
+      ``kept_text`` and ``broken_text``, which are the messages if the rule holds and if it does not.
     - ``find_violations``: describes each violation. Their number replaces ``{count}`` in ``broken_text``.
     - ``unknown_text``: the message if there was nothing to check.
     """
@@ -113,7 +118,7 @@ def _validate_history(history: RegisterHistory) -> None:
     require_ordered_times(operations)
     for write in history.writes:
         if write.outcome is Outcome.OK:
-            version_of(write)
+            version_of(write)  # Raises ValueError if the write has no version.
 
 
 def _apply_rule(rule: Rule, registers: Sequence[Register]) -> CheckResult:
@@ -127,7 +132,10 @@ def _apply_rule(rule: Rule, registers: Sequence[Register]) -> CheckResult:
 
 
 def _find_duplicate_versions(register: Register) -> Iterator[str]:
-    """Describe each version that was acknowledged twice: an update is lost, so two leaders accepted writes."""
+    """Describe each version that was acknowledged twice.
+
+    This means that two leaders accepted writes, and that one of the two updates is lost.
+    """
     for version, group in groupby(sorted(register.acked_writes, key=version_of), key=version_of):
         writers = [f"{write.session} at {format_time(write.ended_s)}" for write in group]
         if len(writers) > 1:

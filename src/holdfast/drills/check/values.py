@@ -10,7 +10,11 @@ PRIMARY, REPLICA = "primary", "replica"
 
 @dataclass(frozen=True, slots=True)
 class SetRead:
-    """One read of the whole set. ``endpoint`` is PRIMARY or REPLICA. ``keys`` preserves duplicates."""
+    """One read of all keys of the ledger (see `LedgerHistory`).
+
+    ``endpoint`` is PRIMARY if the read was sent to the leader's address, and REPLICA if it was sent to the replicas'
+    address. ``keys`` preserves duplicates. ``node`` is the host that answered.
+    """
 
     session: str
     endpoint: str
@@ -79,7 +83,7 @@ class RegisterHistory:
 
 @dataclass(frozen=True, slots=True)
 class BankRead:
-    """All balances as one transaction saw them on ``node``."""
+    """The balances of all accounts, as one transaction saw them. ``node`` is the host that answered."""
 
     session: str
     started_s: float

@@ -17,8 +17,8 @@ def overall_verdict(
 ) -> tuple[Verdict, str]:
     """Return the verdict of a whole drill and the reason for it.
 
-    Any violation makes the verdict "broken". Otherwise it is "kept" only if the arguments show that the drill really
-    tested the cluster, and "unknown" if they do not.
+    Any violation makes the verdict "broken". Otherwise the verdict is "kept" if the following arguments show that the
+    drill really tested the cluster, and "unknown" if they do not.
 
     - ``acknowledged``, ``reads``: the numbers of successful writes and reads.
     - ``attempted_during_fault``: the number of writes that began while the fault was active.

@@ -20,6 +20,7 @@ from holdfast.model.sql import SqlDialect
 from holdfast.wire.base import RefusedError, UnansweredError
 from holdfast.wire.sql import SqlSession
 
+# The paths (types of request) under which this load records its requests.
 TRANSFER, READ = "transfer", "bank read"
 ACCOUNTS, DEPOSIT = 5, 100
 MAX_AMOUNT = 5

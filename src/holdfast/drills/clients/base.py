@@ -1,7 +1,7 @@
 """The basis of all loads: request rates, scheduling, and the classification of failed requests.
 
-Loads are open-loop: every request has a scheduled start and does not wait for earlier ones. A cluster that hangs
-therefore cannot hide how many clients it kept waiting.
+A load is one kind of simulated client that runs during a drill. Loads are open-loop: every request has a scheduled
+start and does not wait for earlier ones. A cluster that hangs therefore cannot hide how many clients it kept waiting.
 """
 
 import asyncio
@@ -14,6 +14,7 @@ from holdfast.drills.history import History, Outcome, Request
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 
 Clock = Callable[[], float]
+# A function that sends one request. It takes the request's sequence number and its scheduled start time.
 SendRequest = Callable[[int, float], Awaitable[None]]
 # The name of the schema and the key prefix under which loads create their data in the cluster.
 DRILL_NAMESPACE = "holdfast_drill"
@@ -29,7 +30,8 @@ class LoadError(Exception):
 class CustomerPace:
     """The request rates and timeouts of customers at the edge.
 
-    - ``write_timeout_s``: longer than the eight seconds for which the shop itself tries to place an order.
+    - ``write_timeout_s``: the timeout of one try of an order. It is longer than the eight seconds for which the
+      sample shop itself tries to place an order.
     - ``give_up_s``: for how long after the first try a customer repeats an order whose outcome is unknown.
     - ``pause_s``, ``pause_max_s``: the pause between tries starts at ``pause_s`` and doubles up to ``pause_max_s``.
     """
@@ -80,7 +82,7 @@ class RequestScheduler:
         self._first_error: BaseException | None = None
 
     def begin(self, per_s: float, send_request: SendRequest, begun_s: float) -> None:
-        """Issue requests from ``begun_s`` on; none at all when ``per_s`` is 0."""
+        """Issue ``per_s`` requests per second, starting at the time ``begun_s``. Does nothing if ``per_s`` is 0."""
         if per_s > 0:
             self._schedules.append(asyncio.create_task(self._issue(per_s, send_request, begun_s)))
 
@@ -94,7 +96,8 @@ class RequestScheduler:
 
     def _on_request_done(self, task: asyncio.Future[None]) -> None:
         self._running.discard(task)
-        # A bug in the client must not be mistaken for an outage of the service.
+        # An exception here is a bug in the client. It is kept for `stop` to raise, so that the bug is not mistaken
+        # for an outage of the service.
         if not task.cancelled() and task.exception():
             self._first_error = self._first_error or task.exception()
 

@@ -59,7 +59,7 @@ class CacheLoad(SessionLoad[CacheSession]):
         return {WRITE: self._final_keys}
 
     def history(self, bound_s: float, failures_s: tuple[tuple[float, float], ...] = ()) -> CacheHistory:
-        """Return the recorded history, with the promised bound and the periods of the primary's failures."""
+        """Return the recorded history. `CacheHistory` explains ``bound_s`` and ``failures_s``."""
         return CacheHistory(self.histories.get(WRITE, ()), self._final_keys, bound_s, failures_s)
 
     async def start(self, begun_s: float) -> None:

@@ -13,8 +13,9 @@ from holdfast.drills.clients.shop import Orders
 from holdfast.drills.history import Outcome, Request, RequestKind
 from holdfast.wire.http import HttpRequester
 
+# The paths (types of request) under which this load records its requests. They are not URL paths.
 READ, STATIC, WRITE = "read page", "read static", "write order"
-# The source name for orders read back through the edge, whichever host answers.
+# The final read of the orders goes through the edge to any host, so it is recorded under this name, not a member's.
 EDGE = "edge"
 AUDITOR = "auditor"
 PAGES, STATIC_PAGE = ("/api/products", "/"), "/static/shop.css"
@@ -28,8 +29,8 @@ class CustomerLoad(Load):
     """The customers of the sample shop. For any other application, they only read its start ``page``.
 
     Customers keep their request rate however the shop responds. Meanwhile one more client, the auditor, repeatedly
-    lists all orders of this run. Its reads are recorded only while the list fits on one page (1,000 orders), because
-    several pages are not a consistent snapshot.
+    lists all orders of this run. Its reads are recorded only while the list fits in one response (1,000 orders),
+    because several responses are not a consistent snapshot.
     """
 
     def __init__(
@@ -41,21 +42,22 @@ class CustomerLoad(Load):
         self._retry_slots = asyncio.Semaphore(MAX_CONCURRENT_RETRIES)
         self._start_page = page
         self._pages: tuple[str, ...] = PAGES
-        self._last_old_order = 0
+        self._last_preexisting_order = 0
         self._reads: list[SetRead] = []
         self.is_shop = False
         self.orders: Orders | None = None
 
     async def prepare(self) -> None:
         """Detect whether the application is the shop, and find its latest order number. Raises LoadError."""
-        # If the application is served under a path, the domain's other pages belong to another application.
+        # An application that is served below a URL path is never treated as the shop, because the shop's URLs on that
+        # domain would belong to another application.
         orders, _ = await shop.read_orders_page(self._client, 0, limit=1) if self._start_page == "/" else (None, "")
         self.is_shop = orders is not None
         if not self.is_shop:
             self._pages = (self._start_page,)
             return
         existing_orders = await shop.read_all_orders(self._client)
-        self._last_old_order = existing_orders[-1][1] if existing_orders else 0
+        self._last_preexisting_order = existing_orders[-1][1] if existing_orders else 0
         if (await shop.read_page(self._client, STATIC_PAGE, TIMEOUT_S)).outcome is Outcome.OK:
             self._pages = (*PAGES, STATIC_PAGE)
 
@@ -95,11 +97,12 @@ class CustomerLoad(Load):
 
     async def _audit(self, _number: int, _intended_s: float) -> None:
         started_s = self._clock()
-        page, _ = await shop.read_orders_page(self._client, self._last_old_order)
+        page, _ = await shop.read_orders_page(self._client, self._last_preexisting_order)
         if page is not None and len(page) < shop.PAGE_SIZE:
             self._reads.append(SetRead(AUDITOR, PRIMARY, started_s, self._clock(), self._own_keys(page)))
 
     def _own_keys(self, orders: list[tuple[str, int]] | Orders) -> tuple[str, ...]:
+        """Return the keys of those orders that were placed in this run."""
         return tuple(key for key, _ in orders if key.startswith(self._key_prefix))
 
     @property
@@ -127,6 +130,6 @@ class CustomerLoad(Load):
         """Read all orders placed since the start. On failure, store the reason in ``read_errors``."""
         if self.is_shop:
             try:
-                self.orders = await shop.read_all_orders(self._client, after_number=self._last_old_order)
+                self.orders = await shop.read_all_orders(self._client, after_number=self._last_preexisting_order)
             except LoadError as error:
                 self.read_errors = {EDGE: str(error)}

@@ -120,7 +120,7 @@ def sql_endpoints(design: Design) -> SqlEndpoints | None:
     return SqlEndpoints(
         client_hosts=tuple(binding.host.name for binding in routes),
         port=route.port,
-        servers=tuple(map(_make_server, servers)),
+        servers=tuple(map(_member_endpoint, servers)),
         user=terms.account,
         secret_name=terms.secret(terms.account),
         replica_port=route.terms.replica_port,
@@ -139,20 +139,23 @@ def cache_endpoints(design: Design) -> Endpoints | None:
     return Endpoints(
         client_hosts=tuple(binding.host.name for binding in routes),
         port=routes[0].offer.port,
-        servers=tuple(map(_make_server, servers)),
+        servers=tuple(map(_member_endpoint, servers)),
         user=terms.user,
         secret_name=terms.secret,
     )
 
 
 def _server_bindings(design: Design, terms: type[T]) -> list[Binding[T]]:
-    """Return a binding to each server of the first layer that offers a kind."""
+    """Return one binding for each server that offers the kind ``terms``.
+
+    If the design has several databases or caches, only the default one is included; see `is_additional_layer`.
+    """
     bindings = _unique_by_server(bindings_of_kind(design.bindings, terms))
     return [binding for binding in bindings if not is_additional_layer(design, binding.server.component)]
 
 
 def _router_bindings(design: Design, terms: type[T], servers: Sequence[Binding[Terms]]) -> list[Binding[T]]:
-    """Return a binding to each router that leads to these servers."""
+    """Return one binding for each router that offers the kind ``terms`` and leads to the layer of ``servers``."""
     layers = ("", *(design.contexts[binding.server].layer.name for binding in servers[:1]))
     return _unique_by_server(
         binding for binding in bindings_of_kind(design.bindings, terms) if binding.offer.layer in layers
@@ -164,7 +167,7 @@ def _unique_by_server(bindings: Iterable[Binding[T]]) -> list[Binding[T]]:
     return [bindings_by_server[server][0] for server in sorted(bindings_by_server)]
 
 
-def _make_server(binding: Binding[Terms]) -> MemberEndpoint:
+def _member_endpoint(binding: Binding[Terms]) -> MemberEndpoint:
     return MemberEndpoint(binding.server.name, binding.host.name, binding.host.address, binding.offer.port)
 
 

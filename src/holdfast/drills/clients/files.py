@@ -11,6 +11,8 @@ from holdfast.wire.base import WireError
 # Each file is changed once, so the order in which late commands arrive does not matter.
 FILE_COUNT = 45
 CHANGES_PER_S, LISTINGS_PER_S = 0.5, 1.0
+# The arguments are the test folder, the text of the files, and their names. The script fails unless the folder's
+# parent is mounted.
 _CREATE = """set -e
 mountpoint -q "${1%/*}"
 rm -rf "$1"
@@ -18,6 +20,7 @@ mkdir "$1"
 for name in $3; do echo "$2" >"$1/$name"; done
 """
 _WRITE = 'echo "$2" | dd of="$1" conv=fsync status=none'
+# This script prints the content of all files in the form NAME:TEXT.
 _LIST = 'cd "$1" && grep --recursive --text ""'
 
 
@@ -63,6 +66,7 @@ class FileLoad(Load):
         name = _file_name(number)
         path = f"{self._folder}/{name}"
         content = None if name.startswith("deleted") else CHANGED_TEXT
+        # Each host in turn makes three changes: it shortens a file, deletes one, and adds one.
         host = self._hosts[number // 3 % len(self._hosts)]
         if await self._run(host, shell_argv(_WRITE, path, content) if content else ("rm", path)) is not None:
             self._changes.append(FileChange(name, content, self._clock()))
@@ -71,6 +75,7 @@ class FileLoad(Load):
         await self._list(self._hosts[number % len(self._hosts)])
 
     async def _list(self, host: str) -> bool:
+        """Read all files on a host and record their contents. Return whether they could be read."""
         started_s = self._clock()
         stdout = await self._run(host, shell_argv(_LIST, self._folder))
         if stdout is None:

@@ -18,11 +18,14 @@ from holdfast.drills.clients.sql import (
 from holdfast.drills.history import RequestKind
 from holdfast.wire.sql import SqlSession
 
+# The paths (types of request) under which this load records its requests.
 WRITE, READ, READ_REPLICA = "sql write", "sql read", "sql read replica"
-# The path of reads in a long-lived session that never writes. Such a session does not block when its server loses the
-# standbys, so it keeps reading from a deposed leader until the router ends it.
+# The path of reads in a long-lived session that never writes. A session that writes blocks when its leader loses the
+# synchronous standbys. This session does not block, so it keeps reading from a deposed leader until the router
+# disconnects it.
 READ_LONG_LIVED = "sql read in a kept session"
-# The table has no unique constraint, because a row that is written twice must appear twice.
+# The table has no unique constraint, because a row that is written twice must appear twice. `create_tables` replaces
+# {row_key} with a generated key column if the engine requires a primary key, and otherwise removes it.
 TABLES = ("CREATE TABLE ledger (run text, session text, seq int{row_key})",)
 
 
@@ -105,7 +108,8 @@ class Ledger(SqlLoad):
         node = self._connector.endpoints.host_name(address)
         ended_s = self.record_result(RequestKind.READ, path, intended_s, started_s, result, host=node)
         if result.value is not None:
-            # Session names repeat across pools, and only the writers' sessions must see their own writes.
+            # Different pools use the same session names. The path is added to the names of the read-only sessions, so
+            # that the checker does not take them for the writers' sessions, which must see their own writes.
             name = session if path == READ else f"{session} of {path}"
             self._reads.append(SetRead(name, endpoint, started_s, ended_s, keys, node))
 

@@ -31,6 +31,8 @@ from holdfast.wire.http import FailoverHttpClient
 class Loads:
     """The clients for all layers of a design. They run from `start` to `stop`; histories are readable at any time.
 
+    Requests are recorded by *path*, which is the name of a type of request, such as ``sql write``.
+
     When the cluster has recovered, call `read_back`, read the histories, and call `clear`. Always call `close`. The
     attributes ``ledger``, ``registers``, ``bank``, ``cache`` and ``files`` are None if that load does not run.
     """
@@ -57,7 +59,7 @@ class Loads:
         - ``ca``: the CA's certificate file.
         - ``run_name``: a short name for this drill, of letters, digits and ``-``.
         - ``shop_only``: run no SQL or cache clients.
-        - ``ledgers_only``: omit the registers and the bank, whose rules do not tolerate any lost write.
+        - ``ledgers_only``: omit the register and bank loads, whose checks do not tolerate any lost write.
         - ``changes_files``: add a client of the shared folder.
         """
         if not re.fullmatch(r"[A-Za-z0-9-]{1,40}", run_name):
@@ -99,7 +101,10 @@ class Loads:
 
     @property
     def _named_loads(self) -> tuple[tuple[str, Load], ...]:
-        """Each load with the name of its application; "" if there is only one, or if the load visits none."""
+        """Pairs of an application's name and a load.
+
+        The name is "" if the cluster has only one application, or if the load is not a `CustomerLoad`.
+        """
         data_loads: tuple[Load | None, ...] = (self.ledger, self.registers, self.bank, self.cache, self.files)
         return (*self.customers.items(), *(("", load) for load in data_loads if load is not None))
 

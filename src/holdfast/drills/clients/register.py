@@ -18,6 +18,7 @@ from holdfast.drills.clients.sql import (
 from holdfast.drills.history import Outcome, RequestKind
 from holdfast.wire.sql import SqlSession
 
+# The paths (types of request) under which this load records its requests.
 READ, SET = "register read", "register set"
 NAMES = ("x", "y", "z")
 INITIAL_STATE = ("0", 0)
@@ -64,6 +65,7 @@ class Registers(SqlLoad):
         # Rotate keys more slowly than hosts, or each host would always use the same register.
         key = NAMES[(number // len(self._hosts)) % len(NAMES)]
         if (value := await self._read(slot, key, intended_s)) is not None:
+            # The read released the slot. Take it again, so that the write uses the same session.
             slot.is_busy = True
             await self._set(slot, key, value)
 

@@ -66,6 +66,8 @@ async def run_from_any_host(
 class LoginQueue:
     """Serializes logins on the same route, because after an outage all loads reconnect at once.
 
+    A route is any value that identifies the way to a server, such as the local port of an SSH tunnel.
+
     A login costs the client and the server about 10 ms of processor time, and in a lab the cluster under test shares
     those processors. A login that hangs delays the next one by at most ``turn_s`` seconds.
     """
@@ -76,7 +78,10 @@ class LoginQueue:
 
     @asynccontextmanager
     async def take_turn(self, route: Hashable) -> AsyncIterator[None]:
-        """Wait for the route's turn and hold it during the block, but at most for ``turn_s``."""
+        """Wait until no other login holds the route, and then hold it during the ``with`` block.
+
+        The route is released after ``turn_s`` even if the block has not ended.
+        """
         semaphore, loop = self._semaphores[route], asyncio.get_running_loop()
         await semaphore.acquire()
         release_timer = loop.call_later(self._turn_s, semaphore.release)
@@ -113,9 +118,10 @@ class Result(Generic[T]):
 
 
 class SessionPool(Generic[ConnectionT]):
-    """The sessions of one load: ``per_host`` on every host at first, and up to ``max_per_host`` while they are busy.
+    """The sessions of one load: ``per_host`` on every host at first.
 
-    ``opener(host)`` opens a connection or raises NotSentError or WireError.
+    When all sessions of a host are busy, the pool adds more, up to ``max_per_host``. ``opener(host)`` opens a
+    connection or raises NotSentError or WireError.
 
     At most ``per_host`` logins run at once on a host, because a login costs far more than an insert. If every request
     without a session started a login, the logins after an outage would starve each other, and the drill would measure

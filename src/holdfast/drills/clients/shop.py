@@ -14,6 +14,7 @@ from holdfast.wire.http import HttpRequester, HttpResponse
 ORDERS_PATH = "/api/orders"
 PAGE_SIZE = 1000
 
+# The idempotency key and the number of each order.
 Orders = tuple[tuple[str, int], ...]
 
 
@@ -37,7 +38,7 @@ class Attempt:
 
 
 async def read_page(client: HttpRequester, path: str, timeout_s: float, *, is_shop: bool = True) -> Attempt:
-    """Read a page. Unless ``is_shop`` is true, only the status is checked, not the content."""
+    """Read a page. If ``is_shop`` is true, the content is checked; otherwise any status below 500 is a success."""
     try:
         answer = await client.ask("GET", path, timeout_s=timeout_s)
         return judge_read(path, answer) if is_shop else judge_visit(answer)
@@ -46,7 +47,7 @@ async def read_page(client: HttpRequester, path: str, timeout_s: float, *, is_sh
 
 
 async def visit(client: HttpRequester, path: str, timeout_s: float) -> Attempt:
-    """Read a page of any application. Only the page itself counts as success, not a redirect or an error."""
+    """Read a page of any application for a capacity test. Only 2xx is a success; see `judge_page`."""
     try:
         return judge_page(path, await client.ask("GET", path, timeout_s=timeout_s))
     except (NotSentError, UnansweredError) as error:
@@ -76,16 +77,20 @@ def judge_read(path: str, answer: HttpResponse) -> Attempt:
 
 
 def judge_visit(answer: HttpResponse) -> Attempt:
-    """Classify an unknown application's response. Only 5xx is a failure; a login page or refusal is an answer."""
+    """Classify the response of an application other than the shop, for `read_page`.
+
+    Only 5xx is a failure. A redirect to a login page, or a refusal, still shows that the application answers.
+    """
     is_served = answer.status < 500
     reason = "" if is_served else f"HTTP {answer.status}"
     return Attempt(Outcome.OK if is_served else Outcome.FAIL, answer.headers.get("x-served-by", ""), reason=reason)
 
 
 def judge_page(path: str, answer: HttpResponse) -> Attempt:
-    """Classify a response as a success only if it is 2xx.
+    """Classify a response in a capacity test, which measures how many visitors a cluster can serve.
 
-    Errors and redirects are answered faster than real pages, so counting them would overstate the capacity.
+    Only 2xx is a success. Errors and redirects are answered faster than real pages, so counting them would overstate
+    the capacity.
     """
     host = answer.headers.get("x-served-by", "")
     if 200 <= answer.status < 300:

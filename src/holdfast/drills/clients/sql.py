@@ -22,7 +22,8 @@ from holdfast.wire.sql import Rows, SqlAddress, SqlSession
 T = TypeVar("T")
 SETUP_TIMEOUT_S = 30.0
 READ_TIMEOUT_S = 10.0
-# Includes the time for a replica to replay everything that the leader had written when the writers stopped.
+# The timeout of the final read. It includes the time for a replica to replay everything that the leader had written
+# when the writers stopped.
 FINAL_READ_TIMEOUT_S = 60.0
 
 
@@ -99,7 +100,7 @@ async def read_all_members(
 ) -> tuple[dict[str, T], dict[str, str]]:
     """Read from every member directly, once it has replayed up to the leader's current position.
 
-    Returns the answers by member, and the reasons for the members that did not answer in time.
+    Returns two dictionaries by member name: the answers, and the error messages of the members that failed to answer.
     """
     dialect, servers = connector.dialect, connector.endpoints.servers
     answers: dict[str, T] = {}

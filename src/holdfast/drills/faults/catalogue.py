@@ -15,6 +15,7 @@ from holdfast.drills.record import Unsupported
 from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.model.fault import Fault
 
+# The reasons why no drill simulates a disaster; see `_UNSUPPORTED`.
 NEEDS_BACKUPS = "the file has no backup layer with repositories on hosts"
 NEEDS_RESTORE = "a drill would count the writes that a restore discards as lost: try holdfast restore on a lab"
 NEEDS_LOGS = "no drill simulates it; with a logs layer, use holdfast lab power off on both log servers"
@@ -36,14 +37,18 @@ def faults_of(design: Design) -> tuple[Fault, ...]:
     return faults
 
 
-def _adapt_to_layer(fault: Fault, component: str, name: str, design: Design) -> Fault:
-    """Adapt an engine's fault to one layer: in a layer called news, ``ENGINE-memory`` becomes ``news-memory``."""
+def _adapt_to_layer(fault: Fault, engine: str, component: str, design: Design) -> Fault:
+    """Adapt an engine's fault to one layer: in a layer called news, ``ENGINE-memory`` becomes ``news-memory``.
+
+    ``component`` is the name of the layer's members: the engine's name, or the layer's if it has a custom name.
+    """
     return replace(
         fault,
-        name=re.sub(f"^{component}-", f"{name}-", fault.name),
-        target=qualify_target(fault.target, design, name),
-        # Only the default layer of a kind covers a disaster's code, because the clients use only that layer.
-        codes=() if is_additional_layer(design, name) else fault.codes,
+        name=re.sub(f"^{engine}-", f"{component}-", fault.name),
+        target=qualify_target(fault.target, design, component),
+        # The faults of a second database or cache cover no known disaster, because a drill's clients use only the
+        # default one.
+        codes=() if is_additional_layer(design, component) else fault.codes,
     )
 
 
@@ -97,7 +102,10 @@ def _default_component(design: Design, kind: str) -> str:
 
 
 def _find_vip_component(design: Design) -> str:
-    """Return the component that moves the floating address, which is the one that needs a local ``entry``."""
+    """Return the component that moves the floating address.
+
+    It is taken to be the first component that needs an ``entry`` (the edge's listener) on its own host.
+    """
     bindings = (
         binding for binding in design.bindings if binding.offer.kind == "entry" and binding.need.scope == "here"
     )

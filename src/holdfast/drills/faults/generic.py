@@ -11,7 +11,8 @@ from holdfast.model.fault import Fault, Injection
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
 
-# The default target of a member's faults, by the kind of service that the member offers or uses locally.
+# The default target of a member's faults, by the kind of service that the member offers. If it offers none of these
+# kinds, the kind that it uses on its own host decides. The module `targets` defines the targets.
 _TARGET_OF_KIND = {
     "sql": "leader",
     "dcs": "dcs_leader",
@@ -45,7 +46,7 @@ def member_fault_name(design: Design, component: str, action: str) -> str:
 
 
 def _service_units(design: Design, component: str) -> dict[str, frozenset[str]]:
-    """Return the units of a component that have processes, and the hosts of each."""
+    """Return the long-running systemd services of a component, the main one first, with the hosts of each."""
     hosts_by_unit: dict[str, frozenset[str]] = {}
     # Start with the member that has the most parts, so that the main unit comes first. An arbitrator, which only
     # votes in elections, may lack that unit.
@@ -65,9 +66,13 @@ def _has_processes(design: Design, member: Member, unit: str) -> bool:
 
 
 def _fault_prefix(component: str, unit: str, units: Iterable[str]) -> str:
-    """Return the start of the names of a unit's faults: the component's name, and the unit's if it has several."""
+    """Return the prefix for the names of a unit's faults. ``units`` are all services of the component.
+
+    The prefix is the component's name. If the component has several services, the unit's name is appended.
+    """
     stem = unit.removesuffix(".service")
-    # Units that a second site or host adds must not change the names of existing faults.
+    # The -site and -guard services exist only with a second site or host. They are not counted, so that adding a site
+    # or a host does not rename the existing faults.
     main_units = [name for name in units if not name.endswith(("-site.service", "-guard.service"))]
     if main_units in ([unit], []) or stem == component:
         return component

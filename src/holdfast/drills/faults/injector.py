@@ -1,4 +1,4 @@
-"""Inject faults, collect their evidence and undo them, on hosts and on a lab's hypervisor."""
+"""Inject faults, collect evidence that they took effect, and undo ("heal") them, on hosts and a lab's hypervisor."""
 
 import asyncio
 import time
@@ -57,6 +57,7 @@ class Injector:
             "do": "inject",
             "id": injection_id,
             "undo_after_s": undo_after_s,
+            # The source of the program that the undo timer runs, a dead man's switch.
             "switch": agent.read_helper_source("switch"),
         }
         commands = {"inject": injection.inject, "heal": injection.heal}
@@ -173,4 +174,5 @@ class Injector:
 
 
 def _format_machine(machine: str) -> str:
+    """Return a machine's name for messages. The name of the HYPERVISOR is empty."""
     return machine or "this computer"

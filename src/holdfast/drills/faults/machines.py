@@ -11,7 +11,8 @@ from holdfast.model.quoting import python_argv, shell_argv
 
 SERVICE_PROMISE = "clients are served within the promised time, and nothing acknowledged is lost"
 _SLOWDOWN_PROMISE = "clients notice nothing but slowness, and no role changes"
-# For comparison, a lab machine writes to its disk 8 to 13 times a second at rest, and 70 to 80 times in a drill.
+# The write limits of a slow disk and of a failing disk. For comparison, a lab machine writes to its disk 8 to 13
+# times a second at rest, and 70 to 80 times in a drill.
 HARD_DISK_WRITES_PER_S, FAILING_DISK_WRITES_PER_S = 100, 20
 _BUSY_LOOP_UNIT = "holdfast-drill-cpu.service"
 _BUSY_LOOP = """
@@ -34,8 +35,8 @@ with open(sys.argv[1], "wb", buffering=0) as file:
         time.sleep(0.05)
 """
 _FILL_PATH = "/var/lib/holdfast-drill.fill"
-# A disk counts as full with up to this much free space. Services that crash on a full disk free their temporary
-# files, but no database starts with so little space.
+# A disk counts as full with up to this much free space. The limit is not zero, because services that crash on a full
+# disk free their temporary files. No database starts with so little space.
 _FULL_BYTES = START_FREE_MIB * MIB
 # This program allocates space in ever smaller steps, up to the last block available to root.
 _FILL = """
@@ -49,7 +50,8 @@ with open(sys.argv[1], "wb") as file:
         except OSError:
             step //= 2
 """
-# This script looks up a nonexistent name, which always sends packets, and then prints the counters of dropped ones.
+# This script looks up a nonexistent name, so that a DNS query is certain to be sent. It then prints the nftables
+# table $1, whose counters show the dropped queries.
 _LOOK_UP_AND_LIST_RULES = """
 timeout 2 getent ahostsv4 drill.holdfast.invalid > /dev/null
 nft --json list table inet "$1"

@@ -1,7 +1,8 @@
-"""Partial partitions: a host reaches some services of the other hosts but not the rest. Injected over SSH.
+"""Partial partitions: a host reaches some services of the other hosts, but not their other services.
 
-The host's own kernel drops only packets to and from the cluster's other hosts. SSH and clients pass, and so does
-VRRP, since the floating address is not under test here.
+These faults are nftables rules inside the host itself, so they need only SSH and no hypervisor. The rules drop only
+packets to and from the cluster's other hosts. SSH and clients pass, and so does VRRP, since the floating address is
+not under test here.
 """
 
 from collections.abc import Callable, Iterable
@@ -89,7 +90,10 @@ def _nft_set(elements: Iterable[object]) -> str:
 def _port_rules(
     address: str, ports: tuple[int, ...], action: str = "accept"
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return input and output rules for traffic with ``address`` ("" for any) on these ports, on either side."""
+    """Return input and output rules for TCP packets whose source or destination port is one of ``ports``.
+
+    ``address`` is the remote address, an nftables set of addresses, or "" for any address.
+    """
     source, target = (f"ip {field} {address} " if address else "" for field in ("saddr", "daddr"))
     rules = [f"tcp {field} {_nft_set(ports)} {action}" for field in ("dport", "sport")]
     return tuple(source + rule for rule in rules), tuple(target + rule for rule in rules)

@@ -12,11 +12,12 @@ from holdfast.drills.scenario import (
 )
 
 _SERVICE_PROMISE = "clients are served within the promised time"
-# After this delay, a release or an apply is restarting its first host or is between two hosts.
+# The delay from the first change of a release or an apply to the fault. By then, the operation is restarting its
+# first host or is between two hosts.
 _UNDER_WAY_S = 2.0
 
 # A planned fault refers to a fault by its name (``machine-cut``), by a kind and an action (``sql:kill``), or by the
-# code of a known disaster (``#A1``).
+# code of a known disaster (``#A1``). Its other arguments are its target, its start time and its duration.
 SCENARIOS = (
     Scenario(
         "leader-crash",

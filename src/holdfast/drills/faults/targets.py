@@ -1,4 +1,8 @@
-"""Resolve the target of a fault, such as ``leader``, to hosts, from the design and a status. Pure."""
+"""Resolve the target of a fault, such as ``leader``, to hosts, from the design and a status.
+
+This module does no input or output. A design may have several databases or caches. The *default* one is the one whose
+component is named after its engine, or else the first by name. A prefix selects another one, as in ``newsdb:leader``.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
@@ -10,6 +14,7 @@ from holdfast.model.contract import Leading
 from holdfast.model.errors import Exit, KnownError
 from holdfast.model.member import Member
 
+# A function that picks one of several host names at random.
 Draw = Callable[[Sequence[str]], str]
 
 
@@ -83,7 +88,10 @@ def _has_layer_for(target: str, design: Design) -> bool:
 
 
 def qualify_target(target: str, design: Design, component: str) -> str:
-    """Prefix a target with a component's name where it would otherwise refer to the default layer of that kind."""
+    """Return the target that refers to ``component``: for a second database, ``leader`` becomes ``newsdb:leader``.
+
+    The target is unchanged if ``component`` is the default database, dcs or cache.
+    """
     return "+".join(
         f"{component}:{part}" if is_additional_layer(design, component, _KINDS.get(part, "")) else part
         for part in target.split("+")
@@ -117,7 +125,7 @@ _FOLLOWER_TARGETS = {
     "dcs_follower": ("dcs", "follower of the dcs", False),
     "cache_replica": ("cache", "replica of the cache", False),
 }
-# The kind that a target's hosts must offer.
+# For each target, the kind of service that its hosts must offer.
 _KINDS = {
     **{target: kind for target, (kind, *_) in (*_LEADER_TARGETS.items(), *_FOLLOWER_TARGETS.items())},
     **dict.fromkeys(("leader_side", "leader_zone"), "sql"),
@@ -128,21 +136,21 @@ _KINDS = {
 
 
 def _resolve_single(target: str, context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
-    names = {host.name for host in context.design.spec.hosts}
+    host_names = {host.name for host in context.design.spec.hosts}
     if target in _LEADER_TARGETS:
         return _find_leader(context, *_LEADER_TARGETS[target])
     if target in _FOLLOWER_TARGETS:
         return _pick_follower(context, *_FOLLOWER_TARGETS[target], excluded_hosts)
     if resolver := _RESOLVERS.get(target):
         return resolver(context, excluded_hosts)
-    kind, colon, name = target.partition(":")
-    if kind in context.design.components and name in _KINDS:
-        return _resolve_single(name, context._replace(component=kind), excluded_hosts)
-    if kind == "zone" and colon:
+    prefix, colon, name = target.partition(":")
+    if prefix in context.design.components and name in _KINDS:
+        return _resolve_single(name, context._replace(component=prefix), excluded_hosts)
+    if prefix == "zone" and colon:
         return _zone_hosts(name, context)
-    if (host_name := name if kind == "host" and colon else target) in names:
+    if (host_name := name if prefix == "host" and colon else target) in host_names:
         return (host_name,)
-    known = ", ".join([*_LEADER_TARGETS, *_FOLLOWER_TARGETS, *_RESOLVERS, "zone:NAME", *sorted(names)])
+    known = ", ".join([*_LEADER_TARGETS, *_FOLLOWER_TARGETS, *_RESOLVERS, "zone:NAME", *sorted(host_names)])
     raise UnknownTargetError(f"{target!r} is neither a host nor a target name; known: {known}")
 
 
@@ -183,14 +191,14 @@ def _roles(context: _TargetContext, kind: str) -> dict[str, str]:
     }
 
 
-def _role_names(context: _TargetContext, kind: str) -> Leading:
+def _role_definitions(context: _TargetContext, kind: str) -> Leading:
     """Return the role definitions of the engine that offers a kind."""
     members = _members(context.design, kind, context.component)
     return context.design.components[members[0].component].leading if members else Leading()
 
 
 def _leader_hosts(context: _TargetContext, kind: str) -> tuple[str, ...]:
-    leader_roles = _role_names(context, kind).roles
+    leader_roles = _role_definitions(context, kind).roles
     return tuple(host for host, role in _roles(context, kind).items() if role in leader_roles)
 
 
@@ -206,9 +214,9 @@ def _find_leader(context: _TargetContext, kind: str, description: str) -> tuple[
 def _pick_follower(
     context: _TargetContext, kind: str, description: str, must_be_synchronous: bool, excluded_hosts: tuple[str, ...]
 ) -> tuple[str, ...]:
-    engine = _role_names(context, kind)
-    roles = {host: role for host, role in _roles(context, kind).items() if role not in engine.roles}
-    followers = [host for host, role in roles.items() if not must_be_synchronous or role in engine.standby_roles]
+    definitions = _role_definitions(context, kind)
+    roles = {host: role for host, role in _roles(context, kind).items() if role not in definitions.roles}
+    followers = [host for host, role in roles.items() if not must_be_synchronous or role in definitions.standby_roles]
     return _pick_host(context, followers, f"a {description}", excluded_hosts)
 
 
@@ -235,7 +243,7 @@ def _cache_shard(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tu
 
 def _vip_holder(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
     """The host that holds the floating address."""
-    holders = _holders(context)
+    holders = _vip_holders(context)
     if not context.design.spec.edge.vip:
         raise TargetError("this cluster has no floating address")
     if len(holders) != 1:
@@ -244,7 +252,7 @@ def _vip_holder(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tu
     return holders
 
 
-def _holders(context: _TargetContext) -> tuple[str, ...]:
+def _vip_holders(context: _TargetContext) -> tuple[str, ...]:
     return tuple(member.host for member, reading in context.status.members if reading.role == "holder")
 
 
@@ -266,7 +274,10 @@ def _app(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str,
 
 
 def _minority(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
-    """As many dcs hosts as may fail without losing the quorum, including the database's leader if it is one."""
+    """As many dcs hosts as may fail without losing the quorum, including the database's leader if it is one.
+
+    If the database's leader is not on a dcs host, the leader of the dcs is included instead.
+    """
     voters = sorted(member.host for member in members_offering(context.design, "dcs"))
     size = (len(voters) - 1) // 2
     if not size:
@@ -305,13 +316,14 @@ def _leader_zone(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> t
 def _other(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
     """The host with the fewest leading roles, never the database's leader."""
     role_counts = Counter(host for kind in _KINDS_WITH_LEADER for host in _leader_hosts(context, kind))
-    role_counts.update(_holders(context))
+    role_counts.update(_vip_holders(context))
     candidates = set(_everyone(context, ())) - {*_leader_hosts(context, "sql"), *excluded_hosts}
     fewest_roles = min((role_counts[host] for host in candidates), default=0)
     least_busy_hosts = [host for host in candidates if role_counts[host] == fewest_roles]
     return _pick_host(context, least_busy_hosts, "without a leading role", excluded_hosts)
 
 
+# The first line of each function's docstring is shown to users; see `target_descriptions`.
 _RESOLVERS: dict[str, Callable[[_TargetContext, tuple[str, ...]], tuple[str, ...]]] = {
     "cache_shard": _cache_shard,
     "vip_holder": _vip_holder,

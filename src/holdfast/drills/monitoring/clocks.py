@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 
-# A reading is discarded if its error exceeds that of the best reading by this factor, plus the margin. That happens
-# while a fault delays the network.
+# A reading is discarded if its error exceeds MAX_ERROR_FACTOR times the error of the best reading, plus
+# ERROR_MARGIN_S. Such errors occur while a fault delays the network.
 MAX_ERROR_FACTOR = 3.0
 ERROR_MARGIN_S = 0.001
 
@@ -56,7 +56,7 @@ class MachineClock:
 
     @property
     def drift_s(self) -> float:
-        """The largest drift between the drill's clock and the machine's monotonic clock between two readings."""
+        """The most that the machine's monotonic clock drifted against the drill's from one reading to the next."""
         offsets = [reading.drill_s - reading.mono_s for reading in self.readings]
         return max((abs(after - before) for before, after in pairwise(offsets)), default=0.0)
 

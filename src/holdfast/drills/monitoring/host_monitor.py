@@ -1,4 +1,7 @@
-"""Monitor one machine through an event stream that is reopened when it breaks."""
+"""Monitor one machine through an event stream that is reopened when it breaks.
+
+The events come from the *helper*, `runner/onhost/watch.py`, which runs on the machine for as long as the stream.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -11,8 +14,8 @@ from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.fleet import Connect
 from holdfast.wire.base import Wire, WireError
 
-# The machine's clocks are read several times at the start and at the end. In between they are read at an interval,
-# because the helper on the machine (`onhost.watch`) exits when it receives no requests.
+# The machine's clocks are read several times at the start and at the end of a stream. In between they are read at an
+# interval, because the helper exits when it receives no requests.
 CLOCK_BURST_REQUESTS = 8
 CLOCK_INTERVAL_S = 5.0
 CLOCK_TIMEOUT_S = 0.5
@@ -21,9 +24,9 @@ CLOCK_TIMEOUT_S = 0.5
 SILENT_S = 3.0
 # A machine counts as ready once all its watches (the commands that poll for roles) have answered. It also counts as
 # ready after this many polls, because a watch never answers if its service is down.
-SETTLE_ROUNDS = 12
+READY_AFTER_POLLS = 12
 RETRY_S = 0.5
-CLOSE_S = 2.0
+CLOSE_TIMEOUT_S = 2.0
 
 
 @dataclass(slots=True)
@@ -49,8 +52,11 @@ class StreamLog:
 class HostMonitor:
     """Monitors one machine, which is a host or the hypervisor.
 
-    ``on_event`` is called with the machine's name and each event. ``ready`` is set once the first answers have
-    arrived. ``error`` is the reason why the machine is unreachable, or "" if it is reachable.
+    ``request`` tells the helper what to watch, and ``clock`` is the drill's clock. ``on_event`` is called with the
+    machine's name and each event.
+
+    The attribute ``ready`` is set once the first answers have arrived. The attribute ``error`` is the reason why the
+    machine is unreachable, or "" if it is reachable.
     """
 
     def __init__(
@@ -180,16 +186,17 @@ class HostMonitor:
             self._clock_answered.set()
         elif kind == "seen":
             log.watch_events.append(event)
-            if len(event["answers"]) == len(self._request["watches"]) or len(log.watch_events) > SETTLE_ROUNDS:
+            if len(event["answers"]) == len(self._request["watches"]) or len(log.watch_events) > READY_AFTER_POLLS:
                 self.ready.set()
         elif kind == "answer":
-            # The helper may still be waiting for a running probe, whose result is no longer needed.
+            # This is the helper's last event, so the stream counts as ended. The helper's process may exit later,
+            # because it may be waiting for a running probe, whose result is no longer needed.
             log.ended_s = now_s
         self._on_event(self.machine, event)
 
     async def _poll_clock(self) -> None:
         """Request clock readings periodically, and close the stream's input after the last one."""
-        # Wait for the helper's greeting. Lines that are sent earlier would be lost in its input buffer.
+        # Wait for the helper's "hello" event. Lines that are sent earlier would be lost in its input buffer.
         await self._stream_ready.wait()
         number = 0
         while True:
@@ -218,13 +225,13 @@ async def _iter_lines(lines: "asyncio.Queue[bytes | None]") -> AsyncIterator[byt
 
 
 async def _drop_stream(wire: Wire, stream: "asyncio.Task[None]") -> None:
-    """Cancel a stream, closing its connection first: on a dead connection it would wait for the peer."""
+    """Cancel a stream. Its connection is closed first, or the cancellation could wait for a machine that is down."""
     if not stream.done():
         await _close_wire(wire)
         stream.cancel()
-        await asyncio.wait({stream}, timeout=CLOSE_S)
+        await asyncio.wait({stream}, timeout=CLOSE_TIMEOUT_S)
 
 
 async def _close_wire(wire: Wire) -> None:
     with suppress(TimeoutError, WireError):
-        await asyncio.wait_for(wire.close(), CLOSE_S)
+        await asyncio.wait_for(wire.close(), CLOSE_TIMEOUT_S)

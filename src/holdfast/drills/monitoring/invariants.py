@@ -40,8 +40,8 @@ class Role:
 class Sample:
     """The holders of a role as ``observer`` saw them, between ``asked_s`` and ``answered_s`` (drill's clock).
 
-    ``tenure`` tells apart the times at which one host held the role; a database reports its timeline there. It is
-    shown after the holder's name, and a new tenure starts a new period.
+    ``tenure`` distinguishes one host's successive turns in the role. For a database, it is the timeline. Reports show
+    the tenure after the holder's name, and a new tenure starts a new `RolePeriod`.
     """
 
     role: str
@@ -91,7 +91,8 @@ def _split_into_periods(samples: list[Sample]) -> Iterable[RolePeriod]:
     open_periods: dict[tuple[str, str], RolePeriod] = {}
     previous_asked_s = -inf
     for sample in sorted(samples, key=lambda entry: entry.asked_s):
-        # Measure the widest possible span: either machine may have been frozen between request and answer.
+        # Measure the longest possible distance between the two samples, from the previous question to this answer.
+        # A machine may have been frozen between a question and its answer.
         is_continuous = sample.answered_s - previous_asked_s <= MAX_SAMPLE_GAP_S
         current_periods = {}
         for host in dict.fromkeys(sample.holders):
@@ -159,9 +160,9 @@ def _merge_overlaps(overlaps: Iterable[Overlap]) -> tuple[Overlap, ...]:
 def find_violations(
     roles: Sequence[Role], samples: Iterable[Sample], errors_s: Mapping[str, float], period_s: float
 ) -> tuple[Moment, ...]:
-    """Return an event for each period in which a role had two holders. ``period_s`` is the polling interval.
+    """Return a moment for each period in which a role had two holders. ``period_s`` is the polling interval.
 
-    The event has the kind ``violation``, or the kind ``role`` if the overlap stayed within the role's grace period.
+    The moment has the kind ``violation``, or the kind ``role`` if the overlap stayed within the role's grace period.
     """
     roles_by_name = {role.name: role for role in roles}
     overlaps = find_overlaps(roles, role_periods(samples), errors_s)

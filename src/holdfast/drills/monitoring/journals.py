@@ -1,4 +1,7 @@
-"""Read each machine's journal of a drill in one round trip, and extract the milestones of a failover."""
+"""Read what each machine logged during a drill, and find the milestones in it.
+
+A milestone is a journal message that marks a phase of a failover, such as the promotion of the new leader.
+"""
 
 import json
 import re
@@ -45,7 +48,7 @@ def journal_units(design: Design, member: Member) -> tuple[str, ...]:
 
 
 def component_milestones(design: Design, component: str) -> tuple[Milestone, ...]:
-    """Return a component's milestones. Their unit defaults to the first running unit of its members."""
+    """Return a component's milestones. One that names no unit gets the component's first unit that must run."""
     parts = (part for member in design.members_of(component) for part in design.parts[member])
     main_unit = next((part.name for part in parts if isinstance(part, Unit) and part.running), "")
     return tuple(

@@ -31,13 +31,13 @@ from holdfast.wire.base import WireError
 PERIOD_S = 0.25
 # How often health is probed. One round costs a machine about 0.2 s of processor time, at the lowest priority.
 STATUS_PERIOD_S = 3.0
-# How long health probes pause around a fault. They would slow the failover, and the roles and journals already show
-# which host takes over and when.
+# How long health probes pause around a fault. They would slow the failover, and they are not needed then: the polled
+# roles and the journals show which host takes over and when.
 PAUSE_S = 4.0
 # How long to wait for a machine's first answers.
-READY_S = 20.0
+READY_TIMEOUT_S = 20.0
 # The time limit for one round of probes. The slowest probe may take 3 s, and longer on an overloaded machine.
-ROUND_S = 8.0
+ROUND_TIMEOUT_S = 8.0
 ADDRESS_ROLE = "floating address"
 # How long two hosts may hold the floating address. A holder that is cut off from the other edge hosts needs time to
 # notice that. The limit applies only to three or more edge hosts: with two, neither can tell which one is isolated.
@@ -69,10 +69,10 @@ class Monitor:
 
     - ``connect``: opens a connection to a host or to the hypervisor.
     - ``secret_names``: maps secret values to the names that replace them in the journals.
-    - ``hypervisor``: whether to observe the network from the computer that runs the machines too.
+    - ``hypervisor``: whether the network is also observed from the hypervisor, the computer that runs a lab.
     - ``clock``: the drill's clock.
 
-    The attribute ``status`` is the latest cluster status, or None before the block is entered.
+    The attribute ``status`` is the latest cluster status, or None before the ``async with`` block is entered.
     """
 
     def __init__(
@@ -134,7 +134,7 @@ class Monitor:
         self._paused_until_s = self._clock() + PAUSE_S
 
     async def gather(self, fault_s: float | None = None, healed_s: float | None = None) -> Observations:
-        """Stop monitoring and return the observations. Call this once, inside the block.
+        """Stop monitoring and return the observations. Call this once, inside the ``async with`` block.
 
         ``fault_s`` is when the first fault was injected, or None without a fault. ``healed_s`` is when the last fault
         was undone, or None if the fault was instantaneous. Milestones after ``healed_s`` were not caused by the
@@ -175,7 +175,8 @@ class Monitor:
         return {
             "period_s": self._period_s,
             "address": (spec.at(spec.host(machine_name).site) if machine_name else spec).edge.vip or "",
-            # A provider's router may answer ARP for the address, and would count as a second holder.
+            # If a provider routes the address, its holders are not looked up with ARP. The provider's router may
+            # answer ARP for the address, and would count as a second holder.
             "routed": spec.edge.moved_by_provider,
             "watches": [
                 {"key": key, "argv": list(watch.argv), "question": watch.question} for key, watch in watches.items()
@@ -192,7 +193,7 @@ class Monitor:
 
     async def _wait_until_ready(self, machine: HostMonitor) -> None:
         begun_s = self._clock()
-        while self._clock() - begun_s < READY_S and not machine.ready.is_set() and not machine.error:
+        while self._clock() - begun_s < READY_TIMEOUT_S and not machine.ready.is_set() and not machine.error:
             await asyncio.sleep(0.02)
 
     async def _run_rounds(self) -> None:
@@ -211,7 +212,7 @@ class Monitor:
         hosts = list(self._watches)
         for host in hosts:
             self._machines[host].probe(self._round_number)
-        while any(self._is_pending(host) for host in hosts) and self._clock() - begun_s < ROUND_S:
+        while any(self._is_pending(host) for host in hosts) and self._clock() - begun_s < ROUND_TIMEOUT_S:
             await asyncio.sleep(0.05)
         readings: dict[Member, Reading] = {}
         for host in hosts:
@@ -301,7 +302,7 @@ def address_roles(spec: Spec) -> tuple[Role, ...]:
 
 
 def _watches_on(design: Design, host: str) -> dict[str, Watch]:
-    """Return the watches of a host's members, by key."""
+    """Return the watches (the commands that poll for roles) of a host's members, keyed by ``MEMBER/ROLE``."""
     return {
         f"{member.name}/{watch.role}": _scope_to_site(watch, design.contexts[member])
         for member in design.members_on(host)

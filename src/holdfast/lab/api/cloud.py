@@ -1,4 +1,4 @@
-"""The common core of the simulated APIs: requests, responses, and a project with its address moves and rate limit."""
+"""The common core of the simulated provider APIs: requests, responses, rate limit and moves of floating addresses."""
 
 import time
 from collections.abc import Callable
@@ -14,8 +14,8 @@ from holdfast.lab.topology import addresses_of
 LATENCY_S = 0.2
 MOVE_DURATION_S = 3.0
 REFUSE_EVERY = 3
-# The number of requests that are available. It is far below a real hourly quota, as if other programs had used the
-# rest. One request is added every second, as at Hetzner.
+# The number of requests that a client may send in a burst. It is far below a real hourly quota, as if other programs
+# had used the rest. The quota refills by one request every second, as at Hetzner.
 REQUEST_QUOTA = 60
 
 
@@ -72,7 +72,10 @@ class Move:
 
 
 class Cloud:
-    """A project at a provider. ``reroute`` is called to reroute the network after a move. Not thread-safe."""
+    """The state of a customer's account at a simulated provider. Not thread-safe.
+
+    ``reroute`` is called when a move completes, and must route the address to its new machine.
+    """
 
     def __init__(
         self, plan: LabPlan, reroute: Callable[[Move], None], clock: Callable[[], float] = time.time
@@ -154,5 +157,5 @@ def resource_id(name: str) -> int:
 
 
 def format_timestamp(moment_s: float) -> str:
-    """Format a Unix timestamp as both providers' APIs do."""
+    """Format a Unix timestamp as the APIs of Hetzner and DigitalOcean do."""
     return f"{datetime.fromtimestamp(moment_s, UTC):%Y-%m-%dT%H:%M:%SZ}"

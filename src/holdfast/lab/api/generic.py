@@ -1,4 +1,8 @@
-"""The API of a fictional provider: ``GET /addresses/ADDRESS`` returns the holder, ``PUT …/HOST`` orders a move."""
+"""The API of a fictional provider.
+
+``GET /addresses/ADDRESS`` returns the name of the host that holds a floating address.
+``PUT /addresses/ADDRESS/HOST`` starts to move the address to that host.
+"""
 
 from holdfast.lab.api.cloud import Cloud, Refusal, Request, Response
 

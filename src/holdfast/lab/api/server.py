@@ -1,6 +1,7 @@
 """The simulated API's server, run in the provider's namespace: `python -m holdfast.lab.api.server LAB`.
 
-The server stops with the lab. It logs each request and each move to the lab's `api.log`, without the token.
+The server stops with the lab. It logs each request and each move of a floating address to the lab's
+`api.log`. API tokens are not logged.
 """
 
 import json
@@ -25,7 +26,7 @@ from holdfast.model.probes import parse_json_object
 PLAN_FILE, LOG_FILE = "plan.json", "api.log"
 MOVED = "moved"
 POLL_S = 0.05
-DIALECTS: dict[Topology, Callable[[Cloud, Request], Response]] = {
+API_HANDLERS: dict[Topology, Callable[[Cloud, Request], Response]] = {
     Topology.ROUTED: hetzner.handle_request,
     Topology.ANCHOR: digitalocean.handle_request,
     Topology.NAT: generic.handle_request,
@@ -60,7 +61,10 @@ def is_listening() -> bool:
 
 
 class ApiServer(ThreadingMixIn, TCPServer):
-    """The API server of one lab. Not an HTTPServer, which would block on a DNS lookup of its own name."""
+    """The API server of one lab.
+
+    It does not derive from HTTPServer, because that class would block on a DNS lookup of the server's own name.
+    """
 
     allow_reuse_address = daemon_threads = True
 
@@ -77,8 +81,8 @@ class ApiServer(ThreadingMixIn, TCPServer):
         with self._lock:
             # Read the plan again, because machines may have been added.
             plan = self._cloud.plan = self._read_plan()
-            dialect, sender = DIALECTS.get(plan.topology), self._cloud.find_sender(request)
-            answer = dialect(self._cloud, request) if dialect else Response(404, "this network has no API")
+            api_handler, sender = API_HANDLERS.get(plan.topology), self._cloud.find_sender(request)
+            answer = api_handler(self._cloud, request) if api_handler else Response(404, "this network has no API")
             sender_name = sender.name if sender else request.sender
             self._log_event(Event(received_s, sender_name, f"{request.method} {request.path}", str(answer.status)))
         return answer

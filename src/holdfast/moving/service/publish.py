@@ -32,7 +32,7 @@ def is_directory(path: Path) -> bool:
 
 
 def prune(root: Path, names: Collection[str]) -> None:
-    """Remove everything below ``root`` that is neither one of these files nor a directory above one."""
+    """Remove everything below ``root`` that is neither a file in ``names`` nor a directory above such a file."""
     folders = {name.rpartition("/")[0] for name in names}
     retained = {*names, *folders, *(str(parent) for folder in folders for parent in Path(folder).parents)}
     pending = [""]
@@ -47,7 +47,7 @@ def prune(root: Path, names: Collection[str]) -> None:
 
 
 def find_moves(source: Path, target: Path) -> Iterator[tuple[Path, Path]]:
-    """Yield the moves that merge one directory into another. A directory that is new there moves in one step."""
+    """Yield the moves that merge one directory into another. A directory that ``target`` lacks is moved whole."""
     for entry in list(os.scandir(source)):
         destination = target / entry.name
         if entry.is_dir(follow_symlinks=False) and is_directory(destination):
@@ -77,7 +77,7 @@ def main(incoming: Path) -> None:
     for signal_number in (signal.SIGHUP, signal.SIGTERM):
         signal.signal(signal_number, signal.SIG_IGN)
     incoming.mkdir(exist_ok=True)
-    # An interrupted import of another source may have left files.
+    # Remove files that are not part of this import. An interrupted import of other files may have left them here.
     prune(incoming, lists["sent"])
     flush()
     with ThreadPoolExecutor(THREADS) as pool:

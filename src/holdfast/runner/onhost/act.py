@@ -35,7 +35,8 @@ KINDS = ("program", "file", "package", "user", "directory", "certificate", "once
 def answer(request: Data) -> Data:
     """Apply parts member by member, reporting each as an event. Raises HostError at the first part that fails.
 
-    Holdfast's program comes first, then the early files, and then the packages of all members together.
+    Before that, three kinds of parts are applied for all members together: first Holdfast's program, then the files
+    marked ``early``, and then the packages.
     """
     release_reserve_if_full()
     ledger = read_ledger()
@@ -116,7 +117,10 @@ def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data
 
 
 def record_pending_restarts(ledger: Ledger, parts: list[Data]) -> None:
-    """Record the reloads and restarts that parts need before changing anything, in case apply is interrupted."""
+    """Record in the ledger which reloads and restarts the parts require.
+
+    This is done before the parts are changed, so that the next apply can catch up if this one is interrupted.
+    """
     for part in parts:
         if part["unit"] and EFFECT_RANKS[part["effect"]] > EFFECT_RANKS[ledger["owed"].get(part["unit"], "none")]:
             ledger["owed"][part["unit"]] = part["effect"]
@@ -131,7 +135,7 @@ def write_files(ledger: Ledger, member: str, parts: list[Data]) -> None:
             back_up_former_file(Path(part["path"]))
         ledger["files"][part["path"]] = {"sha256": text_digest(contents[part["path"]]), "member": member}
         if has_certificate(part):
-            # The server rewrites it at each renewal.
+            # Keep the whole part, because the server rewrites the file whenever it renews the certificate.
             ledger["files"][part["path"]]["part"] = part
     write_ledger(ledger)
     for part in parts:
@@ -209,15 +213,16 @@ def apply_units(ledger: Ledger, member: str, units: list[Data], changed_paths: l
     """
     names = [part["name"] for part in units]
     reload_systemd_if_needed(names, changed_paths)
-    # First reload or restart the system's own units. Units of other members are skipped: they wait for their new
-    # files.
+    # First do the pending reloads and restarts of units that belong to no member, such as those of Debian itself.
+    # Units of other members are skipped, because their new files may not have been written yet.
     for name in [name for name in ledger["owed"] if name not in names and name not in ledger["units"]]:
         if unit_states([name])[name].get("ActiveState") == "active":
             ensure_running(ledger, name, ledger["owed"][name])
         ledger["owed"].pop(name, None)
     for part in units:
         if part["running"]:
-            # Record it before it starts: a running unit that is not in the ledger counts as foreign.
+            # Record the unit before it starts. A running unit that is not in the ledger would be taken for a
+            # service that Holdfast does not manage.
             ledger["units"][part["name"]] = {"member": member}
             write_ledger(ledger)
             limit = Stall(part["timeout_s"], part["name"]) if part["loads_data"] else part["timeout_s"]
@@ -273,8 +278,8 @@ def run_step(part: Data) -> bool:
     if not ask(part["unless"]).ok:
         emit_event(event="step", name=part["name"])
         result = run(part["argv"], part["timeout_s"])
-        # Flush now: the step's check may test only that a file exists, and a file's name reaches the disk before its
-        # data.
+        # Flush now, because a file's name reaches the disk before its data. After a power loss, a check that tests
+        # only for the existence of a file would otherwise pass although the data is lost.
         files.flush(*files.SYSTEM_FOLDERS)
         if result.exit_code not in (0, os.EX_TEMPFAIL):
             raise HostError(result.failure)

@@ -1,4 +1,7 @@
-"""Collect local changes to Debian that engines would inherit. Read-only; the preflight evaluates the results."""
+"""Find changes that an administrator has made to Debian and that would affect the engines.
+
+This module only reads. The preflight evaluates the results.
+"""
 
 import pwd
 import re

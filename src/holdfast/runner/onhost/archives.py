@@ -15,7 +15,8 @@ from typing import IO
 from holdfast.host.errors import HostError
 from holdfast.host.files import open_path
 
-# The UID of the user nobody, who owns all untrusted files. Holdfast follows only links that belong to root.
+# The UID of the user nobody. Untrusted files and links are given to this user, because Holdfast follows only links
+# that belong to root.
 NOBODY = 65534
 # Maps archives to directories where they are already unpacked, so that their files can be hard-linked.
 UnpackedDirs = Mapping[tarfile.TarFile, Path]

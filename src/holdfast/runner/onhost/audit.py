@@ -25,7 +25,7 @@ KEY_NAME = re.compile(r"(^id_\w+|\.key|\.pem|_key)$")
 PRIVATE_KEY_HEADER = re.compile(rb"^-----BEGIN [A-Z ]*PRIVATE KEY-----", re.MULTILINE)
 KEY_MAX_BYTES, SEARCH_TIMEOUT_S = 100_000, 5.0
 SHADOW, APT_LISTS = Path("/etc/shadow"), Path("/var/lib/apt/lists")
-NO_SHELLS = ("nologin", "false", "sync")
+NON_LOGIN_SHELLS = ("nologin", "false", "sync")
 KEY_KINDS = ("ssh-", "ecdsa-", "sk-")
 # The format in which dpkg-query lists each package.
 DPKG_FORMAT = "${db:Status-Abbrev}\t${source:Package}\t${source:Version}\t${Package}\t${Version}\n"
@@ -47,9 +47,9 @@ def answer(request: Data) -> Data:
 
     The request's ``secrets`` lists the paths of files that hold secrets. Of the answer's keys, these need explaining:
     - ``failed``: the error message of each command that failed.
-    - ``readable_keys``: the paths of world-readable private keys.
+    - ``open_keys``: the paths of world-readable private keys.
     - ``searched``: whether the search for those keys finished in time.
-    - ``apt_lists_updated_s``: the Unix time of apt's newest package list.
+    - ``lists_s``: the Unix time of apt's newest package list.
     - ``debians``: the installed packages that come from Debian itself.
     """
     with ThreadPoolExecutor(max_workers=2) as pool:
@@ -137,7 +137,7 @@ def list_login_accounts(key_files: list[str]) -> list[Data]:
     passwords = dict(line.split(":")[:2] for line in SHADOW.read_text().splitlines() if ":" in line)
     logins = []
     for user in pwd.getpwall():
-        if Path(user.pw_shell).name in NO_SHELLS and user.pw_uid:
+        if Path(user.pw_shell).name in NON_LOGIN_SHELLS and user.pw_uid:
             continue
         # Report only whether there is a password, and whether it is empty.
         password_hash = passwords.get(user.pw_name, "*")

@@ -1,4 +1,8 @@
-"""Build a release in a clean Debian root, isolated from the services on this server."""
+"""Build a release in a clean Debian root, isolated from the services on this server.
+
+Most of a large source or release is transferred in pieces, so that unchanged data is not sent again. A piece is
+either a large file or a bundle, which is a tar archive of small files (`pieces.py`).
+"""
 
 import base64
 import hashlib
@@ -30,7 +34,7 @@ from holdfast.runner.onhost.unpack import extract_with_bundles
 FOLDER = LEDGER.with_name("build")
 UNIT = "holdfast-build"
 HOME = "/var/cache/holdfast"
-# An older build root lacks too many updates.
+# A build root is recreated at this age, because it lacks too many package updates by then.
 MAX_ROOT_AGE_S = 14 * 86400.0
 # How many sets of installed dependencies are kept for later builds.
 DEPENDENCIES_KEPT = 3
@@ -39,7 +43,8 @@ TIMEOUT_S = 86400.0
 # systemd passes the secret variables in this file to the build commands. On a command line, any user could see them.
 SECRETS_FILE = Path("/run/holdfast-build/given.env")
 CHUNK_BYTES = 3 * 2**20
-# The shortest and longest pause between progress events. If the operator has disconnected, sending one fails.
+# The shortest and longest pause between progress events. Sending an event fails if the operator has disconnected, so
+# the longest pause also limits how long a build continues after that.
 MIN_REPORT_INTERVAL_S, MAX_REPORT_INTERVAL_S = 0.5, 5.0
 LAST_LINES = 15
 SANDBOX_PROPERTIES = (
@@ -63,9 +68,10 @@ def answer(request: Data) -> Data:
 
     The request has the fields of a `Recipe`, and:
     - ``outputs``: what to build: "dependencies", "release" or both.
-    - ``release_dir``, ``dependencies_dir``: where servers keep these.
+    - ``release_dir``, ``dependencies_dir``: the directories in which servers keep the release and its dependencies.
     - ``known_pieces``: the pieces of the release that need not be sent back.
-    - ``pieces``: the pieces of the source, already stored beside ``source``. The rest arrives on standard input.
+    - ``pieces``: the names of the source's pieces, by path. The rest of the source arrives on standard input.
+    - ``source``: a path on this server. The source's pieces are already stored in the folder `PIECES` beside it.
     """
     files.make_folder(FOLDER, 0o700, 0, 0)
     with receive_stdin(FOLDER, request["size_bytes"]) as source, ExitStack() as stack:
@@ -111,7 +117,7 @@ def ensure_build_root(packages: list[str], releases_dir: str) -> Path:
     """
     root = FOLDER / hashlib.sha256(" ".join((releases_dir, *packages)).encode()).hexdigest()[:12]
     for unfinished_root in FOLDER.glob("*.new"):
-        # If creating it was interrupted, the kernel's file systems are still mounted there.
+        # If the creation of a root was interrupted, the kernel's file systems are still mounted inside it.
         mounts = [line.split()[1] for line in Path("/proc/self/mounts").read_text().splitlines()]
         for mount_point in reversed([mount for mount in mounts if mount.startswith(f"{unfinished_root}/")]):
             run_checked(["umount", "--lazy", mount_point])
@@ -201,17 +207,17 @@ def build_release(root: Path, dependencies_dir: Path | None, request: Data, sour
         files.remove(release_dir)
 
 
-def unpack_source(source: IO[bytes], names: dict[str, str], pieces_dir: Path, release_dir: Path) -> None:
-    """Unpack a source with copies of its pieces, which stay in ``pieces_dir`` for the next build.
+def unpack_source(source: IO[bytes], pieces_by_path: dict[str, str], pieces_dir: Path, release_dir: Path) -> None:
+    """Unpack the archive ``source`` into ``release_dir``, and add the contents of its pieces. Raises HostError.
 
-    Raises HostError.
+    The pieces are copied, so they stay in ``pieces_dir`` for the next build. All other pieces there are removed.
     """
     with tarfile.open(fileobj=source) as tar:
-        extract_with_bundles(tar, release_dir, names, pieces_dir)
-    for name, piece in names.items():
+        extract_with_bundles(tar, release_dir, pieces_by_path, pieces_dir)
+    for name, piece in pieces_by_path.items():
         if not name.startswith(BUNDLES):
             files.copy(pieces_dir / piece, release_dir / name)
-    for unused_piece in set(pieces_dir.glob("*")) - {pieces_dir / piece for piece in names.values()}:
+    for unused_piece in set(pieces_dir.glob("*")) - {pieces_dir / piece for piece in pieces_by_path.values()}:
         files.remove(unused_piece)
 
 
@@ -259,8 +265,8 @@ def check_build_output(folder: Path) -> list[tuple[Path, os.stat_result]]:
             "so the build was discarded. Find out which command or package created it, and why; "
             f"if it is harmless, remove it in the last build command: rm -r {PIECES}"
         )
-    names = sorted(Path(parent) / name for parent, _, names in os.walk(folder) for name in names)
-    entries = [(path, status) for path in names if not stat.S_ISLNK((status := path.lstat()).st_mode)]
+    paths = sorted(Path(parent) / name for parent, _, names in os.walk(folder) for name in names)
+    entries = [(path, status) for path in paths if not stat.S_ISLNK((status := path.lstat()).st_mode)]
     for path, status in entries:
         if not stat.S_ISREG(status.st_mode):
             problem = f"the build left {str(path.relative_to(folder))!r}, which is a pipe, socket or device"
@@ -323,9 +329,9 @@ def report_progress(process: "subprocess.Popen[bytes]") -> deque[str]:
 
 
 def send_directory(name: str, folder: Path, excluded_names: Iterable[str], first_file: Path | None = None) -> None:
-    """Send a directory as a compressed tar, one chunk per event; ``first_file``: an extra file to put at its start.
+    """Send a directory as a compressed tar archive, one chunk per event. Raises HostError.
 
-    Raises HostError.
+    ``first_file`` is an additional file, which is put at the start of the archive.
     """
     argv = [*TAR, "--use-compress-program=gzip -1", "--sort=name", "--no-wildcards"]
     argv += [f"--directory={first_file.parent}", f"./{first_file.name}"] if first_file else []

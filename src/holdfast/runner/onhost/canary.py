@@ -33,8 +33,10 @@ WRITE_ONCE = (Verdict.PROTECTED, "the canary could be neither deleted nor overwr
 def answer(request: Data) -> Data:
     """Return the ``verdict`` on whether backups can be destroyed, and the ``reason`` for it. Raises HostError.
 
-    The request has the options of the ``storage``, the ``folder`` of the backups in it, and in ``keys`` the
-    path prefix of the storage's key files on this server.
+    The request has these keys:
+    - ``storage``: the options of the off-site storage.
+    - ``folder``: the folder in that storage that holds the backups.
+    - ``keys``: the path prefix of the storage's key files on this server.
     """
     storage, key_prefix = request["storage"], request["keys"]
     name = f"{request['folder']}/canary-{secrets.token_hex(8)}"
@@ -76,7 +78,7 @@ class S3Object:
             # Buckets with Object Lock require this header.
             headers["content-md5"] = b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
         tls = ssl.create_default_context(cafile=f"{self.key_prefix}ca" if self.storage["ca"] else None)
-        # The backup engines accept a private CA without the extensions that Python requires.
+        # Like the backup engines, accept a private CA that lacks the extensions that Python requires by default.
         tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
         with closing(HTTPSConnection(host, timeout=TIMEOUT_S, context=tls)) as connection:
             signed = self._sign_headers((method, path, query), headers, body)

@@ -17,7 +17,10 @@ OWN_NAMES = "host/names"
 
 
 def inspect_certificates(parts: list[Data]) -> dict[str, Data]:
-    """Return each certificate's state by key: it must exist, have the right issuer, and stay valid long enough."""
+    """Return the state of each certificate, by the key of its part.
+
+    The state is {} if the certificate exists, has the right issuer, and stays valid for another ``renew_s`` seconds.
+    """
     valid_names = find_valid_certificates([part for part in parts if certificate_paths(part["name"])[0].is_file()])
     return {part["key"]: _certificate_state(part, valid_names) for part in parts}
 
@@ -69,7 +72,10 @@ def install_certificate(ledger: Ledger, member: str, part: Data) -> None:
 
 
 def fill_server_values(part: Data) -> str:
-    """Return a file's content with the server's own values filled in. Raises HostError if a value is missing."""
+    """Return a file's content with the server's own values filled in. Raises HostError if a value is missing.
+
+    The part's ``certificates`` lists the names of those values. Despite its name, it may also contain `OWN_NAMES`.
+    """
     text: str = part["content"]
     for name in part.get("certificates", []):
         text = text.replace(

@@ -1,6 +1,7 @@
 """Listen on the engines' ports during a preflight, and answer the queries that carry the preflight's token.
 
-A query is a line with padding and then the token. The reply names this host and the sender's address as seen here.
+A query is one line that consists of `VRRP_HEADER`, padding and the token. The reply names this host and the sender's
+address as seen here. A port is *hidden* if it must answer only the preflight, and not the engines on other hosts.
 """
 
 import os
@@ -14,8 +15,10 @@ from holdfast.runner.onhost.protocol import Data, emit_event
 
 # The listener exits after this time if the connection to the operator is lost. Normally it is stopped much earlier.
 LIFETIME_S = 900.0
+# The IP protocol number of VRRP.
 VRRP = 112
-# The header of a VRRP version 3 advertisement for router 0. Firewalls treat it as VRRP, but no router has that ID.
+# The header of a VRRP version 3 advertisement for router ID 0. Firewalls treat such a packet as VRRP, but it disturbs
+# no real router, because none has that ID.
 VRRP_HEADER = b"\x31\x00"
 MAX_MESSAGE_BYTES = 65536
 # Preflight packets are sent with a higher TTL than any engine uses. On a hidden port, the kernel can therefore drop
@@ -28,7 +31,7 @@ _IP_MINTTL = 21
 def answer(request: Data) -> Data:
     """Listen on ``ports`` until standard input ends; return the ``source_addresses`` of the datagrams that arrived.
 
-    The event ``ready`` lists the ports that were opened; another program may hold the rest. The TCP ports in
+    The event ``ready`` lists the ports that were opened; other programs may hold the rest. The TCP ports in
     ``hidden_ports`` answer only the preflight; to any other client this host appears to be down.
     """
     with selectors.DefaultSelector() as selector, ExitStack() as stack:

@@ -99,7 +99,7 @@ def find_missing_capabilities(status: str) -> tuple[str, ...]:
 
 
 def read_memory() -> tuple[int, int]:
-    """Return the total and the available memory in bytes. A container may see more than its cgroup allows."""
+    """Return the total and the available memory in bytes. In a container, both are capped at its cgroup's limit."""
     kilobytes = dict(re.findall(r"(\w+):\s+(\d+)", read_text_or_empty("/proc/meminfo")))
     total, available = (int(kilobytes[name]) * 1024 for name in ("MemTotal", "MemAvailable"))
     limit = read_text_or_empty("/sys/fs/cgroup/memory.max")
@@ -245,7 +245,10 @@ def list_units(*options: str) -> tuple[str, ...]:
 
 
 def list_running_services() -> tuple[str, ...]:
-    """Return the running services. ufw is judged by its configuration, as its unit is active even when it is off."""
+    """Return the running services.
+
+    ufw counts as running if its configuration enables it, because its unit is active even when the firewall is off.
+    """
     services = {*list_units("--type=service", "--state=running,activating")} - {"ufw.service"}
     ufw = re.search(r"^ENABLED=yes", read_text_or_empty("/etc/ufw/ufw.conf"), re.MULTILINE)
     return tuple(sorted(services | {"ufw.service"} if ufw else services))

@@ -1,10 +1,11 @@
 """Inject a fault on one machine, after arming a dead man's switch for it, and undo the fault.
 
 The request's ``id`` names the fault, and its ``do`` selects one of two actions:
-- ``inject`` runs the commands in ``inject``. The switch is a program, whose source code is in ``switch``, that
-  runs the commands in ``heal`` after ``undo_after_s`` seconds. If ``heal`` is empty, no switch is started.
-- ``heal`` runs the commands in ``heal``, or else those that were stored at the injection. The answer's ``by_switch``
-  tells whether the switch had already fired.
+- "inject" starts the switch, and then runs the commands in the request's ``inject``. The switch is a program that
+  runs the commands in the request's ``heal`` after ``undo_after_s`` seconds. Its source code is in the request's
+  ``switch``. If ``heal`` is empty, no switch is started.
+- "heal" runs the commands in the request's ``heal``. If there are none, it runs those that were stored when the fault
+  was injected. The answer's ``by_switch`` tells whether the switch had already fired.
 
 Both answers give their duration in ``took_s``. `FAULTS_DIR` has one folder for each fault. Neither the folders nor
 the switches survive a reboot.

@@ -24,8 +24,8 @@ def answer(request: Data) -> Data:
     As soon as the lock is held, an answer is sent in which ``held`` is true. If the lock is not available, ``held``
     is false and ``holder`` describes, as JSON, who is using the server.
 
-    While the task of an interrupted operation is still running, only the same command may take the lock. The answer
-    then describes that task in ``running_task``.
+    An interrupted command may have left a task running, which is a step that continues without the operator. Until
+    that task ends, only the same command may take the lock. The answer then describes the task in ``running_task``.
     """
     try:
         with hold_lock(APPLY_LOCK, timeout_s=0) as file:

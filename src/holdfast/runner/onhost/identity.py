@@ -11,12 +11,13 @@ from holdfast.model.preflight import Identity, InterfaceInfo
 from holdfast.runner.onhost.processes import ask, run_checked
 from holdfast.runner.onhost.protocol import Data
 
-_FENCE = re.compile(r'ip daddr (\S+) tcp dport \{ ([\d, ]+) \} .* reject .* comment "holdfast-')
+_FENCING_RULE = re.compile(r'ip daddr (\S+) tcp dport \{ ([\d, ]+) \} .* reject .* comment "holdfast-')
 
 
 def answer(_request: Data) -> Data:
     """Return the `Identity` of this machine."""
-    # Containers may share their kernel's boot ID, but not their network namespace.
+    # ``instance`` must differ between any two running machines. Containers may share their kernel's boot ID, so the
+    # inode of the network namespace is added.
     instance = f"{read_text_or_empty('/proc/sys/kernel/random/boot_id')} {Path('/proc/self/ns/net').stat().st_ino}"
     identity = Identity(
         instance=instance,
@@ -45,7 +46,9 @@ def list_interfaces() -> tuple[InterfaceInfo, ...]:
 
 def find_fenced_ports(ruleset: str) -> tuple[str, ...]:
     """Return each ``address:port`` that Holdfast's own rules reject, from the text of an nftables ruleset."""
-    return tuple(f"{address}:{port}" for address, ports in _FENCE.findall(ruleset) for port in ports.split(", "))
+    return tuple(
+        f"{address}:{port}" for address, ports in _FENCING_RULE.findall(ruleset) for port in ports.split(", ")
+    )
 
 
 def read_text_or_empty(path: str | Path) -> str:

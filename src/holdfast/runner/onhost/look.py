@@ -35,10 +35,13 @@ def installed_packages() -> set[str]:
 
 
 def answer(request: Data) -> Data:
-    """Return the state of every part, the ledger's files that no part names, and the ledger itself.
+    """Return the state of every part, the obsolete files, the foreign services, and the ledger.
 
-    If the request has ``claims``, these units and ports are checked for services that Holdfast does not manage.
-    ``partial`` means that the request has only some of this host's parts, so the ledger's other files are ignored.
+    A file is obsolete if the ledger lists it and no part names it. If the request is ``partial``, it has only some of
+    this host's parts, so no file counts as obsolete.
+
+    ``claims``, if the request has it, lists the units and ports that the design needs. A foreign service is one that
+    uses any of them and is not managed by Holdfast.
     """
     ledger, parts = read_ledger(), request["parts"]
     parts_by_kind: dict[str, list[Data]] = {}
@@ -83,7 +86,10 @@ def answer(request: Data) -> Data:
 
 
 def inspect_part(part: Data, facts: Data) -> Data:
-    """Return the state of a part. A path behind an untrusted link counts as differing; ``act`` will refuse it."""
+    """Return the state of a part. Like every inspector, this leaves out the key ``state`` if the part is up to date.
+
+    A path that leads through an untrusted link counts as differing. The ``act`` request will refuse to change it.
+    """
     try:
         state: Data = INSPECTORS_BY_KIND[part["kind"]](part, facts)
     except HostError as error:
@@ -103,14 +109,14 @@ def inspect_systemd(parts_by_kind: dict[str, list[Data]]) -> Data:
 
 
 def packages_by_running_unit(parts_by_kind: dict[str, list[Data]]) -> dict[str, list[str]]:
-    """Return every unit that should run, with the packages that it reads when it starts."""
+    """Map every unit that should run to the packages whose files it reads when it starts."""
     packages = parts_by_kind.get("package", [])
     names = [part["name"] for part in parts_by_kind.get("unit", []) if part["running"]]
     return {name: [part["name"] for part in packages if part["unit"] == name] for name in names}
 
 
 def inspect_package(part: Data, facts: Data) -> Data:
-    """Check that a package is installed and, for an application's package, that its own services cannot start."""
+    """Check that a package is installed. If it is marked ``masked``, also check that its services cannot start."""
     if part["name"] not in facts["packages"]:
         is_unneeded = part.get("physical_only") and ask(["systemd-detect-virt", "--quiet"]).ok
         return {} if is_unneeded else {"state": "absent"}
@@ -125,16 +131,17 @@ def inspect_package(part: Data, facts: Data) -> Data:
 
 
 def group_autostart_units(packages: list[Data], autostart_units: dict[str, list[str]]) -> dict[str, list[str]]:
-    """Group the units that would start automatically by the application package that installed them.
+    """Group the units that would start automatically by the package of the design that installed them.
 
-    Units that came with a dependency are assigned to the first application package.
+    Only packages that are marked ``masked`` are considered. Units that came with a dependency are assigned to the
+    first of these packages.
     """
-    app_packages = [part["name"] for part in packages if part["masked"] and not part.get("physical_only")]
+    masked_packages = [part["name"] for part in packages if part["masked"] and not part.get("physical_only")]
     by_package: dict[str, list[str]] = {}
-    if not app_packages:
+    if not masked_packages:
         return by_package
     for package, units in autostart_units.items():
-        by_package.setdefault(package if package in app_packages else app_packages[0], []).extend(units)
+        by_package.setdefault(package if package in masked_packages else masked_packages[0], []).extend(units)
     return by_package
 
 
@@ -164,7 +171,10 @@ def inspect_ownership(part: Data, status: os.stat_result) -> Data:
 
 
 def inspect_file(part: Data, facts: Data) -> Data:
-    """Compare content, owner and mode. Differing content is included for the diff, unless sensitive or large."""
+    """Compare a file's content, owner and mode with the part.
+
+    If the content differs, the result includes it for the plan's diff, unless the file is sensitive or large.
+    """
     path = Path(part["path"])
     if not files.is_file(path):
         return {"state": "absent"}
@@ -173,10 +183,10 @@ def inspect_file(part: Data, facts: Data) -> Data:
         actual_digest = hashlib.file_digest(file, "sha256").hexdigest()
         file.seek(0)
         data = file.read(MAX_DIFF_BYTES + 1)
-    names = part.get("certificates", [])
-    if any(name.rpartition(".")[0] in facts["reissued_certificates"] for name in names):
+    certificate_names = part.get("certificates", [])
+    if any(name.rpartition(".")[0] in facts["reissued_certificates"] for name in certificate_names):
         return {"state": "differs", "reason": "its certificate is reissued", "sha256": actual_digest}
-    if actual_digest == (text_digest(fill_server_values(part)) if names else part["sha256"]):
+    if actual_digest == (text_digest(fill_server_values(part)) if certificate_names else part["sha256"]):
         return inspect_ownership(part, status) | {"sha256": actual_digest}
     can_show = not part["sensitive"] and len(data) <= MAX_DIFF_BYTES
     text = {"text": data.decode(errors="replace")} if can_show else {}
@@ -207,7 +217,7 @@ def inspect_archive(part: Data, facts: Data) -> Data:
 
 
 def inspect_link(part: Data, facts: Data) -> Data:
-    """Compare the target."""
+    """Check that a symbolic link exists and has the right target."""
     path = Path(part["path"])
     if not path.is_symlink():
         return {"state": "absent"}
@@ -222,7 +232,7 @@ def inspect_unit(part: Data, facts: Data) -> Data:
     is_active = properties.get("ActiveState") in ("active", "activating", "deactivating", "reloading")
     is_enabled = properties.get("UnitFileState") not in ("disabled", "masked", "", None)
     if not part["running"]:
-        # Masked, not disabled: an update of its package would enable it again.
+        # The unit must be masked. If it were only disabled, an update of its package would enable it again.
         is_masked_or_absent = (
             properties.get("UnitFileState") == "masked" or properties.get("LoadState") == "not-found"
         )

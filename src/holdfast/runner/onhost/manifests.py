@@ -1,8 +1,9 @@
 """Check that an unpacked archive still has its original files.
 
-A manifest beside the directory has the mode and SHA-256 of every file. Files are read again only if stat(2) shows a
-change, or after a boot, because a file torn by a power cut keeps its timestamps. Files added later are ignored:
-systemd creates mount points in a release.
+A manifest beside the archive's directory has the mode and SHA-256 of every file. The result of a check is cached
+until stat(2) shows a change. A boot also invalidates it, because a file torn by a power cut keeps its timestamps.
+
+Files that were added after unpacking are ignored, because systemd creates mount points in a release.
 """
 
 import hashlib
@@ -25,7 +26,8 @@ NAMES_SHOWN = 3
 def make_manifest(folder: Path) -> dict[str, str]:
     """Return the kind, mode and digest of each entry of a directory.
 
-    Bundles are left out: no service reads them, and they are kept only for the next release.
+    Bundles, the tar archives in which a release's small files arrived (see `pieces.py`), are left out. No service
+    reads them; they are kept only so that the next release can reuse them.
     """
     paths = (
         Path(parent, name) for parent, folders, file_names in os.walk(folder) for name in (*folders, *file_names)
@@ -46,7 +48,7 @@ def remove_manifest(folder: Path) -> None:
 
 
 def find_damaged_files(folder: Path) -> list[str] | None:
-    """Return the names that are missing or changed; None for a directory without a manifest."""
+    """Return the names of the files that are missing or changed; None for a directory without a manifest."""
     manifest = _read_json(_metadata_path(folder, "json"))
     if manifest is None:
         return None
@@ -92,6 +94,8 @@ def find_missing_links(folder: Path, dependencies_dir: str) -> list[Path]:
 
 def state_of(folder: Path, dependencies_dir: str) -> Data:
     """Return an archive's state for a ``look`` request.
+
+    ``dependencies_dir`` is another archive, to whose subdirectories this one must have links; "" if there is none.
 
     ``live`` is true in the result if a service runs from the archive, so that a repair will restart that service.
     """

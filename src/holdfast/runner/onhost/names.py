@@ -6,7 +6,7 @@ from pathlib import Path
 from holdfast.host.ledger import read_ledger
 
 HOSTS, FORMER_HOSTS = Path("/etc/hosts"), Path("/var/lib/holdfast/former/etc/hosts")
-# As in Debian: the hostname resolves even without a network.
+# The loopback address that Debian gives to the hostname, so that the name resolves even without a network.
 OWN_ADDRESS = "127.0.1.1"
 
 
@@ -18,7 +18,7 @@ def local_host_lines(cluster_hosts: str) -> str:
 
 
 def merge_host_lines(cluster_hosts: str, former_hosts: str, hostname: str) -> list[str]:
-    """Return the former lines without the cluster's names, plus a line for the hostname if it has none.
+    """Return the former lines without the cluster's names, plus a line for the hostname if no line has it.
 
     Names in the cluster are removed because each must resolve to its real address only: engines look up their own
     name and announce the result to other hosts.

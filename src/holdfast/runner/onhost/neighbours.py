@@ -15,6 +15,7 @@ _BROADCAST = b"\xff" * 6
 _ARP_FRAME = struct.Struct("!6s6sH HHBBH 6s4s6s4s")
 # A probe has no sender address (RFC 5227), so it changes no ARP table.
 _NO_SENDER = bytes(4)
+# The time between attempts to find the network interface, while it is missing.
 RETRY_S = 2.0
 LOCAL_ADDRESSES = Path("/proc/net/fib_trie")
 
@@ -27,7 +28,7 @@ class ArpProber:
 
     def __init__(self, address: str) -> None:
         self._address = address
-        self._bytes = socket.inet_aton(address)
+        self._packed_address = socket.inet_aton(address)
         self._socket: socket.socket | None = None
         self._mac = b""
         self._asked_s = self._answered_s = 0.0
@@ -55,7 +56,7 @@ class ArpProber:
             self._open()
         try:
             if self._socket:
-                self._socket.send(build_probe_frame(self._mac, self._bytes))
+                self._socket.send(build_probe_frame(self._mac, self._packed_address))
         except OSError:
             self._close()
 
@@ -68,12 +69,12 @@ class ArpProber:
         except OSError:
             self._close()
             return
-        if sender := parse_reply_sender(frame, self._mac, self._bytes):
+        if sender := parse_reply_sender(frame, self._mac, self._packed_address):
             self._macs.add(sender.hex(":"))
             self._answered_s = now_s
 
     def result(self, now_s: float) -> list[Any] | None:
-        """Return the times of the probe and the last reply, and the replying MACs; None if no probe was sent."""
+        """Return [probe time, last reply time, MACs that have the address], or None if no probe could be sent."""
         if self._socket is None:
             return None
         # Without replies, use the current time: silence is only certain once the wait is over.

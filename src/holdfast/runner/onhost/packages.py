@@ -25,9 +25,10 @@ LOCKS = (
     "/var/cache/apt/archives/lock",
 )
 APT_LISTS = Path("/var/lib/apt/lists")
-# A new server's first automatic update takes minutes.
+# The timeout is long, because a new server's first automatic update holds the locks for minutes.
 LOCK_TIMEOUT_S, LOCK_POLL_S = 600.0, 1.0
 _LOCKED = re.compile("Could not get lock|frontend lock was locked|is locked by another")
+# The layout of struct flock; see fcntl(2).
 _FLOCK = "@hhqqi0q"
 # HOLDFAST_INSTALLS makes our policy-rc.d refuse every service start: a new package has no configuration yet.
 _INSTALL_ENV = {"HOLDFAST_INSTALLS": "1", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
@@ -94,7 +95,7 @@ def finish_interrupted() -> None:
         run_apt(["dpkg", "--configure", "-a", "--force-confold"], 600)
     statuses = run_checked(["dpkg-query", "--show", "--showformat=${Status} ${binary:Package}\n"])
     if re.search(r"^install \S+ (half-\w+|unpacked) ", statuses, re.MULTILINE):
-        # apt treats these as installed unless it is asked to reinstall them.
+        # apt treats a half-installed package as installed, unless it is asked to reinstall the package.
         half_installed = re.findall(r"^install \S+ half-installed (\S+)$", statuses, re.MULTILINE)
         run_apt([*_APT, *_INSTALL, "--fix-broken", "--no-remove", "--reinstall", "--", *half_installed], 1200)
 
@@ -106,7 +107,10 @@ def record_installing(ledger: Ledger, names: Iterable[str]) -> None:
 
 
 def flush_installation(ledger: Ledger) -> None:
-    """Flush the installed files to disk and clear the ledger's list; dpkg's database is reliable from then on."""
+    """Flush the installed files to disk, and clear the ledger's list of packages that are being installed.
+
+    From then on, a package that dpkg lists as installed is complete, even after a power cut.
+    """
     files.flush(*files.SYSTEM_FOLDERS)
     record_installing(ledger, ())
 
@@ -119,12 +123,12 @@ def install_with_apt(names: Iterable[str]) -> None:
 def simulate_install(names: Iterable[str]) -> set[str]:
     """Return the packages that installing ``names`` would add, including dependencies."""
     stdout = run_apt([*_APT, *_INSTALL, "--simulate", "--", *sorted(names)], 60)
-    # "Inst NAME (VERSION …)" is new, "Inst NAME [OLD] (VERSION …)" an update.
+    # apt prints "Inst NAME (VERSION …)" for a new package, and "Inst NAME [OLD] (VERSION …)" for an update.
     return set(re.findall(r"^Inst (\S+) \(", stdout, re.MULTILINE))
 
 
 def mask_package_units(ledger: Ledger) -> None:
-    """Mask the units that came with the application's packages: they would duplicate Holdfast's own units."""
+    """Mask the units of the packages that the ledger lists as ``masked``: they would duplicate Holdfast's units."""
     units = sorted(unit for package_units in find_autostart_units(ledger).values() for unit in package_units)
     if not units:
         return

@@ -24,10 +24,12 @@ def piece_name(digest: str, mode: int) -> str:
 
 
 def group_into_bundles(sizes_bytes: Mapping[str, int]) -> dict[str, list[str]]:
-    """Group the small files into bundles, keyed by bundle name; the result is empty if there are few such files.
+    """Group the small files into bundles, and return the files of each bundle by its name.
 
-    Files are assigned by directory, so a change within one directory changes only one bundle.
-    A directory that is larger than a bundle, such as a shop's images, is assigned file by file.
+    The result is empty if all small files together are smaller than one bundle.
+
+    The files of a directory go into the same bundle, so a change within one directory changes only one bundle. If a
+    directory is larger than a bundle, as a shop's images may be, its files are spread over the bundles one by one.
     """
     small_files = sorted(name for name, size in sizes_bytes.items() if size < LARGE_BYTES)
     folder_bytes = Counter[str]()

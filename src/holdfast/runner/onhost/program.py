@@ -20,9 +20,10 @@ VERSIONS = "versions"
 
 
 def inspect_program(part: Data, facts: Data) -> Data:
-    """Check that the link leads to the wanted version, with all its files intact and compiled for this Python.
+    """Check that ``current`` links to the wanted version, with all its files intact and compiled for this Python.
 
-    The result has ``sha256``, for the comparison with the ledger, only if the files are intact.
+    The result has the key ``sha256`` only if the files are intact. The plan compares that value with the ledger to
+    detect drift.
     """
     link = Path(part["path"])
     if not link.is_symlink() or not link.is_dir():
@@ -43,7 +44,7 @@ def inspect_program(part: Data, facts: Data) -> Data:
 
 
 def write_version(part: Data) -> Path:
-    """Write and compile the part's ``sources`` in a new folder, which survives a power cut. Returns that folder."""
+    """Write and compile the part's ``sources`` in a new folder, flush it to disk, and return the folder."""
     versions_dir = Path(part["path"]).with_name(VERSIONS)
     files.make_folder(versions_dir.parent)
     files.make_folder(versions_dir)
@@ -80,7 +81,7 @@ def prune_versions(current_folder: Path, previous_name: str) -> None:
 
 
 def remove_loose_packages(removed_paths: Iterable[str]) -> None:
-    """Remove the folders in which version 1.0 kept Python modules, once those modules have been removed."""
+    """Remove the folders in which Holdfast 1.0 kept Python modules, once those modules have been removed."""
     modules = [path for path in map(Path, removed_paths) if path.suffix == ".py"]
     folders = {folder for path in modules for folder in path.parents if LIBRARY in folder.parents}
     for folder in sorted(folders, reverse=True):

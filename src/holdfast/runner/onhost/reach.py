@@ -1,4 +1,7 @@
-"""Test the network paths to hosts on which `echo` listens, from a server or from the operator's computer."""
+"""Test the network paths to other hosts during a preflight. Runs on a server or on the operator's computer.
+
+On those hosts, the module `echo` listens on the ports under test and replies to each query.
+"""
 
 import asyncio
 import os
@@ -18,7 +21,7 @@ from holdfast.runner.onhost.protocol import Data
 NO_ANSWER = "no answer"
 # Only a blocked path uses up all tries. Slow hosts get a longer timeout.
 TRY_TIMEOUT_S, TRIES = 1.0, 6
-# Every target needs an open file.
+# The number is limited because every target needs a file descriptor.
 MAX_PARALLEL_TARGETS = 300
 # The MTUs of providers and tunnels, and the minimum that every network supports.
 USUAL_MTUS = (8950, 1500, 1480, 1460, 1450, 1420, 1400, 1380, 1350, 1300, 1280, 1200, 1000, 576)
@@ -32,7 +35,7 @@ _IP_MTU, _IP_TRANSPARENT, _TCP_INFO, _TOTAL_RETRANS = 14, 19, 11, slice(100, 104
 def answer(request: Data) -> Data:
     """Test the paths to ``targets``, and return the results.
 
-    If ``vip`` is set, also send datagrams with that source address.
+    If ``vip`` is set, also send datagrams whose source is that floating address.
     """
     targets = records.load(tuple[Target, ...], request["targets"])
     prober = Prober(request["token"].encode(), TRY_TIMEOUT_S * request["slowness"])
@@ -43,7 +46,10 @@ def answer(request: Data) -> Data:
 
 @dataclass(frozen=True, slots=True)
 class Prober:
-    """A client of `echo` that sends one preflight's token, and waits ``timeout_s`` for each of its ``tries``."""
+    """A client of `echo`. Every query carries ``token``, by which `echo` recognises the queries of this preflight.
+
+    A query is sent up to ``tries`` times, and each try waits ``timeout_s`` for the reply.
+    """
 
     token: bytes
     timeout_s: float
@@ -121,7 +127,7 @@ class Prober:
             return Echo(error=os.strerror(error.errno or 0).lower()), None
 
     def send_from_address(self, address: str, targets: Sequence[Target]) -> None:
-        """Send requests from a source address that this host does not have. `echo` reports later if they arrived."""
+        """Send queries from a source address that this host does not have. `echo` reports later if they arrived."""
         with suppress(OSError), open_socket("udp") as sock:
             sock.setsockopt(socket.IPPROTO_IP, _IP_TRANSPARENT, 1)
             sock.bind((address, 0))
@@ -141,7 +147,7 @@ class Prober:
         return VRRP_HEADER + query_suffix(self.token).rjust(size_bytes - len(VRRP_HEADER))
 
     async def _receive_echo(self, sock: socket.socket) -> Echo:
-        # A raw socket also receives the peer's own requests, and real VRRP advertisements.
+        # A raw socket also receives the peer's own queries, and real VRRP advertisements.
         while data := await asyncio.get_running_loop().sock_recv(sock, MAX_MESSAGE_BYTES):
             if match := re.search(rb"!" + self.token + rb" (\S+) (\S+)\n", data):
                 return Echo(match[1].decode(), match[2].decode())

@@ -1,4 +1,4 @@
-"""The disk reserve: a file that is removed when the disk is too full for an apply."""
+"""The disk reserve: a file that only occupies space, and is removed when the disk is too full for an apply."""
 
 import shutil
 

@@ -21,6 +21,8 @@ STOP_TIMEOUT_S = 900
 def answer(request: Data) -> Data:
     """Stop ``member``, or clear the whole server if none is given. Raises HostError.
 
+    When a member is stopped, the units in ``keep`` are left running, and the folders in ``discard`` are deleted.
+
     The answer's ``kept_files`` lists the files that were not removed because somebody had modified them.
     """
     ledger = read_ledger()
@@ -69,8 +71,9 @@ def stop_units(ledger: Ledger, units: list[str]) -> None:
 def clear_server(ledger: Ledger, system_members: list[str], masked_units: list[str]) -> list[str]:
     """Remove everything Holdfast put here, the ledger last; return the files kept because they were modified.
 
-    ``system_members`` lists the system members. Their units keep running if they come from Debian, since the server
-    still needs them, for example to set its clock. ``masked_units`` lists the units that Holdfast had masked.
+    ``system_members`` lists the members that are set up before all others on every host. Their units keep running if
+    they come from Debian, since the server still needs them, for example to set its clock. ``masked_units`` lists the
+    units that Holdfast had masked; they are unmasked.
     """
     units = members_by_unit(ledger)
     stop_units(ledger, [name for name in units if units[name] not in system_members])
@@ -93,14 +96,17 @@ def clear_server(ledger: Ledger, system_members: list[str], masked_units: list[s
 
 
 def drop_nft_tables() -> None:
-    """Delete Holdfast's packet filter tables; some are meant to outlive the unit that loads them."""
+    """Delete Holdfast's nftables tables. Stopping the units is not enough, because some tables outlive their unit."""
     for fields in map(str.split, ask(["nft", "list", "tables"]).stdout.splitlines()):
         if fields[-1].partition("_")[0] == "holdfast":
             run_checked(["nft", "delete", *fields])
 
 
 def restore_original_file(path: Path, written_sha256: str) -> bool:
-    """Restore a file's original, or remove the file if it had none; return False if it was modified since."""
+    """Put back the file that Holdfast replaced at ``path``, or remove Holdfast's file if it replaced none.
+
+    If somebody has modified the file since Holdfast wrote it, change nothing and return False.
+    """
     former = FORMER_FILES_DIR / path.relative_to("/")
     if files.digest_of(path) not in ("", written_sha256, files.digest_of(former)):
         return False

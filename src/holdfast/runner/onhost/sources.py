@@ -31,7 +31,10 @@ Acquire::http::Timeout "{timeout_s}";
 
 
 def examine_packages(missing_packages: tuple[str, ...], folder: str) -> PackageState:
-    """Return the state of apt and dpkg. ``folder`` has space for package lists; "" skips querying the sources."""
+    """Return the state of apt and dpkg.
+
+    ``folder`` must have space for temporary package lists. If it is "", apt's sources are not queried.
+    """
     report = PackageState(
         missing_packages,
         unfinished=find_unfinished_packages(),
@@ -48,7 +51,8 @@ def _query_apt(report: PackageState, folder: Path) -> PackageState:
     folder.chmod(0o755)
     (folder / "lists/partial").mkdir(parents=True)
     (folder / "lists").chmod(0o755)
-    # With nothing to install, each source's signed index is enough, and an unresponsive source gets little time.
+    # If no package is missing, the package lists are not needed. Only each source's Release file is fetched then,
+    # with a short timeout.
     fetch_lists, timeout_s = ("true", 20) if report.missing else ("false", 3)
     (folder / "apt.conf").write_text(_APT_CONF.format(folder=folder, lists=fetch_lists, timeout_s=timeout_s))
 
@@ -64,8 +68,8 @@ def _query_apt(report: PackageState, folder: Path) -> PackageState:
         source_errors=parse_source_errors(update.stderr),
         update_fails=not update.ok,
     )
-    # Skip the simulation if dpkg has unfinished work: it would fail for that reason alone, and apply finishes it
-    # first.
+    # Skip the simulation if dpkg has unfinished work: the simulation would fail for that reason alone, whereas an
+    # apply finishes that work before it installs anything.
     if not report.missing or report.update_fails or report.unfinished or report.locked_by:
         return report
     if (install := apt("install", "--simulate", "--no-install-recommends", "--", *report.missing)).timed_out:
@@ -95,7 +99,10 @@ def explain_install_failure(install: Result) -> str:
 
 
 def find_unfinished_packages() -> tuple[str, ...]:
-    """Return the packages that dpkg has left half installed, or else its journal if that awaits replay."""
+    """Return the packages that dpkg has left half installed.
+
+    If there are none but dpkg has not replayed its journal yet, return the words "its journal" for the message.
+    """
     statuses = run(["dpkg-query", "--show", "--showformat=${Status} ${Package}\n"]).stdout
     half_installed = re.findall(r"^\S+ \S+ (?:half-\w+|unpacked|triggers-\w+) (\S+)$", statuses, re.MULTILINE)
     has_journal = any(path.name.isdigit() for path in Path("/var/lib/dpkg/updates").glob("*"))

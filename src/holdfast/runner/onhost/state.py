@@ -15,14 +15,15 @@ FOLDER = LEDGER.with_name("state")
 def answer(request: Data) -> Data:
     """Read or update this server's copy of the state. The keys of the request select the action:
 
-    - ``file_to_read``: return that file in base64, with the ``names`` of all files and the state's ``stamp``.
+    - ``file_to_read``: return that file in base64, with the ``names`` of all files and the state's ``stamp`` (its
+      version).
     - ``file_to_store``: store standard input under that name.
     - ``files``: see `store_files`.
 
     With ``private``, the folder is first closed to other users.
     """
-    # Remove only the access of other users, not that of a group. If backups are moving away from this host, they keep
-    # reading the folder through its group until that apply ends.
+    # A folder that only its group can read is left as it is. While an apply moves the backups to another host, the
+    # backups on this host keep reading the folder through that group.
     if request.get("private") and (not FOLDER.exists() or FOLDER.stat().st_mode & 0o007):
         make_folder(FOLDER, 0o700, os.geteuid(), os.getegid())
     if "file_to_store" in request:
@@ -39,11 +40,13 @@ def answer(request: Data) -> Data:
 
 
 def store_files(files: Data, names: list[str], stamp: Data) -> Data:
-    """Store ``files`` if they complete the state that ``names`` lists; return the names still ``missing``.
+    """Switch to a new state, unless some of its files are still to be uploaded; return their names as ``missing``.
 
-    The new ``files`` refer to the files that were uploaded before, so they are written last: an interrupted update
-    leaves the previous state intact. Then the stamp is recorded in the ledger, and the files of older states are
-    removed.
+    ``names`` lists all files of the new state. ``files`` has those that came with this request, in base64. The others
+    are uploaded beforehand, with ``file_to_store``.
+
+    The ``files`` refer to the uploaded ones, so they are written last: an interrupted update leaves the previous
+    state intact. Then ``stamp`` is recorded in the ledger, and the files of older states are removed.
     """
     stored = {path.name: path for path in FOLDER.glob("*")}
     missing = sorted(set(names) - set(stored) - set(files))

@@ -14,8 +14,9 @@ COPY_TIMEOUT_S = 600.0
 
 
 def answer(request: Data) -> Data:
-    """Install ``package``, write ``files``, run ``argv``, and return the files in ``target`` by name, in base64.
+    """Run ``argv``, which downloads files into the folder ``target``, and return those files by name, in base64.
 
+    The command needs the Debian ``package`` and the temporary ``files``, so these are put in place first.
     Only the package remains on the server afterwards. Raises HostError.
     """
     install(read_ledger(), [{"key": "package:", "name": request["package"], "masked": False}])

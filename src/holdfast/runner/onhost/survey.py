@@ -29,10 +29,14 @@ def answer(request: Data) -> Data:
 
 
 def read_archive_states(archives: dict[str, str]) -> dict[str, Data]:
-    """Return the state of archives. ``archives`` maps each path to the folder whose directories it links to."""
+    """Return the state of each archive, by path.
+
+    ``archives`` maps the path of each archive to its ``dependencies_dir``; see `manifests.state_of`.
+    """
     states: dict[str, Data] = {}
     for path, dependencies_dir in archives.items():
-        # Skip a path that is behind an untrusted link. A plan reports that, and it must not hide the other archives.
+        # Skip a path that leads through an untrusted link, so that the other archives are still reported. A plan
+        # shows that problem.
         with suppress(UnsafePathError):
             states[path] = manifests.state_of(Path(path), dependencies_dir) | {
                 "in_use": manifests.is_live(Path(path))

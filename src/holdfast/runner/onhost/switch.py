@@ -19,7 +19,7 @@ ARMED_FILE = "armed.json"
 PID_FILE = "pid"
 FIRED_FILE = "fired.json"
 COMMAND_TIMEOUT_S = 120.0
-# A failed command is retried: something it depends on may still be recovering.
+# The pause after each failed attempt of a command. It is retried because something it needs may still be recovering.
 PAUSES_S = (0.5, 1.0, 2.0, 4.0, 0.0)
 
 
@@ -36,7 +36,10 @@ def main(folder: Path) -> None:
 
 @contextmanager
 def lock_fault(folder: Path) -> Iterator[None]:
-    """Lock a fault, so that the switch and a heal request exclude each other. A no-op if its folder is gone."""
+    """Lock a fault, so that the switch and the drill cannot undo it at the same time.
+
+    Nothing is locked if the fault's folder is gone.
+    """
     try:
         file = (folder / "lock").open("a")
     except FileNotFoundError:

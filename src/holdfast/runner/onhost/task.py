@@ -1,7 +1,7 @@
 """Run a command as a transient systemd unit, so that it survives a lost connection and can be followed again.
 
-A server runs one task at a time, because starting one requires the lock. While it runs, only the same operation can
-take the lock again (`hold`). Neither the task nor its files survive a reboot.
+A server runs one task at a time, because starting one requires the cluster lock. While the task runs, only the
+operation that started it can take that lock again (see `hold.py`). Neither the task nor its files survive a reboot.
 """
 
 import json
@@ -20,8 +20,8 @@ from holdfast.runner.onhost.protocol import Data, emit_event
 from holdfast.runner.onhost.systemd import read_unit_properties
 
 UNIT = "holdfast-task.service"
-# The operator's side runs this once it has received a failure. The server does not, because the operator may have
-# disconnected, and the next run must still see the failure.
+# The operator's side runs this command once it has learnt that a task failed. The server does not reset the unit when
+# the task ends, because the operator may have disconnected, and the next run must still see the failure.
 RESET_FAILED_ARGV = ["systemctl", "reset-failed", UNIT]
 FOLDER = Path("/run/holdfast-task")
 # One file holds the task's owner, command and start time, and the other its output.
@@ -29,10 +29,11 @@ INFO_FILE, OUTPUT_FILE = FOLDER / "note.json", FOLDER / "output"
 RUNNING_STATES = ("active", "activating", "deactivating", "reloading")
 # Work that is not urgent gets only idle CPU and disk time.
 LOW_PRIORITY_PROPERTIES = ("Nice=19", "CPUWeight=idle", "IOSchedulingClass=idle")
-# Progress events also reveal that the operator's connection is gone.
+# The time between progress events. Sending them is also how this process notices a lost connection to the operator.
 PROGRESS_INTERVAL_S = 5.0
 # The time that systemd needs to notice that a process has started or exited.
 SETTLE_S = 0.02
+# The number of output lines that the summary of a task quotes.
 LAST_LINES = 12
 # Streamed output reaches the operator within this time.
 STREAM_INTERVAL_S = 1.0
@@ -68,7 +69,8 @@ def start_task(request: Data) -> None:
     make_folder(FOLDER, 0o700, 0, 0)
     if not (owner := APPLY_LOCK.read_text()):
         raise HostError("the lock on this host expired after 30 s without a heartbeat; run the command again")
-    # Other versions may read this file, so it keeps the key "aloud" for streaming the output.
+    # The key "aloud" means that the output is streamed. It keeps that name because other versions of Holdfast may
+    # read this file.
     task_info = json.loads(owner) | {"what": request["what"], "aloud": request.get("stream_output", False)}
     replace(INFO_FILE, json.dumps(task_info).encode(), 0o600)
     remove(OUTPUT_FILE)

@@ -16,13 +16,17 @@ from holdfast.host.errors import HostError
 from holdfast.runner.onhost.processes import lower_own_priority
 from holdfast.runner.onhost.protocol import Data, emit_event
 
-# While this marker is in a folder, the files there are a copy that may be overwritten.
+# Seeding gives a new host its first full copy of a folder. While this marker is in the folder, the files there are
+# only such a copy, and may be overwritten.
 SEEDING_MARKER = ".seeding"
 CHUNK_BYTES = 192 * 1024
 
 
 def answer(request: Data) -> Data:
-    """Perform one ``step`` of a transfer in ``folder``. Raises HostError."""
+    """Perform one ``step`` of a transfer in ``folder``. Raises HostError.
+
+    The steps "list", "send" and "receive" work on files. The steps "begin", "abandon" and "end" control seeding.
+    """
     folder, step = Path(request["folder"]), request["step"]
     if not files.is_folder(folder):
         if step != "begin":
@@ -68,9 +72,10 @@ def list_entries(folder: Path, patterns: list[str]) -> dict[str, tuple[int, int]
 
 
 def begin_seeding(folder: Path, patterns: list[str]) -> str:
-    """Mark a folder as being seeded and move its old files aside, as they may exist nowhere else.
+    """Mark a folder as being seeded and move its old files aside.
 
-    Returns their new location, or "" if nothing was moved.
+    The old files are not deleted, because they may exist nowhere else. Returns their new location, or "" if nothing
+    was moved.
     """
     if files.is_folder(folder / SEEDING_MARKER):
         return ""
@@ -124,7 +129,7 @@ def receive_files(folder: Path, events: Iterator[Data]) -> None:
             if not chunk:
                 raise HostError(f"only a part of {path} arrived")
             file.flush()
-            # Retention and recovery depend on the time at which a file arrived on its first host.
+            # Keep the original modification time, because retention and recovery depend on it.
             os.utime(file.fileno(), ns=(event["time_ns"], event["time_ns"]))
 
 

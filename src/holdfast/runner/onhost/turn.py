@@ -1,8 +1,8 @@
 """Allow only one request at a time to change a server.
 
 A killed command loses the cluster lock at once, but its request keeps running on the server until it next writes an
-event. Without this second lock, the next command would repeat the same step or installation at the same time, and the
-two would overwrite each other's ledger.
+event. Without the lock in this module, the next command would repeat the same step or installation at the same time,
+and the two requests would overwrite each other's changes to the ledger.
 """
 
 from collections.abc import Iterator

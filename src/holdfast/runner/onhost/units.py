@@ -20,7 +20,10 @@ _AUTOSTART_STATES = ("enabled", "enabled-runtime", "generated")
 
 
 def check_units(packages: Mapping[str, Iterable[str]]) -> Data:
-    """Return which units in ``packages`` are outdated (see `find_outdated_units`), and which are not running."""
+    """Return which units are outdated, and which are not running.
+
+    The keys of ``packages`` are the units to check. For its values, see `find_outdated_units`.
+    """
     names = sorted(packages)
     # Use is-active: `systemctl show` fetches all properties even if few are requested, and takes five times as long.
     states = ask(["systemctl", "is-active", "--", *names]).stdout.split()
@@ -30,7 +33,7 @@ def check_units(packages: Mapping[str, Iterable[str]]) -> Data:
 
 
 def find_autostart_units(ledger: Ledger) -> dict[str, list[str]]:
-    """Return, by package, the units that came with the application's packages and would start automatically."""
+    """Return, for each package that the ledger lists as ``masked``, its units that would start automatically."""
     units_by_package = {package: list_package_units(package) for package in ledger["masked"]}
     names = sorted(
         {name for package_units in units_by_package.values() for name in package_units} - set(ledger["units"])
@@ -68,7 +71,7 @@ def find_outdated_units(
 ) -> dict[str, str]:
     """Return the units that still run code replaced by an update, each with the package or file that was replaced.
 
-    ``packages`` maps each unit to the packages whose files it reads only at startup (Python programs).
+    ``packages`` maps each unit to the packages whose files it reads only at startup, as a Python program does.
     ``properties_by_unit`` has the systemd properties of those units.
     """
     outdated_units: dict[str, str] = {}
@@ -127,9 +130,10 @@ def find_foreign_services(units: Mapping[str, str], ports: Mapping[str, str], le
     """
     # Some managed units are started by other units, so the ledger lists only their files.
     managed_units = {*ledger["units"], *(Path(path).name for path in ledger["files"])}
+    # A unit may only group other units, which systemd lists under ConsistsOf. Those units are checked too.
     groups = read_unit_properties([name for name in units if name not in managed_units], "Id,ConsistsOf")
-    parts = {name: (name, *properties.get("ConsistsOf", "").split()) for name, properties in groups.items()}
-    member_by_unit = {part: units[name] for name, group_units in parts.items() for part in group_units}
+    units_by_group = {name: (name, *properties.get("ConsistsOf", "").split()) for name, properties in groups.items()}
+    member_by_unit = {unit: units[name] for name, group_units in units_by_group.items() for unit in group_units}
     conflicts: dict[str, Data] = {
         name: {"member": member_by_unit[name], "pid": facts["MainPID"], "ports": []}
         for name, facts in read_unit_properties(sorted(member_by_unit), "Id,MainPID").items()
@@ -158,7 +162,10 @@ def list_tcp_listeners() -> list[tuple[str, str]]:
 
 
 def socket_units() -> dict[str, str]:
-    """Return systemd's socket units by port. Raises HostError, since systemd would otherwise look foreign."""
+    """Return systemd's socket units by port.
+
+    Raises HostError if the query fails. With an empty result, systemd itself would be reported as a foreign service.
+    """
     sockets = json.loads(run_checked(["systemctl", "list-sockets", "--output=json"]) or "[]")
     return {entry["listen"].rpartition(":")[2]: entry["unit"] for entry in sockets}
 

@@ -1,7 +1,7 @@
 """Unpack an archive that arrives on standard input.
 
-Releases share their large files, the pieces. Each piece is stored once beside the releases, named by its content,
-and hard-linked into every release that uses it.
+Releases share *pieces*. A piece is a large file, or a *bundle*: a tar archive of small files (see `pieces.py`). Each
+piece is stored once beside the releases, named by its content, and hard-linked into every release that uses it.
 
 An archive's content is untrusted: it comes from a build that ran the install scripts of all its dependencies.
 """
@@ -24,7 +24,7 @@ from holdfast.runner.onhost.pieces import BUNDLES, PIECE_NAME_PATTERN, PIECES, p
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.reserve import release_reserve_if_full
 
-_NAMES_MAX_BYTES, _BLOCK_BYTES = 16 * 2**20, 2**20
+_PIECE_INDEX_MAX_BYTES, _BLOCK_BYTES = 16 * 2**20, 2**20
 
 
 def answer(request: Data) -> Data:
@@ -38,7 +38,8 @@ def answer(request: Data) -> Data:
     if "pieces" in request:
         return {"missing": [name for name in request["pieces"] if not is_intact_piece(pieces_dir / name)]}
     release_reserve_if_full()
-    # The root folder of all releases. The design grants access later, once its user exists.
+    # This folder holds all archives of the application. It is created for root only, because the application's user
+    # may not exist yet. A later step of the apply sets the permissions that the design specifies.
     if not files.is_folder(path.parent.parent):
         files.make_folder(path.parent.parent, 0o700, os.geteuid(), os.getegid())
     with receive_stdin(path.parent, request["size_bytes"]) as file:
@@ -56,7 +57,10 @@ def answer(request: Data) -> Data:
 
 
 def is_intact_piece(piece: Path) -> bool:
-    """Return whether a piece matches its name; damage to a release also damages the pieces that it shares."""
+    """Return whether a piece's content and mode match its name.
+
+    A stored piece is hard-linked into releases, so damage to a file of a release also damages the piece.
+    """
     return files.is_file(piece) and piece_name(files.digest_of(piece), piece.stat().st_mode) == piece.name
 
 
@@ -83,9 +87,9 @@ def unpack(ledger: Ledger, archive_part: Data, file: IO[bytes]) -> None:
     pieces_dir = path.parent / PIECES
     with files.temporary_folder(path.parent) as new_dir:
         with tarfile.open(fileobj=file) as archive:
-            names = read_piece_index(archive)
-            extract_with_bundles(archive, new_dir, names, pieces_dir, find_predecessor(ledger, path))
-        for name, piece in names.items():
+            piece_by_path = read_piece_index(archive)
+            extract_with_bundles(archive, new_dir, piece_by_path, pieces_dir, find_predecessor(ledger, path))
+        for name, piece in piece_by_path.items():
             files.hard_link(new_dir / name, pieces_dir / piece)
         for target in manifests.find_missing_links(new_dir, archive_part["beside"]):
             files.link(new_dir / target.name, str(target))
@@ -94,14 +98,14 @@ def unpack(ledger: Ledger, archive_part: Data, file: IO[bytes]) -> None:
         # it. The next inspection compares that copy with the new manifest.
         keeps_live_copy = manifests.state_of(path, "").get("unchecked") and manifests.is_live(path)
         manifests.write_manifest(path, manifests.make_manifest(new_dir))
-        is_new = not keeps_live_copy and bool(manifests.state_of(path, ""))
-        if is_new:
+        must_install = not keeps_live_copy and bool(manifests.state_of(path, ""))
+        if must_install:
             swap_into_place(ledger, archive_part, new_dir)
     other_archives = [archive_path for archive_path in ledger["archives"] if archive_path != archive_part["path"]]
     ledger["archives"] = [*other_archives, archive_part["path"]]
     prune_archives(ledger, path.parent.parent, archive_part["keep"])
-    if is_new:
-        # Do this last: a file looks changed when a hard link to it is added or removed.
+    if must_install:
+        # Do this last. Adding or removing a hard link changes a file's ctime, which would invalidate the record.
         manifests.mark_intact(path)
 
 
@@ -132,18 +136,20 @@ def find_predecessor(ledger: Ledger, path: Path) -> Path | None:
 def extract_with_bundles(
     archive: tarfile.TarFile,
     folder: Path,
-    names: Mapping[str, str],
+    piece_by_path: Mapping[str, str],
     pieces_dir: Path,
     previous_release: Path | None = None,
 ) -> None:
-    """Unpack an archive and the bundles among ``names``, which are stored in ``pieces_dir``. Raises HostError.
+    """Unpack an archive and its bundles into ``folder``. Raises HostError.
 
-    If the release ``previous_release`` has the same bundle, its files are hard-linked instead of being written again.
+    ``piece_by_path`` is the release's index of pieces. Its paths below `BUNDLES` are the bundles, which are read from
+    ``pieces_dir``. If ``previous_release`` has the same bundle, the files of that bundle are hard-linked from there
+    instead of being written again.
     """
     former_pieces = set(json.loads((previous_release / PIECES).read_bytes()).values()) if previous_release else set()
     with ExitStack() as stack:
         bundles, unpacked_dirs = [], {}
-        for name, piece in names.items():
+        for name, piece in piece_by_path.items():
             if name.startswith(BUNDLES):
                 file = stack.enter_context(files.open_for_reading(pieces_dir / piece))
                 bundle = stack.enter_context(tarfile.open(fileobj=file))
@@ -157,19 +163,20 @@ def read_piece_index(archive: tarfile.TarFile) -> dict[str, str]:
     """Return a release's piece names by path. Raises HostError for a path outside the release or an invalid name."""
     index_entry = next((entry for entry in archive.getmembers() if Path(entry.name) == Path(PIECES)), None)
     file = archive.extractfile(index_entry) if index_entry and index_entry.isfile() else None
-    names: dict[str, str] = json.loads(file.read(_NAMES_MAX_BYTES)) if file else {}
-    for name, piece in names.items():
+    piece_by_path: dict[str, str] = json.loads(file.read(_PIECE_INDEX_MAX_BYTES)) if file else {}
+    for name, piece in piece_by_path.items():
         if os.path.normpath(name).startswith(("..", "/")) or not PIECE_NAME_PATTERN.fullmatch(piece):
             raise HostError(f"{name!r} ({piece!r}) is not allowed in a release")
-    return names
+    return piece_by_path
 
 
 def prune_archives(ledger: Ledger, releases_dir: Path, keep_count: int) -> None:
     """Remove all but the newest ``keep_count`` archives in ``releases_dir``.
 
-    An archive that a link or another archive needs is kept.
+    An older archive is kept if a link in the ledger points to it, or if another archive has links into it.
     """
     archives = [path for path in ledger["archives"] if Path(path).is_relative_to(releases_dir)]
+    # For a link, the ledger stores the text "link to TARGET" in place of a digest. `files.link_mark` makes that text.
     link_marks = {entry["sha256"] for entry in ledger["files"].values()}
     inner_links = [link for path in archives for link in Path(path).glob("*") if link.is_symlink()]
     link_marks |= {files.link_mark(str(link.readlink().parent)) for link in inner_links}

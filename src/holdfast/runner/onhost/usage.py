@@ -9,7 +9,8 @@ from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.units import PROC, list_pids, unit_of
 
 STAT = PROC / "stat"
-# In a container, the root control group has the pressure counters; otherwise the kernel's own files do.
+# The counters of pressure stall information (PSI). In a container they are read from the root control group, and
+# otherwise from /proc/pressure.
 CGROUP_ROOT, KERNEL_PRESSURE = Path("/sys/fs/cgroup"), PROC / "pressure"
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
@@ -58,6 +59,6 @@ def read_pressure_s(*pressure_files: Path) -> float:
     """Return the total stall time in seconds from the first readable pressure file, or 0 if there is none."""
     for path in pressure_files:
         with suppress(OSError, ValueError):
-            some_line = path.read_text().splitlines()[0]
-            return int(some_line.rpartition("total=")[2]) / 1e6
+            first_line = path.read_text().splitlines()[0]
+            return int(first_line.rpartition("total=")[2]) / 1e6
     return 0.0

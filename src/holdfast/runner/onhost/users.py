@@ -53,5 +53,8 @@ def members_of(group: str) -> list[str]:
 
 
 def lacks_group(user: pwd.struct_passwd) -> bool:
-    """Return whether a user's own group is missing: useradd writes it last, and a power cut may come first."""
+    """Return whether a user's own group is missing.
+
+    That can happen after a power cut, because useradd writes the group after the user.
+    """
     return not any(user.pw_gid == group.gr_gid or user.pw_name == group.gr_name for group in grp.getgrall())

@@ -1,4 +1,7 @@
-"""Watch a server during a drill: stream its roles several times a second, and probe results on request.
+"""Watch a server during a drill.
+
+Several times a second, a *round* asks the server's members for their roles, checks who has the floating address, and
+sends the answers to the operator's side. The probes run only when the operator's side asks for them.
 
 Every answer carries two CLOCK_MONOTONIC timestamps: when the question was sent, and when the reply arrived. If the
 machine was frozen in between, the answer may describe any moment between the two.
@@ -24,13 +27,16 @@ from holdfast.runner.onhost.protocol import Data, emit_event
 # The delay before a command that exited is restarted. Polling a server that is down must be cheap, especially while
 # the others elect a new leader.
 RETRY_S = 0.5
-# Watching ends after this long without input. The operator's side asks for the time far more often.
+# Watching ends after this long without input. The operator's side asks for this server's clock far more often.
 IDLE_TIMEOUT_S = 30.0
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 class CommandPoller:
-    """A long-running command that is polled one question at a time, so none pile up when its server hangs."""
+    """A long-running command that reads a question on standard input, and answers it with one line.
+
+    Only one question is pending at a time, so that questions do not pile up while the queried service hangs.
+    """
 
     def __init__(self, key: str, argv: list[str], question: str) -> None:
         self.key = key
@@ -85,7 +91,7 @@ class CommandPoller:
 
 
 class WatchSession:
-    """All watches on this server, and the stream that reports them to the operator's side."""
+    """Polls the commands and the floating address in rounds, and reports each round to the operator's side."""
 
     def __init__(self, request: Data) -> None:
         self._request = request
@@ -147,6 +153,7 @@ class WatchSession:
         return True
 
     def _read_operator_input(self) -> bool:
+        """Handle requests for the probes and for the clock; return whether standard input is still open."""
         # Read without buffering, because select does not see data that is already in Python's buffer.
         data = os.read(sys.stdin.fileno(), 4096)
         *lines, self._partial_line = (self._partial_line + data).split(b"\n")

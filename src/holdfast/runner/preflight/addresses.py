@@ -84,7 +84,7 @@ def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: 
 
 
 def find_interface_towards(identity: Identity, address: str) -> InterfaceInfo | None:
-    """Return the interface whose subnet contains ``address``, where neighbours resolve the address by ARP."""
+    """Return the interface whose subnet contains ``address``, or None. ARP can resolve the address only there."""
     for interface in identity.interfaces:
         subnets = (IPv4Interface(cidr).network for cidr in interface.addresses)
         if any(subnet.prefixlen < 32 and IPv4Address(address) in subnet for subnet in subnets):
@@ -100,14 +100,14 @@ def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[F
         yield refusal(Check.VIP, host, problem, "correct or remove the interface option of the edge layer")
     elif edge.vip and not edge.moved_by_provider and not find_interface_towards(identity, edge.vip):
         problem = f"the floating address {edge.vip} is in none of its subnets, so ARP cannot resolve it"
-        # If the address lies outside the cluster's network, the provider may route it to this link. With a single
-        # edge host it may be routed to that host. In both cases it can still work.
+        # The address can still work in two cases. If it lies outside the cluster's network, the provider may route it
+        # to the network segment of the edge hosts. If there is only one edge host, it may be routed to that host.
         cannot_work = IPv4Address(edge.vip) in site.network and len(site.hosts_of("edge")) > 1
         yield (refusal if cannot_work else warning)(Check.VIP, host, problem, NO_ARP_REMEDY)
 
 
 def check_vip_unused(site: Spec, host: str, identity: Identity, facts: PreflightFacts) -> Iterator[Finding]:
-    """Check that the floating address of a cluster that is not running yet is unused."""
+    """Check that nothing uses the floating address. This applies only to a cluster that is not running yet."""
     vip, is_moved_by_provider = site.edge.vip or "", site.edge.moved_by_provider
     if interface := identity.interface_with(vip):
         problem = f"the floating address {vip} is already set on {interface.name}"

@@ -136,10 +136,10 @@ class _Examination:
         Existing hosts cannot be targets: their firewalls do not admit the new hosts yet, and their ports are in use.
         """
         spec = self.design.spec
-        testable_hosts = [host for host in identities if _has_address(spec, host, identities)]
+        testable_hosts = [host for host in identities if _is_testable(spec, host, identities)]
         listeners = [host for host in new_hosts if host in testable_hosts]
-        # Skip ports that the source has fenced. The address of a dead leader stays fenced until the host that
-        # replaces it has become a replica.
+        # Skip ports that the sending host has fenced, that is, blocked in its own firewall. A dead leader's address
+        # stays fenced until the host that replaces it has become a replica.
         paths = [
             (source, target)
             for source, target in network.list_required_paths(self.design, testable_hosts, listeners)
@@ -148,17 +148,18 @@ class _Examination:
         public_targets = network.public_targets(self.design, listeners)
         all_targets = {*public_targets, *(target for _, target in paths)}
         # The engines on running hosts keep connecting to a host that is being replaced, so hide the test's ports from
-        # them. Otherwise GlusterFS would fail a TLS handshake with the test, and then drop a healthy brick too.
+        # them. Otherwise the engine of a shared folder would fail a TLS handshake with the test's listener, and then
+        # disconnect from a healthy copy of the folder too.
         private_ports = {target.port for target in all_targets} - {target.port for target in public_targets}
         hidden_ports = private_ports if identities.keys() - new_hosts else ()
         finished = asyncio.Event()
         async with AsyncExitStack() as stack:
-            echoes = {
+            streams = {
                 host: self._listen(host, all_targets, hidden_ports, finished, stack)
                 for host in {target.host for target in all_targets}
             }
             stack.callback(finished.set)
-            open_ports = await self._run_on_hosts(echoes, lambda host, _: _read_open_ports(echoes[host]))
+            open_ports = await self._run_on_hosts(streams, lambda host, _: _read_open_ports(streams[host]))
             listening_targets = {
                 target for target in all_targets if [target.protocol, target.port] in open_ports.get(target.host, ())
             }
@@ -177,7 +178,7 @@ class _Examination:
                 self._run_on_hosts(testable_hosts, test_paths), public_probe
             )
             finished.set()
-            seen_sources = await self._run_on_hosts(open_ports, lambda host, _: _read_source_addresses(echoes[host]))
+            seen_sources = await self._run_on_hosts(open_ports, lambda host, _: _read_source_addresses(streams[host]))
         self.findings += judge_network(spec, identities, results, public_echoes)
         for vip in set(vips.values()):
             senders = {host: result for host, result in results.items() if vips.get(host) == vip}
@@ -191,6 +192,7 @@ class _Examination:
         finished: asyncio.Event,
         stack: AsyncExitStack,
     ) -> AsyncIterator[Data]:
+        """Return the events of `onhost.echo`, which listens on the host's target ports until ``finished`` is set."""
         ports = sorted({(target.protocol, target.port) for target in all_targets if target.host == host})
         request = {"host": host, "token": self.token, "ports": ports, "hidden_ports": sorted(hidden_ports)}
         events = agent.events(self.fleet.wires[host], "echo", request, _newline_when_set(finished))
@@ -239,7 +241,7 @@ def judge_network(
         yield from network.check_seen_addresses(spec, source, result)
 
 
-def _has_address(spec: Spec, host: str, identities: Mapping[str, Identity]) -> bool:
+def _is_testable(spec: Spec, host: str, identities: Mapping[str, Identity]) -> bool:
     """Return whether a host's paths are worth testing: it has its address, and is not an alias of another host."""
     identity = identities[host]
     is_first = host == min(name for name, other in identities.items() if other.instance == identity.instance)
@@ -249,8 +251,10 @@ def _has_address(spec: Spec, host: str, identities: Mapping[str, Identity]) -> b
 def _select_vips_to_test(spec: Spec, identities: Mapping[str, Identity]) -> dict[str, str]:
     """Return, by edge host, the floating address to use as the source of test packets.
 
-    A host is included only if that address is on the interface that connects it to the other hosts. The result is
-    empty unless all hosts are new, because a running host may hold the address, and would then drop the packets.
+    A host is included only if that address lies in a subnet of the interface that connects the host to the others.
+
+    The result is empty unless all hosts are new. A running host may hold the floating address itself, and would then
+    drop packets that come from that address.
     """
     vips: dict[str, str] = {}
     for site in spec.by_site:

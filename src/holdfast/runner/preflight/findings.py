@@ -37,17 +37,21 @@ class Check(StrEnum):
 
 
 def refusal(check: Check, hosts: str | tuple[str, ...], problem: str, remedy: str) -> Finding:
-    """Return a finding that is certain to break the apply or the cluster. Never use it for a measured duration."""
+    """Return a finding that blocks the apply, for a problem that is certain to break the apply or the cluster.
+
+    A measured duration, such as a slow flush or round trip, must never lead to a refusal.
+    """
     return replace(warning(check, hosts, problem, remedy), severity=Severity.HIGH)
 
 
 def warning(check: Check, hosts: str | tuple[str, ...], problem: str, remedy: str) -> Finding:
-    """Return a finding on one host or several that may do harm, but may also be intentional."""
+    """Return a finding that does not block the apply, for a condition that may do harm but may be intentional."""
     return Finding(problem, remedy=remedy, hosts=(hosts,) if isinstance(hosts, str) else hosts, check=check)
 
 
 def merge_obstacles(obstacles: Iterable[Finding]) -> tuple[Finding, ...]:
     """Merge equal findings of different hosts; sort refusals first, and causes before their effects."""
+    # `Check` lists causes before their effects.
     order: list[str] = list(Check)
     merged = merge_hosts(obstacles)
     return tuple(sorted(merged, key=lambda finding: (-finding.severity, order.index(finding.check), finding.hosts)))
@@ -55,7 +59,10 @@ def merge_obstacles(obstacles: Iterable[Finding]) -> tuple[Finding, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Preflight:
-    """The result of a preflight. It examines the new hosts, and skips those that are already set up."""
+    """The result of a preflight. It examines the new hosts, and skips those that are already set up.
+
+    ``obstacles`` has all its findings, both refusals and warnings.
+    """
 
     examined_hosts: tuple[str, ...]
     existing_hosts: tuple[str, ...]

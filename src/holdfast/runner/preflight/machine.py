@@ -13,7 +13,7 @@ from holdfast.runner.preflight.system import DEBIAN, SUITE
 
 MB, GB = 10**6, 10**9
 # A host of a database or an application is refused if it has less than the minimum, and gets a warning if it has less
-# than the advised size. These are meant to be 1 GB and 2 GB, less the memory that the kernel reserves.
+# than the advised size. The values stand for 1 GB and 2 GB, minus the memory that the kernel reserves.
 MEMORY_MIN_BYTES, MEMORY_ADVISED_BYTES = 750 * MB, 1700 * MB
 AVAILABLE_MIN_BYTES = 400 * MB
 # The (bytes, inodes) that must be free where Holdfast writes. Disks mounted below /var/lib need the large minimum.
@@ -76,7 +76,7 @@ _ALTERATION_TEXTS = {
         "ip neighbour delete ADDRESS dev NAME",
     ),
 }
-# chrony replaces this package by design.
+# The time service that Holdfast installs is meant to replace this package.
 _EXPECTED_REMOVALS = {"systemd-timesyncd"}
 
 
@@ -124,8 +124,8 @@ def check_memory(spec: Spec, host: str, facts: PreflightFacts) -> Iterator[Findi
     needs_memory = host in spec.hosts_of("app") or any(spec.layers[name].kind == "database" for name in layer_names)
     if needs_memory and facts.memory_bytes < MEMORY_ADVISED_BYTES:
         problem = f"it has {format_size(facts.memory_bytes)} of memory, too little for a database or an application"
-        make_obstacle = refusal if facts.memory_bytes < MEMORY_MIN_BYTES else warning
-        yield make_obstacle(Check.MEMORY, host, problem, "give it 2 GB or more")
+        make_finding = refusal if facts.memory_bytes < MEMORY_MIN_BYTES else warning
+        yield make_finding(Check.MEMORY, host, problem, "give it 2 GB or more")
     elif (total_bytes := sum(bytes_by_layer.values())) > facts.memory_bytes:
         problem = (
             f"it has {format_size(facts.memory_bytes)} of memory, "
@@ -142,9 +142,9 @@ def check_memory(spec: Spec, host: str, facts: PreflightFacts) -> Iterator[Findi
 
 def check_mount(host: str, status: PathStatus) -> Iterator[Finding]:
     """Check the file system and mount options of a path."""
-    mount_and_fstab = f"{status.mount}, and correct /etc/fstab"
+    fstab_advice = "and correct /etc/fstab"
     if status.read_only:
-        remedy = f"look for disk errors in dmesg; else mount -o remount,rw {mount_and_fstab}"
+        remedy = f"look for disk errors in dmesg; else mount -o remount,rw {status.mount}, {fstab_advice}"
         yield refusal(Check.MOUNT, host, f"{status.mount} is mounted read-only", remedy)
     elif status.immutable:
         yield refusal(Check.MOUNT, host, f"root cannot write to {status.path}", f"chattr -i {status.path}")
@@ -152,8 +152,8 @@ def check_mount(host: str, status: PathStatus) -> Iterator[Finding]:
         yield refusal(Check.MOUNT, host, "/etc/hosts is a mount, so it cannot be replaced", "umount /etc/hosts")
     if status.noexec and status.path in (*EXECUTABLE_PATHS, *TEMPORARY_FOLDERS):
         problem = f"{status.mount} is mounted noexec, so no program can run from it"
-        make_obstacle = refusal if status.path in EXECUTABLE_PATHS else warning
-        yield make_obstacle(Check.MOUNT, host, problem, f"mount -o remount,exec {mount_and_fstab}")
+        make_finding = refusal if status.path in EXECUTABLE_PATHS else warning
+        yield make_finding(Check.MOUNT, host, problem, f"mount -o remount,exec {status.mount}, {fstab_advice}")
     if status.kind in ("tmpfs", "ramfs") and status.path not in VOLATILE_PATHS:
         problem = f"{status.mount} is kept in memory ({status.kind}), so a reboot empties it"
         yield refusal(Check.MOUNT, host, problem, "put it on a disk")
@@ -171,7 +171,8 @@ def check_permissions(host: str, modes: Mapping[str, int]) -> Iterator[Finding]:
 
 
 def check_free_space(host: str, statuses: tuple[PathStatus, ...]) -> Iterator[Finding]:
-    """Check the free space and inodes of each file system against its most demanding path."""
+    """Check the free space and inodes of each file system against the largest requirement of any path on it."""
+    # The path with the largest requirement is sorted last, so it is the one that the dictionary keeps for its mount.
     sorted_statuses = sorted(
         statuses, key=lambda status: (REQUIRED_FREE.get(status.path, _LARGE_MINIMUM), status.path)
     )
@@ -201,7 +202,7 @@ def check_flush_time(host: str, flush_s: float | None) -> Iterator[Finding]:
 def check_time_servers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check that the time servers respond.
 
-    If none does, the server is refused unless something else sets its clock, because it would never become healthy.
+    If none responds and nothing else sets the host's clock, the host is refused: it would never become healthy.
     """
     if unreachable := [name for name, responded in facts.time_servers.items() if not responded]:
         has_no_time = len(unreachable) == len(facts.time_servers) and not facts.synchronised and not facts.container

@@ -11,10 +11,10 @@ from holdfast.model.spec import Spec
 from holdfast.runner.preflight.addresses import NO_ARP_REMEDY, outer_address
 from holdfast.runner.preflight.findings import Check, refusal, warning
 
-# The limit within a site is low, because every commit waits for such a round trip. Commits do not wait for the
-# other site.
+# The round-trip times above which the preflight warns. The limit within a site is low, because every commit waits for
+# such a round trip. Commits do not wait for the other site.
 ROUND_TRIP_WARN_S, BETWEEN_SITES_WARN_S = 0.01, 0.2
-# One or two late replies are normal on a busy machine.
+# A late reply counts as a lost packet, and one or two of those are normal on a busy machine.
 LOST_PACKETS_WARN = 3
 _FIREWALLS = "in the provider's firewall and on the servers"
 NetworkPath = tuple[str, Target]
@@ -23,7 +23,10 @@ NetworkPath = tuple[str, Target]
 def list_required_paths(
     design: Design, sources: Collection[str], targets: Collection[str]
 ) -> tuple[NetworkPath, ...]:
-    """Return the required paths from ``sources`` to ``targets``. With a tunnel, only its own port can be tested."""
+    """Return the network paths that the design needs from the hosts ``sources`` to the hosts ``targets``.
+
+    If the cluster uses a tunnel, only the tunnel's own port can be tested, because the tunnel is not set up yet.
+    """
     spec = design.spec
     flows = (flow for flow in design.flows if flow.target in targets and flow.source in sources)
     paths = {
@@ -145,7 +148,7 @@ def check_packet_loss(results: Mapping[str, Connectivity]) -> Iterator[Finding]:
 
 
 def check_latency(spec: Spec, results: Mapping[str, Connectivity]) -> Iterator[Finding]:
-    """Check the round-trip time between each pair of hosts, using the faster measurement."""
+    """Check the round-trip time between each pair of hosts, using the faster of the two directions."""
     for pair, routes in _group_routes_by_pair(results).items():
         round_trip_s = min(route.round_trip_s for route in routes)
         problem = f"a round trip between {' and '.join(pair)} takes {round_trip_s * 1000:.0f} ms"
@@ -185,7 +188,10 @@ def check_mtus(site: Spec, identities: Mapping[str, Identity]) -> Iterator[Findi
 def check_public_ports(
     identities: Mapping[str, Identity], echoes: Iterable[tuple[Target, Echo]]
 ) -> Iterator[Finding]:
-    """Check the public ports as seen from the operator's computer, which may be blocked on purpose."""
+    """Check the public ports as seen from the operator's computer.
+
+    An unreachable port is only a warning, because a firewall may block that computer on purpose.
+    """
     results_by_address = group_by_key(((target.host, target.address), (target, echo)) for target, echo in echoes)
     for (host, address), results in results_by_address.items():
         others = {echo.host for _, echo in results} - {"", host}
@@ -204,7 +210,7 @@ def check_public_ports(
 def check_vip_filtering(
     vip: str, results: Mapping[str, Connectivity], seen_sources: Mapping[str, Collection[str]]
 ) -> Iterator[Finding]:
-    """Check that datagrams from the floating address arrived where ordinary ones did.
+    """Check that datagrams with the floating address as their source arrive, given that ordinary datagrams do.
 
     ``results`` is keyed by sending host. ``seen_sources`` has the source addresses that each listening host saw.
     """

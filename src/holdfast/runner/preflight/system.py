@@ -1,4 +1,7 @@
-"""Check that a server can run Holdfast's requests at all, using a shell because Python may be too old or missing."""
+"""Check that a server can run Holdfast's requests at all.
+
+The check is a shell script, because the server's Python may be too old or missing.
+"""
 
 import time
 from collections.abc import Iterator
@@ -26,7 +29,8 @@ echo "python=$(python3 -I -S -c 'import asyncio, json, sys; print(sys.version_in
 """
 TIMEOUT_S = 120.0
 CLOCK_WARN_S = 2.0
-# apt rejects package lists dated in the future, and engines reject such certificates.
+# A server whose clock is off by more than this is refused. apt rejects package lists that seem to be dated in the
+# future, and engines reject certificates that seem to be not yet valid.
 CLOCK_MAX_S = 3600.0
 _REINSTALL = f"install Debian {DEBIAN} on it: providers offer that when you order or rebuild a server"
 
@@ -47,8 +51,8 @@ class SystemInfo:
 
 async def fetch_system_info(wire: Wire) -> SystemInfo:
     """Run `SCRIPT` on a server to identify its system. Raises WireError."""
-    asked_s = time.time()
-    return SystemInfo(await wire.run(("sh", "-c", SCRIPT), timeout_s=TIMEOUT_S), asked_s, time.time())
+    started_s = time.time()
+    return SystemInfo(await wire.run(("sh", "-c", SCRIPT), timeout_s=TIMEOUT_S), started_s, time.time())
 
 
 async def explain_failure(host: str, wire: Wire) -> None:
@@ -58,12 +62,12 @@ async def explain_failure(host: str, wire: Wire) -> None:
     except WireError:
         return
     # Without any output there is nothing to explain, so the original error stands.
-    if (system_info.output.stdout or system_info.output.stderr) and (obstacle := check_usable(host, system_info)):
-        raise WireError(f"{host}: {obstacle.message}; {obstacle.remedy}")
+    if (system_info.output.stdout or system_info.output.stderr) and (finding := check_usable(host, system_info)):
+        raise WireError(f"{host}: {finding.message}; {finding.remedy}")
 
 
 def check_usable(host: str, system_info: SystemInfo) -> Finding | None:
-    """Return the obstacle that prevents all further requests to a server, or None."""
+    """Return a finding that says why a server cannot run requests, or None if it can."""
     output, values = system_info.output, system_info.values
     if output.timed_out:
         return warning(Check.UNCHECKED, host, "it is too busy to answer", "run holdfast check servers again")

@@ -15,7 +15,7 @@ from holdfast.views.report.markdown import bullets
 from holdfast.views.text import join_names
 
 DATABASE, UPLOADS, WORKING_FILES = "the database", "the uploads", "the working files"
-# A longer outage does not fit into one night.
+# The longest outage that fits into one night.
 NIGHT_S = 6 * 3600.0
 
 

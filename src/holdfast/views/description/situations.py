@@ -77,7 +77,7 @@ def _make_situation(event: str, costs: Sequence[Cost]) -> Situation:
 
 
 def _describe_data_loss(cost: Cost) -> str:
-    """Describe the confirmed data that a failure may lose. Cached data does not count."""
+    """Describe which acknowledged writes a failure may lose. Cached data does not count."""
     impacts_on_saved_data = (Impact.DATABASE, Impact.UPLOADS, Impact.EVERYBODY)
     outages = [outage for outage in cost.outages.values() if outage.impact in impacts_on_saved_data]
     if losses := unique(outage.data_loss for outage in outages if outage.data_loss):

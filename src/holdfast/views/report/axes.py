@@ -11,7 +11,7 @@ from holdfast.views.svg_elements import group, path, rect, tag, text, xml
 
 WIDTH = 1000.0
 LEFT, RIGHT = 118.0, 984.0
-# Keeps an instantaneous fault, such as a kill, visible.
+# This minimum width keeps an instantaneous fault, such as a kill, visible.
 _MIN_BOX_WIDTH = 2.0
 _MAX_TICKS = 12
 

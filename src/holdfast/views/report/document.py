@@ -26,7 +26,10 @@ def html_document(title: str, body: str, style: str = "", script: str = "") -> s
 
 
 def markdown_to_html(blocks: Iterable[str], verdicts: Mapping[str, Verdict] | None = None) -> str:
-    """Convert Markdown blocks to HTML. A table cell that is a key of ``verdicts`` gets its icon and colour."""
+    """Convert Markdown blocks to HTML.
+
+    If the text of a table cell is a key of ``verdicts``, the cell gets the icon and the colour of that verdict.
+    """
     tokens = _PARSER.parse("\n\n".join(blocks))
     for cell, content in pairwise(tokens):
         if cell.type == "td_open" and verdicts and (verdict := verdicts.get(content.content)):

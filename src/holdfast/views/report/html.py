@@ -17,10 +17,10 @@ from holdfast.views.report.markdown import (
 from holdfast.views.report.outcomes import headline
 from holdfast.views.svg_elements import xml
 
-# The maximum number of points in all plots of a page together. That many take about a megabyte, which a phone can
-# still open.
+# The maximum number of points in all plots of a page together. That many points take about a megabyte, and a phone
+# can still open a page of that size.
 _MAX_PAGE_POINTS = 40_000
-# With more drills than this, the drills that kept their promises are collapsed.
+# If a report has more drills than this, those that kept their promises are collapsed, except for the first drill.
 _MAX_EXPANDED_DRILLS = 3
 _VERDICTS = {verdict.value: verdict for verdict in Verdict}
 _SWATCHES = {"band": "fault active", "served": "answering", "hole": "gap"}

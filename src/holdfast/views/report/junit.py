@@ -1,7 +1,8 @@
 """Render the results of a suite of drills (a `Proof`) as JUnit XML, with one test case per drill.
 
-A drill with an unknown verdict is reported as an *error*. Build servers show *skipped* tests in green, and an
-inconclusive drill must not look like a pass. Only a fault that cannot be injected here is reported as skipped.
+A drill with an unknown verdict is reported as an *error*, not as *skipped*. Build servers show skipped tests in
+green, and an inconclusive drill must not look like a pass. Only a fault that cannot be injected into this cluster is
+reported as skipped.
 """
 
 from collections.abc import Iterable, Mapping

@@ -16,7 +16,7 @@ TOP, BOTTOM = 10.0, 250.0
 MAX_POINTS = 3000
 _MIN_LATENCY_S = 0.001
 _SLICE_COUNT = 12
-# In drawing order, so that unsuccessful operations cover successful ones.
+# The label of each outcome. Markers are drawn in this order, so that unsuccessful operations cover successful ones.
 OUTCOMES: Mapping[str, str] = {"ok": "acknowledged", "indeterminate": "indeterminate", "fail": "failed"}
 # Markers: a dot (a zero-length line with round caps), an open diamond and a cross.
 _SHAPES: Mapping[str, str] = {"ok": "h0", "indeterminate": "m-4 0l4-4 4 4-4 4z", "fail": "m-3-3l6 6m0-6l-6 6"}
@@ -75,9 +75,10 @@ def _draw_markers(outcome: str, markers: Iterable[Marker]) -> str:
 
 
 def thin_out(markers: Iterable[Marker], max_count: int) -> list[Marker]:
-    """Return at most ``max_count`` markers: one of each outcome for every cell of a sufficiently coarse grid.
+    """Return at most ``max_count`` of the markers.
 
-    Only crowded areas lose markers. The isolated ones, which show an outage, remain.
+    The plot is divided into a grid, and each cell keeps one marker of each outcome. The cells are enlarged until few
+    enough markers remain. So only crowded areas lose markers, and the isolated markers that show an outage are kept.
     """
     remaining_markers, cell_px = sorted(markers), 1
     while len(remaining_markers) > max(max_count, len(OUTCOMES)):

@@ -27,7 +27,8 @@ from holdfast.views.report.outcomes import (
 from holdfast.views.text import capitalize_first, clean, counted
 
 WIDTH = 120
-# Characters that start a link, emphasis, tag or entity, or end a cell. An underscore inside a name is harmless.
+# Characters that start a link, emphasis, tag or entity, or that end a table cell. An underscore that follows a letter
+# or digit cannot start emphasis, so it is not matched.
 _SPECIAL = re.compile(r"([\\`*\[\]<>|&~$]|(?<![^\W_])_)")
 _TERMS = (
     ("kept", "there is evidence of the fault, and every promise held during it and afterwards"),
@@ -102,7 +103,8 @@ def _wrap_line(line: str) -> str:
     if line.startswith(("|", "#", "!")):
         return line
     list_marker = re.match(r"- |\d+\. ", line)
-    # Never break inside a code span, or before text that would start a list.
+    # Never break inside a code span, or before text that would start a list. Such spaces are replaced with NUL
+    # characters while the line is wrapped.
     protected_line = re.sub(r"`[^`]*`| (?=\d+\. |[-+#] )", lambda match: match[0].replace(" ", "\0"), line)
     lines = wrap(
         protected_line,
@@ -174,7 +176,7 @@ def drill_details(drill: DrillRecord) -> Iterator[str]:
         ((promise.sentence, promise.target, promise.measured, promise.verdict.value) for promise in drill.promises),
     )
     yield _paths_table(drill.paths)
-    yield bullets(_recovery_points(drill))
+    yield bullets(_recovery_bullets(drill))
     check_rows = ((check.rule, check.verdict.value, check.description) for check in drill.checks)
     yield table(("rule", "verdict", "found"), check_rows)
     yield code_block(drill.repeat_command)
@@ -213,7 +215,7 @@ def _paths_table(paths: Sequence[PathStatistics]) -> str:
     return table(head, rows, 1)
 
 
-def _recovery_points(drill: DrillRecord) -> Iterable[str]:
+def _recovery_bullets(drill: DrillRecord) -> Iterable[str]:
     if phases := describe_failover_phases(drill):
         yield f"After the fault: {escape_markdown(phases)} (from the engines' journals)."
     yield f"Old leader: {describe_old_side(drill)}."

@@ -51,7 +51,7 @@ def format_duration(value_s: float | None) -> str:
 
 
 def format_offset(moment_s: float) -> str:
-    """Format a time on the drill's clock."""
+    """Format a point in time, given in seconds on the drill's clock."""
     return f"{moment_s:.1f} s"
 
 
@@ -129,18 +129,18 @@ def path_names(drills: Iterable[DrillRecord]) -> tuple[str, ...]:
 
 
 def path_gap_s(drill: DrillRecord, name: str) -> float | None:
-    """Return the longest gap of a path in seconds, or None if the drill did not monitor the path."""
+    """Return the longest time between two successes on a path, or None if the drill did not monitor the path."""
     return next((path.longest_gap_s for path in drill.paths if path.name == name), None)
 
 
 def count_lost_writes(paths: Sequence[PathStatistics]) -> int | None:
-    """Return how many acknowledged writes were lost; None when nothing was read back."""
+    """Return how many acknowledged writes were lost; None if no writes could be read back for verification."""
     counts = [path.lost for path in paths if path.lost is not None]
     return sum(counts) if counts else None
 
 
 def describe_lossy_paths(paths: Sequence[PathStatistics]) -> str:
-    """List the paths that lost writes or could not be read back. Returns "" if there are none."""
+    """List the paths that lost writes, or whose writes could not be read back. Returns "" if there are none."""
     lossy_names = unique(path.name for path in paths if path.lost)
     unverified_names = unique(
         path.name for path in paths if is_write(path) and path.lost is None and path.acknowledged

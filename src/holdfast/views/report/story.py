@@ -1,4 +1,7 @@
-"""The result of ``make demo``, which cuts one host's power while customers use the shop, as data and as text."""
+"""The result of ``make demo``, as data and as text.
+
+The demo cuts the power of one host while simulated customers read pages and place orders in an example shop.
+"""
 
 from dataclasses import asdict, dataclass
 from typing import Any
@@ -10,7 +13,8 @@ from holdfast.drills.raw_data import DrillRun
 from holdfast.drills.record import CheckResult, PathStatistics, Verdict
 from holdfast.drills.statistics import format_seconds, is_steady, longest_gap, path_statistics, success_times
 
-# Ordering has recovered if orders succeed without a pause for this long, before power is restored.
+# Ordering counts as recovered if orders succeeded steadily during this many seconds just before power was restored.
+# Steadily means that no pause was longer than PAUSE_MAX_S.
 STEADY_S = 3.0
 
 
@@ -28,6 +32,7 @@ class DemoResult:
 
     - ``host``: the host that lost its power.
     - ``leader``: the host that led the database at the end.
+    - ``before_cut``: the time from the start of the customers' requests until the power cut.
     - ``outage``: the time from the power cut until power was restored.
     - ``recovery``: the time from then until the customers stopped.
     - ``healthy_after_s``: how long after power was restored every member was healthy; None if that timed out.

@@ -11,7 +11,8 @@ STATES: Mapping[Verdict, State] = {
     Verdict.BROKEN: State.DOWN,
     Verdict.UNKNOWN: State.UNKNOWN,
 }
-# The icon colours are too pale for small text on white. These have a contrast ratio above 4.5.
+# The text colour of each verdict, keyed by the theme's page colour. The colours of the icons are too pale for small
+# text on white, whereas these colours have a contrast ratio above 4.5.
 _TEXT_COLOURS: Mapping[str, Mapping[Verdict, str]] = {
     LIGHT.page: {Verdict.KEPT: "#0b6b34", Verdict.BROKEN: "#b01c1c", Verdict.UNKNOWN: "#64517a"},
     DARK.page: {Verdict.KEPT: "#6fdc8c", Verdict.BROKEN: "#ff9c95", Verdict.UNKNOWN: "#cdb8df"},
@@ -92,7 +93,7 @@ _PLOTS = """
 .dot.fail{stroke:var(--bad);stroke-width:1.6}
 .key .dot.ok{stroke-width:5;stroke-opacity:1}
 """
-_NARROW = """
+_PHONE_AND_PRINT = """
 @media (max-width:640px){
 main{padding:22px 14px}
 h1{font-size:27px}
@@ -125,7 +126,7 @@ def css() -> str:
     """Return the whole style sheet. Printing always uses the light theme."""
     dark_rules = f"@media screen and (prefers-color-scheme:dark){{{_theme_css(DARK)}}}"
     scheme = ":root{color-scheme:light dark}@media print{:root{color-scheme:light}}"
-    return "\n".join((scheme, _theme_css(LIGHT), dark_rules, _PAGE, _TABLES, _DRILLS, _PLOTS, _NARROW))
+    return "\n".join((scheme, _theme_css(LIGHT), dark_rules, _PAGE, _TABLES, _DRILLS, _PLOTS, _PHONE_AND_PRINT))
 
 
 def _theme_css(theme: Theme) -> str:
@@ -152,7 +153,7 @@ def _theme_css(theme: Theme) -> str:
     for verdict, state in STATES.items():
         icon_colour, background = theme.states[state]
         if verdict is Verdict.KEPT:
-            # The topology picture gives healthy members a neutral background.
+            # The theme's background for State.OK is neutral, as the topology picture needs it. A report uses green.
             background = "#e6f5ec" if is_light else "#15301f"
         colours = {"sign": icon_colour, "ink": text_colours[verdict], "tint": background}
         rules.append(_variables_rule(f".{verdict.value}", colours))

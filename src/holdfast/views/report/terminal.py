@@ -1,4 +1,4 @@
-"""Render drills for the terminal: a short summary of each, and a table of all."""
+"""Render drills for the terminal: a short summary of each drill, and a table of all drills."""
 
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -78,7 +78,7 @@ def _fault_lines(faults: Sequence[InjectedFault]) -> Iterable[Line]:
 
 
 def _path_lines(paths: Sequence[PathStatistics]) -> Iterable[Line]:
-    # If there are too many paths, show those with the longest gaps.
+    # A path is one kind of request. If there are too many paths, show those with the longest gaps between successes.
     shown_indexes = sorted(range(len(paths)), key=lambda index: -paths[index].longest_gap_s)[:_MAX_PATHS]
     return columns((_path_row(paths[index]) for index in sorted(shown_indexes)), indent=2)
 
@@ -125,10 +125,10 @@ def _broken_rule_lines(checks: Sequence[CheckResult]) -> Iterable[Line]:
 
 
 def proof_table_lines(proof: Proof) -> RenderableType:
-    """Render a proof as a table of its drills, followed by the totals and the number of unsupported faults."""
+    """Render a suite of drills as a table, followed by the totals and the number of unsupported faults."""
     names = path_names(proof.drills)
     head = heading_row("drill", "verdict", *map(clean, names), "lost")
-    rows = columns([head, *(_matrix_row(drill, names) for drill in proof.drills)])
+    rows = columns([head, *(_drill_row(drill, names) for drill in proof.drills)])
     style = VERDICTS[worst(drill.verdict for drill in proof.drills)].style
     lines = [*rows, BLANK, make_line((headline(proof), style)), make_line(summarize_proof(proof))]
     if proof.unsupported:
@@ -138,7 +138,7 @@ def proof_table_lines(proof: Proof) -> RenderableType:
     return Page((*lines, make_line(("repeat: ", "dim"), (clean(proof.repeat_command), "cyan"))))
 
 
-def _matrix_row(drill: DrillRecord, names: Iterable[str]) -> tuple[Text, ...]:
+def _drill_row(drill: DrillRecord, names: Iterable[str]) -> tuple[Text, ...]:
     marker = VERDICTS[drill.verdict]
     gaps = (Text(format_duration(path_gap_s(drill, name))) for name in names)
     loss_cell = Text(clean(describe_loss(drill.paths)), "bold red" if count_lost_writes(drill.paths) else "")

@@ -1,4 +1,8 @@
-"""The timeline of a drill as SVG: faults, a lane for each client path with its gaps, and observed events."""
+"""The timeline of a drill as SVG: faults, a lane for each client path with its gaps, and observed events.
+
+A *client path* is one kind of request that the drill's clients send. A *gap* is the time between two of its
+successful requests. A *lane* is a horizontal strip of the timeline.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -23,7 +27,7 @@ _LANE_HEIGHT, _ROW_HEIGHT = 30.0, 19.0
 _CHAR_WIDTH = 5.9  # mean width of a character in a label, in px
 _CAPTION_PADDING = 8
 _MAX_ROWS = 6
-# Shorter gaps would be too small to see, so they are not drawn.
+# Shorter gaps would be too small to see, so they are not drawn. The longest gap of a path may be an exception.
 _MIN_GAP_S = 1.0
 
 # The symbol of each kind of event, 10 px wide and centred on the origin. They are distinct even without colour.
@@ -54,7 +58,7 @@ def draw_timeline(drill: DrillRecord, name: str) -> str:
         y += 22
     body.append(_draw_label("faults", 8, y - 8) if drill.faults else "")
     for statistics in drill.paths:
-        body.append(_draw_lane(drill, statistics, time_scale, y + 6))
+        body.append(_draw_path_lane(drill, statistics, time_scale, y + 6))
         y += _LANE_HEIGHT
     y += 8
     for kind in LANES:
@@ -106,7 +110,7 @@ def _draw_fault(fault: InjectedFault, time_scale: TimeScale, y: float) -> str:
 
 
 def find_visible_gaps(drill: DrillRecord, statistics: PathStatistics) -> tuple[Gap, ...]:
-    """Return the visible gaps of a client path: the longest one, and any others between its successful requests."""
+    """Return the visible gaps of a client path: the longest one, and any others that are unusually long."""
     longest_gap = Gap(statistics.gap_from_s, statistics.gap_from_s + statistics.longest_gap_s)
     success_times_s = sorted(
         point.at_s + point.took_s for point in drill.points if point.path == statistics.name and point.outcome == "ok"
@@ -121,7 +125,7 @@ def find_visible_gaps(drill: DrillRecord, statistics: PathStatistics) -> tuple[G
     return tuple(sorted(visible_gaps, key=lambda gap: gap.from_s))
 
 
-def _draw_lane(drill: DrillRecord, statistics: PathStatistics, time_scale: TimeScale, y: float) -> str:
+def _draw_path_lane(drill: DrillRecord, statistics: PathStatistics, time_scale: TimeScale, y: float) -> str:
     visible_gaps = find_visible_gaps(drill, statistics)
     edges = [0.0, *(edge for gap in visible_gaps for edge in (gap.from_s, gap.to_s)), drill.length_s]
     served_spans = zip(edges[::2], edges[1::2], strict=True)
@@ -133,7 +137,10 @@ def _draw_lane(drill: DrillRecord, statistics: PathStatistics, time_scale: TimeS
 
 
 def assign_rows(moments: Sequence[Moment], time_scale: TimeScale) -> list[int]:
-    """Return, for each event, the first row in which its caption overlaps no other; `_MAX_ROWS` if none is free."""
+    """Return the row of each event within its lane. It is the first row in which the event overlaps no other event.
+
+    An event for which no row is free gets the number `_MAX_ROWS`.
+    """
     rows, row_ends = [], [0.0] * _MAX_ROWS
     for moment in moments:
         box = time_scale.box(moment.at_s, moment.until_s or moment.at_s, 0, 10)

@@ -1,5 +1,8 @@
 """``announce announce|dry-run SETTINGS``: direct traffic here if it belongs here, or test whether that would work.
 
+The *holder* is the edge host that was elected to hold the floating address. A *hook* directs traffic without a
+built-in provider: it runs the user's own commands, or updates a name server.
+
 If a subcommand fails, its error is kept in the state folder, in a file named after the subcommand, until it succeeds.
 """
 
@@ -17,15 +20,16 @@ from .hook import Hook
 from .providers import PROVIDERS, ApiError, DigitalOcean, Hetzner
 from .settings import AnnouncerSettings
 
-# A new holder waits this long before it calls the provider. It may have got the address only because the real holder
-# was busy for a moment.
+# A new holder waits this long before it calls the provider. It may have been elected only because the former holder
+# was busy for a moment, and then the address returns at once.
 SETTLE_S = 1.0
 # The polling interval. Hetzner Cloud allows one request per second and project, and two hosts may be polling at once.
 POLL_S = 2.0
-# The longest pauses between attempts. The user's hook gets a longer one: its API may allow only 50 moves an hour.
+# The longest pause between attempts: with a built-in provider, with a hook, and if an API sends Retry-After.
+# A hook gets a longer pause than a provider, because the API behind it may allow only 50 moves an hour.
 LONGEST_PAUSE_S, LONGEST_PAUSE_OF_HOOK_S, LONGEST_RETRY_AFTER_S = 30.0, 120.0, 300.0
-# An isolated host waits this long before it takes back an address that another host took from it. It must not wait
-# for ever, because the other hosts may have died since.
+# A host is *isolated* if it reaches no other edge host. It then waits this long before it takes back an address that
+# another host took from it. It must not wait for ever, because the other hosts may have died since.
 RECLAIM_DELAY_S = 90.0
 # Every API refuses a call now and then. Only this many failures in a row are reported.
 REPORT_AFTER_FAILURES = 5
@@ -47,7 +51,10 @@ def current_claim(settings: AnnouncerSettings) -> str | None:
 
 
 def holds_address(settings: AnnouncerSettings) -> bool:
-    """Return whether this host was elected and has the address. A network manager may add the address by itself."""
+    """Return whether this host was elected as the holder, and has the address on a network interface.
+
+    Having the address is not enough, because a network manager may add it on a host that was not elected.
+    """
     argv = ("ip", "address", "show", "to", settings.addresses[0])
     return Path(settings.holder_file).read_text().strip() == "1" and bool(commands.output(argv, settings.timeout_s))
 
@@ -63,8 +70,8 @@ def provider_api(settings: AnnouncerSettings) -> Hetzner | DigitalOcean:
 def must_not_reclaim(settings: AnnouncerSettings, done_file: Path) -> bool:
     """Return whether this host must not take the address back yet.
 
-    That is the case if this host is isolated and had the address recently. If the address has moved away since then,
-    a host that is alive must have taken it.
+    That is the case if this host is isolated and had the address recently, as the age of ``done_file`` shows. If the
+    address has moved away since then, the host that took it is alive, and may be the one that has the majority.
     """
     alone_file = Path(settings.alone_file)
     is_alone = alone_file.exists() and alone_file.read_text().strip() == "1"
@@ -89,7 +96,10 @@ def address_stays(settings: AnnouncerSettings, term: str) -> bool:
 
 
 def bring_address_here(settings: AnnouncerSettings, term: str, is_new_claim: bool, may_move: bool) -> None:
-    """Move the address here if it is elsewhere, and wait until it has arrived. Raises one of `ANNOUNCE_ERRORS`."""
+    """Move the address here if it is elsewhere, and wait until it has arrived. Raises one of `ANNOUNCE_ERRORS`.
+
+    ``is_new_claim`` means that this host has not yet directed traffic here with this term and these settings.
+    """
     mover = make_mover(settings, term)
     is_new_holder = is_new_claim and settings.holder_file
     if mover.is_here() and (not is_new_holder or address_stays(settings, term)):
@@ -97,7 +107,7 @@ def bring_address_here(settings: AnnouncerSettings, term: str, is_new_claim: boo
     if not may_move:
         raise HostError("another host has taken the address, and this host is isolated: not reclaiming it yet")
     if settings.holder_file:
-        # The query above has used up part of the settling time.
+        # `SETTLE_S` counts from the election, so the time that the query above took is deducted.
         held_s = time.time() - Path(settings.holder_file).stat().st_mtime
         time.sleep(min(SETTLE_S, max(0.0, SETTLE_S - held_s)))
     if current_claim(settings) != term:
@@ -116,7 +126,9 @@ def bring_address_here(settings: AnnouncerSettings, term: str, is_new_claim: boo
 def announce(settings: AnnouncerSettings, term: str | None) -> None:
     """Direct traffic here if it belongs here. Raises one of `ANNOUNCE_ERRORS`.
 
-    An address that other hosts could hold is verified on every run, because an isolated host may have claimed it.
+    ``term`` is the result of `current_claim`. The file ``done`` records the term and the settings of the last
+    success, so that the work is not repeated. But if other hosts could hold the address, or if its location can be
+    queried, it is verified on every run, because an isolated host may have claimed it.
     """
     done_file, fingerprint = Path(settings.state_dir, "done"), f"{term} {settings}"
     is_new_claim = not done_file.exists() or done_file.read_text() != fingerprint
@@ -150,7 +162,8 @@ def format_error(settings: AnnouncerSettings, error: Exception) -> str:
 def try_announce(settings: AnnouncerSettings) -> bool:
     """Announce once, and back off if that fails. Return whether it succeeded.
 
-    The backoff is not left to systemd, which would keep waiting after the address came back or a new key arrived.
+    The pause ends early if `current_claim` or the key changes. That is why it is not left to systemd, which would
+    keep waiting.
     """
     term, key_file = current_claim(settings), Path(settings.key_file)
     count_file, report_file = Path(settings.state_dir, "failures"), Path(settings.state_dir, "announce")
@@ -176,7 +189,7 @@ def dry_run(settings: AnnouncerSettings) -> str:
     """Return the reason why traffic could not be directed here, or "" if it could."""
     try:
         if settings.provider:
-            # A single refusal must not cause a warning for a whole day.
+            # The dry run is daily, so without retries a single refused call would cause a warning for a whole day.
             retry_call(lambda: provider_api(settings).is_here(), ANNOUNCE_ERRORS, 3 * POLL_S, POLL_S)
         else:
             Hook(settings, "").dry_run()

@@ -19,7 +19,7 @@ class Hook:
     term: str
 
     def is_here(self) -> bool:
-        """Return whether traffic is known to come here. The user's command exits with 0 for yes and 1 for no."""
+        """Return whether traffic is known to come here. The ``is_here`` command exits with 0 for yes, 1 for no."""
         command = self.settings.is_here_command
         return bool(command) and self._run(("sh", "-ec", command), valid_exit_codes=(0, 1)) == 0
 
@@ -60,11 +60,12 @@ class Hook:
 
 
 def nsupdate_script(settings: AnnouncerSettings, is_dry_run: bool) -> str:
-    """Return the input of nsupdate: one atomic update for each name, as they may be in different zones."""
+    """Return the input of nsupdate: one atomic update for each name, as the names may be in different DNS zones."""
     lines = [f"server {settings.dns_server}"]
     for name in settings.domains:
         additions = (f"update add {name}. {TTL_S} A {address}" for address in settings.addresses)
-        # Deleting a record that does not exist changes nothing, but needs the same key and the same permission.
+        # A dry run deletes a record that does not exist. That changes nothing, but needs the same key and the same
+        # permission as a real update.
         lines += [f"update delete {name}. A 0.0.0.0"] if is_dry_run else [f"update delete {name}. A", *additions]
         lines.append("send")
     return "\n".join(lines) + "\n"

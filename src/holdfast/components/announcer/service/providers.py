@@ -52,7 +52,10 @@ def request(endpoint: str, path: str, token: str = "", body: object = None) -> A
 
 
 class Api:
-    """A provider's API for one address, as used by this server for one attempt. Every method may raise HostError."""
+    """A client of a provider's API, for moving one floating address to this server. Every method may raise HostError.
+
+    An instance caches responses, so it serves for only one attempt to move the address.
+    """
 
     ENDPOINT: str
     SERVER_ID_PATH: str
@@ -111,7 +114,7 @@ class DigitalOcean(Api):
     ENDPOINT, SERVER_ID_PATH = "https://api.digitalocean.com", "/metadata/v1/id"
 
     def is_here(self) -> bool:
-        """Return whether the address is assigned to this Droplet and not locked. A locked one may be moving away."""
+        """Return whether the address is assigned to this Droplet and not locked, as it is during a move."""
         reserved_ip = self.call(f"/v2/reserved_ips/{self.address}")["reserved_ip"]
         return self.server_id == (reserved_ip["droplet"] or {}).get("id") and not reserved_ip.get("locked")
 

@@ -23,9 +23,12 @@ class AnnouncerSettings:
 
     - ``state_dir``: the folder in which the announcer keeps its results.
     - ``key_file``: the file with the API token or DNS key.
-    - ``in_charge_file``: holds the term while this site is in charge. It is "" if the site's role does not matter.
-    - ``holder_file``: records whether this host holds the floating address. It is "" if no other host could.
-    - ``alone_file``: records whether this host reaches no other edge host.
+    - ``in_charge_file``: the file that holds the term while this site is in charge. The field is "" if the site's
+      role does not matter.
+    - ``holder_file``: the file that contains 1 while this host is elected to hold the floating address. The field is
+      "" if this is the only edge host, or if traffic is directed by DNS.
+    - ``alone_file``: the file that contains 1 while this host reaches no other edge host.
+    - ``endpoint``: a URL that replaces the provider's usual API address, or "".
     - ``addresses``: the addresses to which traffic must go.
     - ``move_duration_s``: how long the provider takes to move the address.
     - ``command``, ``is_here_command``, ``dry_run_command``: the user's shell commands, or "".

@@ -6,7 +6,7 @@ before-release SETTINGS mark RELEASE                   record that another host 
 before-release SETTINGS list                           print every release and its Unix time as JSON
 
 The record is part of the data: a table in the application's database, or a file among its files. A restore therefore
-takes the record back in time too, and the commands that are then missing run again.
+takes the record back in time too, and the command runs again for a release that the restored record lacks.
 """
 
 import json
@@ -26,7 +26,8 @@ from holdfast.model.stored_keys import stored_keys
 
 # A migration may be cancelled so that it does not block other sessions. These are the pauses before its retries.
 PAUSES_S = (5, 10, 20, 30, 45, 60, 60, 60, 60)
-# The exit codes of the watcher, a program that observes the migration's locks in the database.
+# The exit codes of the watcher, a program that observes the migration's locks in the database. They mean: there was
+# no conflict; a statement was cancelled while it waited for a lock; the migration blocked other sessions too long.
 NO_LOCK_CONFLICT, CANCELLED_FOR_LOCK, BLOCKED_TOO_LONG = 0, 3, 4
 # How long a query may take, and how long recording a release is retried.
 QUERY_TIMEOUT_S, RECORD_TIMEOUT_S = 120.0, 60.0
@@ -157,7 +158,7 @@ def run(
         exit_code, watcher_code = run_once(settings, history, folder, command)
         if watcher_code == BLOCKED_TOO_LONG:
             raise HostError("the migration blocked customers and was aborted: split it up, or raise longest_lock")
-        # The exit code is not enough: a program may skip the cancelled step and still succeed.
+        # The watcher's code decides about a retry, because the command may skip a cancelled step and still succeed.
         if watcher_code == NO_LOCK_CONFLICT:
             break
         if not pause_s:
@@ -181,7 +182,8 @@ def run_once(
     migrate = partial(commands.run, argv, FOREVER, env=environment, stdout=None, stderr=None)
     if isinstance(history, FileHistory):
         return migrate().exit_code, NO_LOCK_CONFLICT
-    # Use the database's own clock: anything that starts there from now on may belong to the command.
+    # The watcher is given the current time, because anything that starts in the database from now on may belong to
+    # the command. The time comes from the database's own clock.
     watch_argv = [*history.argv, "watch", history.now(), str(settings.longest_lock_s)]
     with commands.spawn(watch_argv, FOREVER, stdin=commands.PIPE, stdout=None, stderr=None) as watcher:
         exit_code = migrate().exit_code
@@ -191,7 +193,7 @@ def run_once(
 
 
 def current_unit() -> str:
-    """Return the service that this process runs in, or "". The command ends when that service does."""
+    """Return the service that this process runs in, or "". The runner stops the command when that service stops."""
     name = Path("/proc/self/cgroup").read_text().strip().rpartition("/")[2]
     return name if name.endswith(".service") else ""
 

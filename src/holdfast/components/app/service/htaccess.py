@@ -1,12 +1,12 @@
 """Make `.htaccess` files work as they did at a hosting provider. Runs at a site's start, as the site's user.
 
-htaccess ROOT APACHE_CONF FOLDER WRITABLE_FOLDER……
+htaccess ROOT APACHE_CONF FOLDER WRITABLE_FOLDER…
 
 It writes FOLDER/htaccess.conf for Apache, and FOLDER/htaccess.ini for PHP. It reads nothing in the writable
 folders, where a visitor may have uploaded a `.htaccess` file.
 
-- `%{HTTPS}` describes Apache's own connection, and no directive changes that. So a file that tests it becomes a
-  `<Directory>` section, which tests how the visitor came to the edge.
+- `%{HTTPS}` is always off, because it describes the connection from the edge to Apache, and no directive can set it.
+  So a file that tests it is replaced by a `<Directory>` section, which tests whether the visitor used HTTPS.
 - `php_value` and `php_flag` need PHP as an Apache module. They become settings of PHP-FPM.
 - An uploaded `.htaccess` file can read variables, which often hold passwords. So FOLDER/uploads.conf undoes `SetEnv`
   in the writable folders, and FOLDER/variables lists the only environment variables that Apache needs.
@@ -27,16 +27,20 @@ APACHE, TIMEOUT_S = "/usr/sbin/apache2", 60.0
 VISITOR_HTTPS_RULES = (
     "SetEnvIf Request_URI ^ VISITOR_HTTPS=off\nSetEnvIf X-Forwarded-Proto ^https$ VISITOR_HTTPS=on\n"
 )
-# Names that need no quoting in either file.
+# Folder names that need no quoting in htaccess.conf or htaccess.ini. Other folders are not searched.
 _PLAIN_NAME = re.compile(r"[\w.+@-]+")
 _READS_VARIABLE = re.compile(r"""(?i)(?:\$\{|env:|env\(\s*['"])(\w+)""")
 _SETS_VARIABLE = re.compile(r"""(?im)^\s*SetEnv\s+['"]?([\w.:-]+)""")
-# Prints the settings that a directory may change. An obsolete setting could keep PHP from starting.
+# PHP code that prints the names of the settings that may be changed per directory. Only these are translated, because
+# an obsolete setting could keep PHP from starting.
 LIST_CHANGEABLE = 'foreach (ini_get_all() as $name => $info) if ($info["access"] & INI_PERDIR) echo $name, "\\n";'
 
 
 def format_ini_settings(folder: Path, root: Path, text: str, changeable: Collection[str]) -> str:
-    """Return a file's PHP settings in ini syntax. The document root's have no section, so they must come first."""
+    """Return the PHP settings in ``text``, the `.htaccess` file of ``folder``, in ini syntax.
+
+    The settings of the document root ``root`` get no section header, so they must come first in the ini file.
+    """
     applicable = (
         setting for setting in parse_php_settings(text) if setting.name in changeable and _should_apply(setting)
     )
@@ -59,7 +63,10 @@ def _quote(value: str) -> str:
 
 
 def to_directory_section(folder: Path, text: str, known_directives: Collection[str]) -> str:
-    """Return a `<Directory>` section that replaces a file. Unknown directives are skipped, as in `.htaccess`."""
+    """Return a `<Directory>` section that replaces ``text``, the `.htaccess` file of ``folder``.
+
+    Unknown directives are left out, because Apache tolerates them only in `.htaccess` files.
+    """
 
     def is_known(line: str) -> bool:
         return re.split(r"[\s>]", line.replace("</", "<", 1))[0].lower() in known_directives
@@ -91,7 +98,10 @@ def find_htaccess_files(folder: Path, writable_folders: Collection[str]) -> Iter
 
 
 def hide_variables(rules: str, output: Path, writable_folders: Collection[str]) -> None:
-    """Write the two files that hide variables from uploaded rules. ``rules`` is the text of the site's own files."""
+    """Write the files ``uploads.conf`` and ``variables``, which hide variables from uploaded `.htaccess` files.
+
+    ``rules`` is the text of all the site's own `.htaccess` files.
+    """
     unset = "".join(f"UnsetEnv {name}\n" for name in _SETS_VARIABLE.findall(rules))
     _write(
         output / "uploads.conf",
@@ -101,7 +111,10 @@ def hide_variables(rules: str, output: Path, writable_folders: Collection[str]) 
 
 
 def main(root: Path, conf: str, output: Path, writable_folders: Collection[str]) -> None:
-    """Write all files. A section that Apache refuses is left out, and its file stays in force. Raises HostError."""
+    """Write all generated files into ``output``. Raises HostError.
+
+    If Apache refuses a `<Directory>` section, that section is left out, and the `.htaccess` file stays in force.
+    """
     texts = dict(find_htaccess_files(root, writable_folders))
     hide_variables("\n".join(texts.values()), output, writable_folders)
     if matching_texts := {folder: text for folder, text in texts.items() if any(parse_php_settings(text))}:

@@ -81,14 +81,18 @@ def merge(local_folder: Path, shared_folder: Path) -> None:
 
 
 def copy_and_set_aside(local_folder: Path, shared_folder: Path) -> None:
-    """Copy a local folder's files into the shared one, then rename it. Safe to repeat after an interruption."""
+    """Copy a local folder's files into the shared one, then rename the local folder to ``NAME.before-sharing``.
+
+    This is safe to repeat after an interruption.
+    """
     check(local_folder, shared_folder)
     names = (local_folder.with_name(f"{local_folder.name}.before-sharing{number or ''}") for number in count())
     old_copy = next(candidate for candidate in names if not os.path.lexists(candidate))
     try:
         shared_folder.stat()
     except PermissionError:
-        # At a standby site the shared folder is inaccessible. It mirrors the other site, so copies would be deleted.
+        # At a standby site the shared folder is inaccessible, and nothing is copied. The folder mirrors the site in
+        # charge, so any files copied into it would be deleted.
         report = (
             f"{local_folder} is shared now, but this site is the standby: this host's files are only in {old_copy}."
         )
@@ -100,7 +104,10 @@ def copy_and_set_aside(local_folder: Path, shared_folder: Path) -> None:
 
 
 def copy_tree(local_folder: Path, shared_folder: Path, old_copy: Path) -> str:
-    """Copy a local folder's files into the shared one, and return a report for the operator."""
+    """Copy a local folder's files into the shared one, and return a report for the operator.
+
+    ``old_copy`` is the path to which the caller will rename the local folder. It is used only in the report.
+    """
     differing = [
         path.relative_to(local_folder)
         for path in walk(local_folder)

@@ -1,8 +1,11 @@
 """app-single SETTINGS [began JOB | ended JOB | status]: the guard that runs single workers and jobs on one host.
 
-The guards of all hosts compete for one lock. The holder starts the target with all single workers and timers, and
-renews its lease. If a guard cannot renew its lease, it kills these programs long before the lease expires. Only after
-the expiry can another guard start them, so they never run on two hosts at once.
+A *single* worker must run on only one host at a time, like a scheduled job. The guards of all hosts compete for one
+lock in the dcs, which they reach through services called *brokers*.
+
+The guard that holds the lock starts a systemd target, which contains all single workers and the timers of the jobs.
+It then keeps renewing the lock's lease. If it cannot, it kills these programs long before the lease expires. Only
+after the expiry can another guard start them, so they never run on two hosts at once.
 """
 
 import json
@@ -37,7 +40,7 @@ REQUEST_TIMEOUT_S, CALENDAR_TIMEOUT_S = 0.6, 60.0
 TAKE_TIMEOUT_S = 2.0
 # The unit properties that `status` reports.
 UNIT_PROPERTIES = "Id,ActiveState,SubState,NRestarts,ExecMainStatus"
-# The result of a job that a release or another restart stopped waiting for.
+# The result that is recorded for a job which was stopped before it finished, by a release or another restart.
 STOPPED = "stopped"
 
 
@@ -56,7 +59,7 @@ class GuardSettings(NamedTuple):
 
     - ``lock``: the name of the lock.
     - ``tls_dir``: the folder with the guard's certificates.
-    - ``endpoints``: the addresses of the brokers, the services through which guards reach the dcs.
+    - ``endpoints``: the addresses of the brokers.
     - ``target``: the systemd target that groups the ``units`` that run on one host only.
     """
 
@@ -83,7 +86,7 @@ class LockStore:
         """Take the lock and return its lease, or "" if another host holds it. Raises DcsError."""
         if self.read("host"):
             return ""
-        # The first broker is the one that has just answered.
+        # A broker that fails moves to the end of the list, so the first one is the one that has just answered.
         broker = DcsGateway(self._brokers.endpoints[:1], "", self._brokers.context, timeout_s=TAKE_TIMEOUT_S)
         return str(broker.post("/take", {"lock": self._lock, "lease_s": LEASE_S})["lease"])
 
@@ -108,7 +111,10 @@ class LockStore:
 
 
 def systemctl(*arguments: str) -> str:
-    """Run systemctl and return stdout. Raises HostError if it cannot start: the guard's exit then kills all units."""
+    """Run systemctl and return its stdout, even if it fails.
+
+    Raises HostError only if systemctl cannot be started. The guard then exits, and systemd kills the guarded units.
+    """
     # No timeout: `systemctl stop` waits for a running job, and systemd's watchdog ends a guard that hangs.
     result = commands.systemctl(*arguments, timeout_s=FOREVER)
     return result.stdout_or_raise() if result.exit_code == commands.NOT_FOUND else result.stdout
@@ -138,7 +144,8 @@ def watch(settings: GuardSettings) -> None:
 def hold_lease(store: LockStore, settings: GuardSettings, lease: str, stopping: threading.Event) -> None:
     """Run the single workers and jobs for as long as the lease is held. Raises DcsError only before they start."""
     overdue_units = find_overdue_jobs(store, settings)
-    # Taking the lock and reading the job records may have used up the lease, or the margin for fencing.
+    # Renew the lease before starting anything. Taking the lock and reading the job records may have taken so long
+    # that the lease has expired, or would expire before this guard could kill the programs again.
     notify("WATCHDOG=1")
     renewed_at = time.monotonic()
     if not store.renew(lease) or time.monotonic() - renewed_at > FENCE_AFTER_S:
@@ -167,7 +174,8 @@ def hold_lease(store: LockStore, settings: GuardSettings, lease: str, stopping: 
 def find_overdue_jobs(store: LockStore, settings: GuardSettings) -> list[str]:
     """Return the units of the jobs that are due now, and log the jobs that died with their host.
 
-    A job is due if its time came while no host held the lease, or if a release interrupted it.
+    A job is due if its time came while no host held the lease, or if a restart interrupted it. In a job's record,
+    the key ``due`` holds the time after which its next scheduled start is looked for.
     """
     due_units, now = [], datetime.now(UTC)
     for name, job in settings.jobs.items():
@@ -214,6 +222,7 @@ def record_job_event(settings: GuardSettings, event: str, name: str) -> None:
 
 def is_stopping(target: str) -> bool:
     """Return whether the target is being stopped, as for a release, a restart or a shutdown."""
+    # The property holds the ID of systemd's pending operation on the target. Without one it is empty or 0.
     return bool(systemctl("show", "--property=Job", "--value", target).strip().strip("0"))
 
 

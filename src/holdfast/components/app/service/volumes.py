@@ -1,4 +1,4 @@
-"""Refuse a container image with a `VOLUME`: Podman erases volumes whenever the container stops.
+"""Refuse a container image with a `VOLUME`: podman erases volumes whenever the container stops.
 
 volumes CONTAINER [ALLOWED_PATH…] IMAGE_FOLDER
 
@@ -61,7 +61,7 @@ def refuse_volumes(
 
 
 def main(container: str, *arguments: str) -> None:
-    """Check a release, and the live one if its container may be running. Raises HostError."""
+    """Check the new release's image, and also the live image if the container's unit is active. Raises HostError."""
     *allowed_paths, image = arguments
     live_image = Path("/opt/holdfast", container, "current")
     state = commands.systemctl("show", "--value", "--property=ActiveState", f"{container}.service").stdout_or_raise()

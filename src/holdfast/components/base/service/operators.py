@@ -1,7 +1,7 @@
 """base-operators check|settle USER LIST: restrict SSH logins to the listed keys.
 
-The user's authorized_keys becomes a copy of the list. It is not managed as a file of the design: an apply removes
-such a file when the design no longer has it, and then nobody could log in.
+LIST is a file of public keys, and `settle` copies it to the authorized_keys of USER. authorized_keys itself is not a
+file of the design, because an apply removes a file that has left the design, and then nobody could log in.
 """
 
 import os

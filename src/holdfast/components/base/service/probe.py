@@ -13,7 +13,7 @@ from holdfast.host.collectors import read_json, read_mtimes, read_stdout, read_t
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER
 
-# Facts that rarely change and are expensive to find are cached for a minute, because gates ask every second.
+# Facts that rarely change and are expensive to find are cached for a minute, because a health gate polls each second.
 CACHE_FILE, CACHE_S = "/run/holdfast-base.json", 60
 _REPLACED_CODE = re.compile(rb" r-xp .* /usr/.* \(deleted\)$", re.MULTILINE)
 
@@ -26,7 +26,8 @@ def collect(installed_file: str) -> dict[str, str]:
     if state != "running":
         listing = commands.output(("systemctl", "list-units", "--failed", "--plain", "--no-legend"), FOREVER)
         failed_units = [line.split()[0] for line in listing.splitlines()]
-    # For systemd a boot lasts as long as any job that began during it, such as a backup that was due.
+    # systemd reports "starting" until every job that began during the boot has ended, even a long one such as a
+    # backup. For this probe the boot is over once multi-user.target is active.
     if state == "starting" and read_unit_states("multi-user.target") == ["active"]:
         state = "running"
     return {
@@ -62,7 +63,7 @@ def _read_cached_facts() -> dict[str, str]:
         "outdated services": str(len(_find_outdated_services())),
     }
     codename = "".join(re.findall(r"VERSION_CODENAME=(\w+)", read_text("/etc/os-release") or ""))
-    # Even the first version of this file in a release has that release's end date, in the sixth column.
+    # The third column is the codename of a Debian release, and the sixth is the date on which its support ends.
     for line in (read_text("/usr/share/distro-info/debian.csv") or "").splitlines():
         if len(columns := line.split(",")) > 5 and columns[2] == codename and columns[5]:
             days_left = int((datetime.fromisoformat(columns[5]).timestamp() - time.time()) / 86400)

@@ -47,7 +47,7 @@ def fails_test(test_program: str, path: Path) -> bool:
 
 
 def drop_privileges(user: str, quarantine_folder: Path) -> None:
-    """Create the quarantine folder, then switch to the engine's user, who owns these folders."""
+    """Create the quarantine folder, then switch to the engine's user, who owns it and the data folder."""
     account = pwd.getpwnam(user)
     if not quarantine_folder.exists():
         quarantine_folder.mkdir(mode=0o700)
@@ -73,7 +73,7 @@ def main(unit: str, user: str, path: str, pattern: str, test_program: str, *fall
         return
     entry = quarantine.add_entry(quarantine_folder)
     for name in damaged_names:
-        # The source may be on a separate mount.
+        # A plain rename is not enough, because the data folder may be on another mount than the quarantine.
         shutil.move(folder / name, entry / name)
         print(f"{folder / name} is damaged: it was put aside in {entry}")
     quarantine.trim(quarantine_folder)

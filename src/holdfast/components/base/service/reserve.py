@@ -18,16 +18,17 @@ from holdfast.host import commands
 from holdfast.host.mounts import DISK_FILE_SYSTEMS, parse_file_systems
 
 MOUNTS = Path("/proc/self/mounts")
-# This reserve is on the same disk as the ledger, which every apply has to write.
+# This reserve is on the same disk as Holdfast's ledger of installed files, which every apply has to write.
 MAIN_RESERVE = Path("/var/lib/holdfast/reserve")
 DATA_PREFIX = "/var/lib/"
-# Podman's mounts here are temporary, and their contents are on another disk anyway.
+# Podman's mounts below this folder get no reserve. They are temporary, and are not disks of their own.
 CONTAINERS_FOLDER = "/var/lib/containers"
 MIB = 2**20
 RESERVE_MAX_MIB = 1024
 # The reserve takes 1/20 of its disk. The disk counts as full when its free space is less than 1/4 of the reserve.
 DISK_DIVISOR, FULL_DIVISOR = 20, 4
-# A reserve is created only if this many times its size is free, so that it does not fill the disk itself.
+# A reserve is created only if the free space is at least this multiple of its size. Otherwise the reserve itself
+# could fill the disk.
 MIN_FREE_RESERVES = 3
 DU_TIMEOUT_S = 12.0
 DELETED_SUFFIX = " (deleted)"
@@ -89,7 +90,10 @@ def deleted_files(folder: Path, skipped_folders: Sequence[str], min_mib: int) ->
 
 
 def describe_usage(folder: Path, total_mib: int) -> str:
-    """Describe the paths that take at least a tenth of ``total_mib``. Return "" if du timed out and found none."""
+    """Describe the largest paths below ``folder`` that each take at least a tenth of ``total_mib``.
+
+    Returns "" if du timed out before it found any.
+    """
     # `du -x` is not used: on an overlay file system, each file seems to be on a different device than its folder.
     skipped_folders, min_mib = (*PROGRAM_FOLDERS, *mounted_below(folder, MOUNTS.read_text())), max(total_mib // 10, 1)
     options = ("-am", f"--threshold={min_mib}M", *(f"--exclude={path}" for path in skipped_folders))

@@ -17,7 +17,8 @@ from .sources import Sources
 from .web import ConsoleHandler, ConsoleServer
 
 IDLE_S = 600.0
-FIRST_SOCKET = 3
+# systemd passes the sockets as consecutive file descriptors, beginning with this one.
+FIRST_SOCKET_FD = 3
 
 
 def main() -> None:
@@ -26,7 +27,7 @@ def main() -> None:
     settings = json.loads((folder / "settings.json").read_text())
     ConsoleHandler.login = Login(settings["users"], settings["sessions"])
     ConsoleHandler.sources = Sources(settings, folder)
-    for descriptor in range(FIRST_SOCKET, FIRST_SOCKET + int(os.environ["LISTEN_FDS"])):
+    for descriptor in range(FIRST_SOCKET_FD, FIRST_SOCKET_FD + int(os.environ["LISTEN_FDS"])):
         listener = socket.socket(fileno=descriptor)
         # Connections to localhost come through an SSH tunnel, and need no TLS.
         is_local = listener.getsockname()[0] == "127.0.0.1"

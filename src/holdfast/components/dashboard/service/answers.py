@@ -1,4 +1,4 @@
-"""The page's API. Each function in `API_HANDLERS` serves the endpoint of its name."""
+"""The page's API. Each function in `API_HANDLERS` serves the path /api/NAME, where NAME is the function's name."""
 
 import json
 import time
@@ -112,14 +112,14 @@ def forecasts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
 
 
 def _expiries(sources: Sources) -> Iterator[Data]:
-    """Yield the items that expire on a known date, each once for all hosts."""
+    """Yield the items that expire on a known date. An item on several hosts appears once, with its earliest date."""
     for labels, days in sources.samples('min by (fact) (holdfast_member_fact{fact=~"days until .+ ends"})'):
         if days < HORIZON_DAYS:
             yield {"what": labels["fact"].removeprefix("days until ").removesuffix(" ends"), "days": days}
 
 
 def charts(sources: Sources, parameters: QueryParameters) -> list[Data]:
-    """Return all charts over the last hours: a curve for each host."""
+    """Return all charts, each with a curve for every host. The parameter ``hours`` says how far back they go."""
     length_s = min(float(parameters.get("hours", "24")), LONGEST_HOURS) * HOUR_S
     end_s, step_s = time.time(), max(length_s / POINTS_PER_CURVE, SHORTEST_STEP_S)
     metric_charts = []
@@ -149,7 +149,10 @@ def parse_timestamp(text: str) -> float:
 
 
 def logs(sources: Sources, parameters: QueryParameters) -> list[Data]:
-    """Return the newest log lines, filtered by the parameters words, level (or worse), host and hours."""
+    """Return the newest log lines that match the parameters ``words``, ``level``, ``host`` and ``hours``.
+
+    ``level`` is a syslog priority. Lines of that priority and more severe ones match.
+    """
     query = [f"_time:{float(parameters.get('hours', '24')):g}h", f"level:<={int(parameters.get('level', '7'))}"]
     query += [json.dumps(term, ensure_ascii=False) for term in parameters.get("words", "").split()]
     if host := parameters.get("host"):

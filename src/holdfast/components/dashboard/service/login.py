@@ -30,5 +30,5 @@ class Login:
         return user if hmac.compare_digest(signature.encode(), self._sign(user, int(end)).encode()) else ""
 
     def _sign(self, user: str, end_s: int) -> str:
-        # The signature covers the password, so changing it ends all of the user's sessions.
+        # The signature covers the password, so a change of password ends all of the user's sessions.
         return hmac.new(self._key, f"{user}.{end_s}.{self._users[user]}".encode(), "sha256").hexdigest()

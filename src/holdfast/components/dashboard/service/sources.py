@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-# The connect timeout is short, to skip a dead server quickly. A live one gets longer, as a query may read much data.
+# The timeout for connecting is short, so that a dead server is skipped quickly. The timeout for the answer is longer,
+# because a query may read much data.
 CONNECT_TIMEOUT_S, TIMEOUT_S = 2.0, 10.0
 FORM_HEADERS = {"Content-Type": "application/x-www-form-urlencoded"}
 
@@ -20,7 +21,7 @@ class SourceUnavailableError(Exception):
 
 
 class Sources:
-    """Queries the servers for metrics, alerts and logs, trying those of each kind in order."""
+    """Queries metrics, alerts and logs. Each query tries the servers of its source in turn until one answers."""
 
     def __init__(self, settings: Mapping[str, Any], folder: Path) -> None:
         self.settings = settings

@@ -12,7 +12,7 @@ from .settings import AcmeSettings
 
 
 def _renew(settings: AcmeSettings) -> None:
-    """Run a renewal. A failure does not harm the host, so it is only recorded for `holdfast status`."""
+    """Run a renewal. A failure does not harm the host, so it is not raised, but recorded for `holdfast status`."""
     try:
         reason = renewal.renew(settings)
     except (HostError, OSError) as error:

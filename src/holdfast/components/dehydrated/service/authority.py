@@ -39,7 +39,8 @@ def order_certificate(settings: AcmeSettings, names: tuple[str, ...]) -> None:
 def _refuse_repeat(settings: AcmeSettings, names: tuple[str, ...]) -> None:
     """Raise HostError if the same names were ordered recently.
 
-    If the clock is far ahead, every certificate looks old, and the weekly rate limit would be used up in hours.
+    If this host's clock is far ahead, even a new certificate seems due for renewal. The repeated orders would use up
+    the authority's weekly rate limit within hours.
     """
     bundle = read_last_ordered(settings)
     if bundle and (issued := parse_bundle(bundle)) and issued.names == set(names):
@@ -73,9 +74,10 @@ def extract_failure_reason(result: commands.Result) -> str:
 
 
 def _certificate_folder(settings: AcmeSettings) -> Path:
-    """Return the folder for certificates of the configured authority and generation.
+    """Return the folder for certificates of the configured authority and generation (see `AcmeSettings`).
 
-    Separate folders ensure that a certificate from a test authority, or one with a stolen key, is not used again.
+    Each combination has its own folder. So a certificate from a test authority is not used after a change of
+    authority, and one whose key may have been stolen is not used after a change of generation.
     """
     suffix = f"-{crc32(settings.authority.encode()):08x}" if settings.authority else ""
     suffix += f"-{settings.generation}" if settings.generation else ""

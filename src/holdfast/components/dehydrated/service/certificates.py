@@ -10,14 +10,18 @@ from holdfast.model.domains import covers
 
 # A certificate is renewed when this much of its lifetime is left: 30 of 90 days, 15 of 45.
 DUE_FRACTION = 1 / 3
-# With only this much left, neither unreachable hosts nor a name missing from DNS may delay the renewal.
+# With only this much left, the renewal is urgent. Neither unreachable hosts nor a name that is missing from DNS may
+# then delay it.
 URGENT_FRACTION = 1 / 6
 TIMEOUT_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class Bundle:
-    """A certificate with its chain and its key, and the authority and generation that it was ordered with."""
+    """A certificate with its chain and its key.
+
+    ``authority`` and ``generation`` are the values that `AcmeSettings` had when the certificate was ordered.
+    """
 
     authority: str
     chain: str
@@ -70,8 +74,10 @@ def choose_best_certificate(
     """Return the certificate to serve, or None if no candidate is usable.
 
     The criteria, in order: it is of the current generation, its renewal is not urgent, it covers the most domains,
-    and it is the newest. Domains rank above age because hosts can have different lists of them, if one missed an
-    apply. Those hosts would otherwise keep ordering in turn, each for its own list.
+    and it is the newest.
+
+    Coverage ranks above age, because a host that has missed an apply can have a different list of domains. If the
+    newest certificate always won, each host would adopt the other's, find domains missing, and order yet another.
     """
 
     def rank(certificate: IssuedCertificate) -> tuple[bool, bool, int, float, str]:

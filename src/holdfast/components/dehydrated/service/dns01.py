@@ -53,7 +53,7 @@ def handle_hook_event(dns: DnsSettings, event: str, args: Sequence[str]) -> None
 
 
 def follow_cnames(dns: DnsSettings, record: TxtRecord) -> TxtRecord:
-    """Return the record moved to the end of its CNAME chain, where the authority will look. Raises HostError."""
+    """Return the record with the name at the end of its CNAME chain, where the authority looks. Raises HostError."""
     name = record.name
     for _ in range(MAX_CNAMES):
         target = _resolve_cname(dns, name)
@@ -67,7 +67,8 @@ def follow_cnames(dns: DnsSettings, record: TxtRecord) -> TxtRecord:
 def _resolve_cname(dns: DnsSettings, name: str) -> str:
     """Return a name's CNAME target, or "".
 
-    If the configured server has none, the resolver is asked, because that server may serve only the target's zone.
+    The configured DNS server is asked first. If it returns no CNAME, the system's resolver is asked too, because the
+    configured server may serve only the zone that the CNAME points to.
     """
     targets = (_dig((dns.server,), name, "CNAME") if dns.server else None) or _dig((), name, "CNAME")
     return targets[0].lower().removesuffix(".") if targets and _NAME.fullmatch(targets[0]) else ""
@@ -101,7 +102,10 @@ def _change_record(dns: DnsSettings, action: Action, record: TxtRecord) -> None:
 
 
 def _find_name_servers(dns: DnsSettings, name: str) -> tuple[str, ...]:
-    """Return the name servers of a name's zone. Polling a resolver instead would make it cache a negative answer."""
+    """Return the name servers of a name's zone.
+
+    The hook polls these servers for a new record. A resolver would cache the answer that the record does not exist.
+    """
     primary, labels = (dns.server,) if dns.server else (), name.split(".")
     for zone in (".".join(labels[first:]) for first in range(len(labels) - 1)):
         if zone_servers := _dig(primary, zone, "NS"):

@@ -1,6 +1,8 @@
-"""Edge hosts exchange their certificates, and whether they are about to order one (their *flag*; see `renewal`).
+"""The messages by which edge hosts exchange their public certificates.
 
-The private key travels only in these messages. Both sides authenticate with a certificate that only edge hosts have.
+A message also says whether the sender has raised its *flag*, which means that it is about to order a certificate (see
+`renewal`). The certificate's private key travels only in these messages. Both ends of a connection authenticate with
+an internal certificate that only edge hosts have.
 """
 
 import socket

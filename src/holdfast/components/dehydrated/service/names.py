@@ -1,6 +1,7 @@
 """Decide whether to order a certificate, and for which names.
 
-A brief resolver outage must not cost a site its certificate, so only new names have to resolve.
+A brief resolver outage must not cost a site its certificate, so only names that are not yet in the certificate
+have to resolve.
 """
 
 import socket
@@ -23,7 +24,8 @@ class NameSelection:
     def plan_orders(self, is_due: bool) -> tuple[Names, ...]:
         """Return the lists of names to order, to be tried in turn until one succeeds.
 
-        The second list omits the new names, so that a new name that points to another server cannot block a renewal.
+        If there are new names, the first list has both the retained and the new ones. If renewal is due, a list of
+        only the retained names follows. So a new name that points to another server cannot block a renewal.
         """
         full_order = (self.retained_names + self.new_names,) if self.new_names else ()
         renewal = (self.retained_names,) if is_due and self.retained_names else ()

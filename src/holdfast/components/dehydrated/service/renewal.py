@@ -1,7 +1,8 @@
 """One renewal run on one host: get the cluster's certificate from a peer, or order it for all hosts.
 
 Hosts take turns by Lamport's one-bit algorithm: raise a flag, then check the flags of the others. The flag is a file
-lock, so it is released when its host dies. This needs no leader and no dcs, so it works with two hosts and two sites.
+lock, so it is released when its process or its host dies. The algorithm needs no leader and no dcs, so it also works
+with two hosts and across two sites.
 """
 
 import time
@@ -86,7 +87,8 @@ def _take_turn(settings: AcmeSettings) -> str | None:
 
 def _plan_orders(settings: AcmeSettings, peer_survey: Survey) -> tuple[NameSelection, tuple[Names, ...]]:
     now, certificate = time.time(), peer_survey.certificate
-    # An intruder may have planted a certificate of another generation, or have its key. So it is replaced now.
+    # The generation changes when a host is replaced or the secrets are rotated, for example after a break-in. An
+    # intruder may have planted a certificate of another generation, or know its key, so it is replaced at once.
     is_distrusted = certificate is not None and certificate.bundle.generation != settings.generation
     # With DNS-01 a name does not have to resolve yet.
     resolves: Callable[[str], bool | None] = (lambda _: True) if settings.dns else exists_in_dns

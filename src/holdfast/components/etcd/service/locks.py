@@ -1,7 +1,8 @@
-"""etcd-locks SETTINGS: the lock broker. It takes and renews locks for applications, whose hosts may not use etcd.
+"""etcd-locks SETTINGS: the lock broker. It takes and renews locks in etcd on behalf of applications.
 
-A host can access only the locks of its own applications and their notes (small values stored beside a lock).
-No request is forwarded verbatim. Locks are stored only in etcd, so any broker can renew a lock that another granted.
+The hosts of applications are not allowed to use etcd directly, and the broker forwards no request verbatim. A host
+can access only the locks of its own applications, and the *notes* of those locks (small values stored beside a lock).
+Locks are stored only in etcd, so any broker can renew a lock that another granted.
 """
 
 import json
@@ -29,13 +30,13 @@ HOLDER_KEY = "host"
 # so with these limits a host can store at most 40 MB through each broker.
 REQUEST_MAX_BYTES, WRITES_PER_S, WRITE_BURST, NOTES_MAX = 1024, 5, 500, 1000
 LEASE_MAX_S = 60
-# The rate limits are stored here. The folder survives a restart of the broker. A reboot clears it, which is necessary
-# because the stored times come from the monotonic clock.
+# The state of the rate limits is stored here. The folder survives a restart of the broker. A reboot clears it, which
+# is necessary because the stored times come from the monotonic clock.
 RUN_FOLDER = Path("/run/etcd-locks")
 
 
 class Grant(NamedTuple):
-    """A lock's key prefix in etcd, and the names of the ``hosts`` that may use it, by address."""
+    """A lock's key prefix in etcd, and who may use the lock: ``hosts`` maps each such host's address to its name."""
 
     prefix: str
     hosts: dict[str, str]
@@ -82,7 +83,7 @@ class Lock(NamedTuple):
         lease, key = str(self.etcd.post("/lease/grant", {"TTL": lease_s})["ID"]), self._key(HOLDER_KEY)
         is_free = {"key": key, "target": "CREATE", "result": "EQUAL", "create_revision": "0"}
         put_request = {"request_put": {"key": key, "value": encode_base64(host), "lease": lease}}
-        # A lease that lost the race has no key and simply expires.
+        # If the lock is already held, the new lease gets no key, and simply expires.
         response = self.etcd.post("/kv/txn", {"compare": [is_free], "success": [put_request]})
         return lease if response.get("succeeded") else ""
 
@@ -126,8 +127,8 @@ class Lock(NamedTuple):
 class RateLimit:
     """A token bucket for each host, stored in a file so that a client gains no writes by crashing the broker.
 
-    Starting with empty buckets instead would refuse legitimate bursts: a host that takes over a lock writes a note
-    for each of its jobs at once.
+    Emptying all buckets at each start would prevent that too, but would refuse legitimate bursts: a host that takes
+    over a lock writes a note for each of its jobs at once.
     """
 
     def __init__(self, file: Path) -> None:
@@ -143,7 +144,7 @@ class RateLimit:
             if full_at - now_s > WRITE_BURST / WRITES_PER_S:
                 raise RefusedError(f"{host} writes more than {WRITES_PER_S} times a second")
             self._full_at[host] = full_at
-            # A full /run must not stop all jobs.
+            # Ignore a failure to save the buckets. Otherwise a full /run would block all writes, and so all jobs.
             with suppress(OSError):
                 records.write(self._file, self._full_at)
 
@@ -195,8 +196,8 @@ class Handler(BaseHTTPRequestHandler):
 
     def __init__(self, broker: Broker, connection: ssl.SSLSocket) -> None:
         certificate: Any = connection.getpeercert()
-        # Identify the client by the addresses in its certificate. A host's issuing CA can sign any common name, but
-        # not the address of another host.
+        # Identify the client by the addresses in its certificate. The common name proves nothing: the CA that issues
+        # a host's certificates can sign any common name, but cannot sign the address of another host.
         self.addresses = [address for kind, address in certificate.get("subjectAltName", ()) if kind == "IP Address"]
         self.broker = broker
         # The base constructor handles the request. It needs neither the client's address nor a server.

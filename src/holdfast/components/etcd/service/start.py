@@ -1,11 +1,15 @@
 """Prepare the start of etcd: etcd-start DATA NAME PEER_URL CLIENT_URL…
 
-A member with data just starts. A member without data queries the others (CLIENT_URLs). If they list it as having run
-before, it has lost its disk and the record of its votes, so its old entry is removed and it joins as a new member.
-If their cluster does not list it, it joins too. If they have no quorum yet, this is the cluster's first start.
+A member with data just starts. A member without data asks the other members (CLIENT_URLs) for the member list:
 
-A member that has just crashed because its store is damaged, or older than the others expect, quarantines the store
-and joins like a member without data. That needs a quorum of the others, so it never happens on all members at once.
+- If the list shows that it has run before, it has lost its disk, and with it the record of its votes. Its old entry
+  is removed, and it joins as a new member.
+- If it is not in the list, it joins as a new member.
+- If the other members have no quorum yet, this is the cluster's first start.
+
+A member may have just crashed because its store is damaged, or is older than the other members expect. It then
+quarantines the store and joins like a member without data. It does so only while the other members have a quorum, so
+this never happens on all members at once.
 """
 
 import re
@@ -21,7 +25,8 @@ from holdfast.host.waiting import retry_call
 TLS = "/etc/etcd/tls"
 ENVIRONMENT = Path("/run/etcd/environment")
 REQUEST_TIMEOUT_S = 3.0
-# etcd adds no member until all members have been connected for 5 s, and another one may just have joined.
+# How long to retry adding this member. etcd refuses that until all members have been connected for 5 s, and another
+# member may just have joined.
 ADD_TIMEOUT_S = 15.0
 # Raised by a request to a member that is unreachable or unhealthy.
 REQUEST_ERRORS = (*peers.PEER_ERRORS, KeyError)
@@ -124,7 +129,8 @@ def join_cluster(cluster: Cluster, name: str, peer_url: str) -> None:
     if action == "replace":
         cluster.request(url, "remove", {"ID": local_entry["ID"]})
     if action in ("join", "replace"):
-        # An additional member joins as a learner, so that the cluster keeps its quorum if the start fails.
+        # A member that enlarges the cluster joins as a learner, which has no vote. So the cluster keeps its quorum
+        # even if this member then fails to start.
         members = add_member(cluster, url, {"peerURLs": [peer_url], "isLearner": action == "join"})
     cluster_list = format_initial_cluster(members, name, peer_url)
     ENVIRONMENT.write_text(f"ETCD_INITIAL_CLUSTER_STATE=existing\nETCD_INITIAL_CLUSTER={cluster_list}\n")

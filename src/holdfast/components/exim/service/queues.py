@@ -1,4 +1,8 @@
-"""Manage Exim's queues, one for each application and purpose: ``send.shop``, ``held.shop``, ``catch.shop``.
+"""Manage Exim's queues. Each application has three, which are named PURPOSE.APPLICATION:
+
+- ``send.shop``: mail that waits for delivery, or that the mail service has refused.
+- ``held.shop``: mail that is held back, because the application exceeded its hourly limit.
+- ``catch.shop``: mail that is never delivered, but kept for the operator to read.
 
 The subcommands are those that `MailTerms` describes, plus ``status`` for the probe and ``run`` for the timer. Each
 drops root privileges before it reads the spool.
@@ -24,7 +28,7 @@ from holdfast.model.mail_queue import HOST_ITSELF, QUEUE_RETENTION_DAYS, MailSta
 
 USER, EXIM, SPOOL = "Debian-exim", "/usr/sbin/exim4", Path("/var/spool/exim4")
 RELAY, TIMER = ("127.0.0.1", 25), "holdfast-mail-queue.timer"
-TEST_TIMEOUT_S, RUN_TIMEOUT_S = 75.0, 1800.0
+COMMAND_TIMEOUT_S, RUN_TIMEOUT_S = 75.0, 1800.0
 LOG_MAX_BYTES = 8192
 # Matches a failure in a message's log, and captures the error from the mail service or the system.
 _FAILURE = re.compile(r" R=\w+ .*?: (?!retry time not reached)(.*)")
@@ -112,11 +116,11 @@ def run_exim_on(options: tuple[str, ...], entries: Iterable[SpoolEntry]) -> None
     for entry in entries:
         by_queue.setdefault(entry.queue, []).append(entry.id)
     for queue, ids in by_queue.items():
-        commands.run((EXIM, f"-qG{queue}", *options, *ids), TEST_TIMEOUT_S)
+        commands.run((EXIM, f"-qG{queue}", *options, *ids), COMMAND_TIMEOUT_S)
 
 
 def retry(entries: list[SpoolEntry]) -> None:
-    """Make the next queue run try the messages, regardless of earlier attempts."""
+    """Make the next queue run try to deliver the messages, even those that were refused, held or tried recently."""
     run_exim_on(("-Mt",), (entry for entry in entries if entry.state is MailState.REFUSED))
     held_entries = [entry for entry in entries if entry.state is MailState.HELD]
     for application in {entry.application for entry in held_entries}:
@@ -152,7 +156,8 @@ def run_queues() -> None:
     messages = list_entries()
     for queue in sorted({entry.queue for entry in messages if entry.state is MailState.WAITING}):
         commands.run((EXIM, f"-qG{queue}"), RUN_TIMEOUT_S).stdout_or_raise()
-    # Delete only after trying to deliver, because all mail looks expired after a clock jump or weeks without power.
+    # After a clock jump or weeks without power, all mail looks expired. It is therefore deleted only after the
+    # delivery attempt above.
     run_exim_on(
         ("-Mrm",), (entry for entry in messages if time.time() - entry.accepted_s > QUEUE_RETENTION_DAYS * 86400)
     )
@@ -184,7 +189,7 @@ def submit_test(address: str) -> str:
     text = (
         f"To: {address}\nSubject: Test from {host}\n\nholdfast mail test sent this. Outgoing mail works on {host}.\n"
     )
-    with smtplib.SMTP(*RELAY, local_hostname="localhost", timeout=TEST_TIMEOUT_S) as relay:
+    with smtplib.SMTP(*RELAY, local_hostname="localhost", timeout=COMMAND_TIMEOUT_S) as relay:
         relay.ehlo()
         for code, reply in (relay.mail(""), relay.rcpt(address)):
             if code != 250:
@@ -212,7 +217,7 @@ def deliver_test(message_id: str) -> None:
 def show(entries: list[SpoolEntry]) -> None:
     """Print messages as their application wrote them."""
     for entry in entries:
-        commands.run((EXIM, f"-qG{entry.queue}", "-Mvc", entry.id), TEST_TIMEOUT_S, stdout=None).stdout_or_raise()
+        commands.run((EXIM, f"-qG{entry.queue}", "-Mvc", entry.id), COMMAND_TIMEOUT_S, stdout=None).stdout_or_raise()
 
 
 def main(verb: str, *args: str) -> None:

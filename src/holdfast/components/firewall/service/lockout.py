@@ -4,8 +4,9 @@ If two lost hosts return together, they form a quorum of their own, and no engin
 a secret token. When the operator gives a host up, its token is published to the remaining hosts. Hosts exchange the
 published tokens, and a host that receives its own token locks itself out.
 
-A host whose disk dates from when it was the only server would also start by itself and take the floating address.
-It detects that the address is in use, and stays out of service.
+A host may also boot from an old snapshot, taken when it was the cluster's only server. It would then start without
+the other hosts and take the floating address. So a host that is configured as the only one first connects to that
+address, and locks itself out if another host of the cluster answers.
 
 check    at boot, before the engines: query the other hosts and the floating address
 answer   exchange tokens with the host on standard input; started by a socket unit
@@ -28,7 +29,8 @@ from holdfast.model.stored_keys import stored_keys
 
 SETTINGS, RULES = Path("/etc/holdfast/lockout.json"), "/etc/holdfast/lockout.nft"
 MARKER = Path("/var/lib/holdfast/lockout/locked-out")
-# A dead peer delays a boot by the connect timeout. A live one may need the answer timeout to start Python.
+# The connect timeout is short, because a dead peer delays a boot by that time. The answer timeout is longer, because
+# a live peer has to start Python before it can answer.
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 2.0, 10.0
 
 
@@ -85,7 +87,8 @@ def has_successor(settings: LockoutSettings) -> bool:
     try:
         with socket.create_connection((address, settings.port), CONNECT_TIMEOUT_S) as connection:
             is_other_host = connection.getsockname()[0] != address
-            # A lost host lacks some of the tokens, so it is not a successor. It locks itself out on receiving them.
+            # A lost host may answer at the address too. It is not a successor, and is recognised because it lacks
+            # some of the published tokens. It locks itself out when it receives them in this exchange.
             expected_tokens = {settings.multi_host_token, *settings.revoked_tokens}
             return is_other_host and set(exchange_tokens(settings, connection)) >= expected_tokens
     except peers.PEER_ERRORS:
@@ -98,7 +101,7 @@ def lock_out(settings: LockoutSettings, reason: str) -> None:
     units = [name for name, unit in read_ledger()["units"].items() if unit["member"] != settings.member]
     # Each step runs even if an earlier one failed, and those that need no disk space come first.
     commands.run(("/usr/sbin/nft", "--file", RULES), ANSWER_TIMEOUT_S, stderr=None)
-    # At boot this cancels their pending starts.
+    # At boot the units are not running yet, and stopping them cancels their pending starts.
     commands.systemctl("stop", "--no-block", "--", *units)
     commands.systemctl("disable", "--no-reload", "--", *units)
     files.replace(MARKER, "")

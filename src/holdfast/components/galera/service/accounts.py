@@ -86,8 +86,11 @@ def find_missing_accounts(session: Session, passwords: dict[str, list[str]]) -> 
     ]
 
 
-def has_stale_replicator(session: Session, passwords: dict[str, list[str]]) -> bool:
-    """Return whether a restore has brought back the account of a second site that is gone. Raises HostError."""
+def has_stale_replication_account(session: Session, passwords: dict[str, list[str]]) -> bool:
+    """Return whether the replication account exists although there is no second site. Raises HostError.
+
+    This happens after restoring a backup that was made while the cluster had two sites.
+    """
     query = f"SELECT 1 FROM mysql.global_priv WHERE User = '{REPLICATION_ACCOUNT}' AND Host = '%'"  # noqa: S608
     return REPLICATION_ACCOUNT not in passwords and bool(session.query(query, TIMEOUT_S))
 
@@ -117,12 +120,12 @@ def main(facts: GaleraFacts, session: Session, action: str) -> None:
     """Create the accounts, or check them and exit with 1 if any is missing."""
     passwords = records.read(dict[str, list[str]], facts.accounts_file)
     if action == "check":
-        is_due = (
+        needs_apply = (
             find_missing_accounts(session, passwords)
-            or has_stale_replicator(session, passwords)
+            or has_stale_replication_account(session, passwords)
             or not has_time_zones(session)
         )
-        sys.exit(1 if is_due else 0)
+        sys.exit(1 if needs_apply else 0)
     for retries_left in reversed(range(ATTEMPTS)):
         wait_for_server(facts)
         try:
@@ -139,7 +142,7 @@ def create_missing(session: Session, passwords: dict[str, list[str]]) -> None:
         commands.pipe(
             TIME_ZONES_COMMAND, ("mariadb", "--no-defaults", f"--socket={SOCKET}", "mysql"), TIMEOUT_S
         ).stdout_or_raise()
-    if has_stale_replicator(session, passwords):
+    if has_stale_replication_account(session, passwords):
         session.query(f"DROP USER IF EXISTS {REPLICATION_ACCOUNT}", timeout_s=20.0)
     for name in find_missing_accounts(session, passwords):
         for statement in account_statements(name, *passwords[name]):

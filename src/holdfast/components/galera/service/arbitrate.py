@@ -1,7 +1,8 @@
 """Give the cluster a third vote, without keeping data: galera-tool arbitrate FACTS STATE_FILE
 
-Galera's `garbd` does the voting. On its own it would outlive a clean stop of both servers as a cluster without data,
-and collide with the cluster that they bootstrap next. So it runs only while a server runs the cluster that it joined.
+Galera's `garbd` does the voting. If it kept running after a clean stop of both servers, it would form a cluster
+without data, which would collide with the cluster that the servers bootstrap next. So this program stops `garbd` when
+the cluster that it joined no longer runs on any server.
 """
 
 import sys
@@ -36,7 +37,8 @@ def has_ended(joined_clusters: set[str], member_states: States) -> bool:
 
 def explain_missing_vote(host: str, member_states: States) -> str:
     """Return why the arbitrator on ``host`` has no vote, or "" if a server counts it."""
-    # If this host was a data member until now, a server with the old configuration still lists it under ``members``.
+    # If this host kept data before it became the arbitrator, a server with the old configuration still lists it under
+    # ``members``.
     if any(host in (*state.arbitrators, *state.members) for state in member_states.values()):
         return ""
     if running_clusters(member_states):

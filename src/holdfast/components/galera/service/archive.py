@@ -4,7 +4,7 @@ upkeep        archive new binlog, and start the backup's unit when one is due: e
 due           back up into every repository where a backup is due
 run           back up into every repository now
 list [--try]  print the contents of the repositories as JSON; --try archives new binlog first
-list --from FOLDER   the same for another site's folder in the storages
+list --from FOLDER   print the contents of another site's folder in the off-site repositories
 
 One member, the archiver, does this for the whole cluster (`roles.choose_archiver`). While the archiver is joining
 the cluster, another member archives the binlog in its place.
@@ -36,9 +36,9 @@ STALE_AFTER_S = 600.0
 # Repositories are also listed regularly. If a repository's host is replaced while the database has no writes, its
 # backups are gone, but no upload fails to reveal that.
 RELIST_EVERY_S = 3600.0
-# How long a member's state transfer may take.
+# How long a requested backup waits for this member to finish receiving a state transfer.
 SST_TIMEOUT_S = DAY_S
-# mariadb-backup is verbose on success, so only its errors are passed on.
+# Writes a full backup to standard output. mariadb-backup is verbose on success, so only its errors are passed on.
 BACKUP_SCRIPT = f"""
 folder=$(mktemp -d) && trap 'rm -rf "$folder"' EXIT
 # It succeeds even if it cannot open the system tables, without which no server starts.
@@ -96,7 +96,7 @@ def archive_and_start_due_backup(facts: GaleraFacts) -> None:
     repositories = archive_binlogs(facts, state.cluster) if facts.repositories and is_archiver(facts, state) else {}
     update_progress(timer_ran_at=time.time(), repositories=repositories)
     # While the usual archiver is joining, the member that archives in its place may be the writer or the donor. A
-    # full backup would slow those down, so it waits for the usual archiver, even if it becomes overdue.
+    # full backup would slow that member down, so the backup waits for the usual archiver, even if it becomes overdue.
     is_source = bool(repositories) and is_backup_source(facts, state)
     # A corrupt member keeps reporting its failed backup until it is rebuilt.
     is_other_responsible = has_current_binlog(state) and not is_source and not state.damage
@@ -144,7 +144,7 @@ def is_stale(recorded_state: RepositoryState | None, history: str, newest_number
 def query_repositories(facts: GaleraFacts, history: str, oldest_number: int) -> dict[str, RepositoryState]:
     """List every repository, and return its state for a history.
 
-    This host still has the binlog that follows the transaction ``oldest_number``.
+    ``oldest_number`` is the last transaction before the oldest binlog file that this host still has.
     """
     catalog, errors = read_catalog(facts)
     by_repository, now = {}, time.time()
@@ -166,7 +166,7 @@ def upload_binlogs(
     """Upload the binlog files that a repository lacks, and return its new state."""
     last_archived, has_gap = state.last_archived, state.has_gap
     if state.error or last_archived is None:
-        # Binlog is useless without a backup.
+        # The repository is failing, or it has no backup. Binlog is useless without a backup.
         return state
     for binlog in binlogs:
         if binlog.last_number <= last_archived:
@@ -276,11 +276,11 @@ def list_repositories(facts: GaleraFacts, *, thorough: bool) -> list[dict[str, o
         problems = {name: new_state.error for name, new_state in new_states.items()}
     catalog, errors = read_catalog(facts)
     if state.damage or any("corrupt" in reason for reason in read_progress().last_run.errors.values()):
-        problems |= list_damaged_attempts(facts.host, read_progress().last_run, catalog)
+        problems |= list_corruption_failures(facts.host, read_progress().last_run, catalog)
     return [describe_repository(name, catalog, (problems | errors).get(name, "")) for name in facts.repositories]
 
 
-def list_damaged_attempts(host: str, last_run: BackupRun, catalog: Sequence[CatalogEntry]) -> dict[str, str]:
+def list_corruption_failures(host: str, last_run: BackupRun, catalog: Sequence[CatalogEntry]) -> dict[str, str]:
     """Return the errors of a backup run that failed on damaged data, by repository.
 
     Repositories that have received a full backup since that run are left out.
@@ -294,8 +294,9 @@ def list_damaged_attempts(host: str, last_run: BackupRun, catalog: Sequence[Cata
 
 
 def list_folder(facts: GaleraFacts, folder: str) -> list[dict[str, object]]:
-    """Describe another site's folder in every off-site storage. Only those have a colon in their name."""
+    """Describe another site's folder in every off-site repository."""
     catalog, errors = read_catalog(facts, folder)
+    # Only off-site repositories have a colon in their name.
     return [
         describe_repository(name, catalog, errors.get(name, "")) | {"proven": 0}
         for name in facts.repositories

@@ -1,4 +1,7 @@
-"""This host's state file of archiving, backups and restore tests, which the next run and the probe read."""
+"""The file in which this host records the state of its binlog archiving, backups and restore tests.
+
+Later runs of those jobs read it, and so does the health probe.
+"""
 
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -24,7 +27,7 @@ LOCK_TIMEOUT_S = 600.0
 )
 @dataclass(frozen=True, slots=True)
 class RepositoryState:
-    """What one repository contains of one ``history`` (see `catalog.py`). Times are Unix times.
+    """The state of one repository's backups and binlog for one ``history`` (see `catalog.py`). Times are Unix times.
 
     - ``updated_at``: when this state was last known to be correct.
     - ``last_archived``: the last transaction that the repository can restore; None if it has no backup.

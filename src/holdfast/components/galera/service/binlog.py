@@ -18,9 +18,10 @@ _QUERY, _FORMAT, _XID, _GTID, _GTID_LIST = 2, 15, 16, 162, 163
 _TABLE_MAP, _ROWS = 19, (23, 24, 25, 30, 31, 32)
 # Events that describe the file itself, or carry comments or session values. Galera does not replicate them either.
 _SKIPPED_EVENTS = (3, 4, 5, 13, 14, 160, 161, _GTID_LIST)
-# The flag of a statement's last rows event.
+# A statement's changes are logged as one or more row events. This flag marks the last of them.
 _LAST_ROWS = 1
-# The rows of one statement are replayed in pieces of about this size: together they may exceed the packet limit.
+# The rows of one statement are replayed in pieces of about this size, because all of them together may exceed
+# max_allowed_packet.
 PIECE_BYTES = 4 * 2**20
 # The flag of a statement that is a transaction by itself, with no COMMIT after it.
 _STANDALONE = 1
@@ -102,7 +103,8 @@ def replay_statements(binlog: bytes, start_offset: int, end_offset: int) -> Iter
     """Yield (offset, statement) pairs that replay the transactions between two offsets. Raises HostError.
 
     `mariadb-binlog | mariadb` is unsafe: that client splits text by other rules than the server, so an application
-    could hide a statement for the superuser inside its own. Here no event is ever sent as text.
+    could hide a second statement inside one of its own, and the superuser would run it. This function therefore sends
+    events only in base64, as BINLOG statements, and never as SQL text.
     """
     tables, rows = bytearray(), bytearray()
     for kind, _, begin, end, body in _read_events(binlog, range(256)):

@@ -3,7 +3,8 @@
 galera-tool binlog_files FACTS files                     list the files, as JSON
 galera-tool binlog_files FACTS drop                      print the last DROP or TRUNCATE, as JSON
 galera-tool binlog_files FACTS replay FILE FOLDER NUMBER TARGET
-                     replay a binlog after transaction NUMBER into the copy in FOLDER, up to a `RecoveryTarget`
+                     replay the transactions of FILE that follow transaction NUMBER into the restored copy of the
+                     database in FOLDER, up to TARGET (a `RecoveryTarget` as JSON)
 """
 
 import json
@@ -33,7 +34,8 @@ HEAD_BYTES = 1 << 16
 LOADING_TABLE = "holdfast_loading"
 # Holdfast's own objects. Dropping them loses no user data.
 INTERNAL_OBJECTS = ("holdfast.", LOADING_TABLE, REPLICATION_ACCOUNT)
-# Matches a drop in the temporary databases of an import. No application's name contains a "-".
+# Matches a drop in the temporary databases of an import. It cannot match an application's database, whose name never
+# contains a "-".
 _IMPORT_DROP = re.compile(r"(DROP DATABASE|.* in) \w+-(import|replaced)")
 # The limit is long, because a single transaction may rewrite the largest table.
 REPLAY_TIMEOUT_S = 86400.0
@@ -105,11 +107,11 @@ def is_user_data_drop(description: str) -> bool:
 
 
 def replay(file: Path, folder: Path, number: int, target: RecoveryTarget) -> dict[str, Any]:
-    """Replay a file's transactions after ``number`` into the copy in ``folder``, up to a target. Raises HostError.
+    """Replay a file's transactions after ``number`` into the restored copy in ``folder``, up to ``target``.
 
     On success the result has the keys "number" (the last transaction replayed) and "reached" (whether the target lies
     in this file). If a transaction fails, it has the keys "failed" (its number), "at" (its time) and "why" (the
-    error).
+    error). Raises HostError.
     """
     binlog = file.read_bytes()
     transactions = read_transactions(binlog, read_domain(binlog))

@@ -110,10 +110,10 @@ def choose_seed_backup(catalog: Sequence[CatalogEntry], errors: Mapping[str, str
 
 
 def choose_base_backup(catalog: Sequence[CatalogEntry], target: RecoveryTarget) -> CatalogEntry:
-    """Return the backup from which a recovery target is reached soonest. Raises NoBackupError.
+    """Return the backup to start a recovery from: normally the newest one before the target. Raises NoBackupError.
 
-    If the newest backup has a fault, an older clean one is preferred. The exception is a gap in the binlog between
-    the two, because the older backup would then lose commits.
+    If that backup has a fault, an older clean one is preferred, unless the binlog between the two has a gap. A
+    recovery from the older backup would then lose commits.
     """
     backups = [backup for backup in catalog if backup.is_full and backup.history == target.history]
     candidates = [backup for backup in backups if not target.before_time or backup.ended_at <= target.before_time]
@@ -135,7 +135,8 @@ def last_reachable_transaction(catalog: Iterable[CatalogEntry], base: CatalogEnt
 def binlogs_after(catalog: Iterable[CatalogEntry], base: CatalogEntry, number: int) -> tuple[CatalogEntry, ...]:
     """Return the binlog files that follow transaction ``number``, in order, up to the first gap.
 
-    Files of the same member are preferred for as long as possible.
+    Several members may have archived the same transaction. The file of the member that supplied the previous file, or
+    the backup, is then preferred.
     """
     binlogs = [binlog for binlog in catalog if not binlog.is_full and binlog.history == base.history]
     chosen: list[CatalogEntry] = []
@@ -193,8 +194,9 @@ def lacks_binlog(catalog: Sequence[CatalogEntry], base: CatalogEntry, target: Re
 def find_archive_position(catalog: Sequence[CatalogEntry], history: str, oldest_number: int) -> int | None:
     """Return the transaction after which archiving must continue, or None if the history has no backup.
 
-    The server still has the binlog that follows the transaction ``oldest_number``. This function looks for the oldest
-    backup whose archived binlog reaches that transaction. Continuing from there closes as many gaps as possible.
+    ``oldest_number`` is the last transaction before the oldest binlog file that the server still has. This function
+    looks for the oldest backup whose archived binlog reaches that transaction, and returns the end of that binlog.
+    Continuing from there closes as many gaps as possible.
     """
     position = None
     bases = (entry for entry in catalog if entry.is_full and entry.history == history)

@@ -1,15 +1,16 @@
 """Distinguish a server that certifies a large transaction from one that hangs.
 
-Galera's status variables cannot be read while it certifies, which takes seconds for each million rows. All members
-do that at the same time, so a failover would gain nothing, and would end every session.
+Certification is Galera's check of a transaction for conflicts at its commit. It takes seconds for each million rows,
+and Galera's status variables cannot be read meanwhile. All members certify the transaction at the same time, so a
+failover would gain nothing, and would end every session.
 """
 
 import time
 
 from holdfast.host.activity import MIN_RATES, measure_activity
 
-# Galera limits a transaction to 2 GB, so no certification takes longer. Without a time limit, a server that spins in
-# a deadlock would count as working forever.
+# Galera limits a transaction to 2 GB, so no certification takes longer than this. Without a time limit, a server that
+# spins in a deadlock would count as working forever.
 MAX_CERTIFICATION_S = 300.0
 
 

@@ -71,7 +71,7 @@ def table_exists(session: Session, database: str, table: str) -> bool:
 
 
 def record_old_table(session: Session, database: str, table: str, **flags: bool) -> None:
-    """Set columns of `CREATE_OLD_TABLES` for a table's old version. Raises HostError."""
+    """Set the ``flags`` in the row of holdfast.old_tables that describes a table's old version. Raises HostError."""
     values = ", ".join(f"{name} = {int(value)}" for name, value in flags.items())
     row = f"db = {quoted(database)}, name = {quoted(prefixed_name(OLD_PREFIX, table))}, {values}"
     session.query(f"INSERT INTO holdfast.old_tables SET {row} ON DUPLICATE KEY UPDATE {values}", DATA_TIMEOUT_S)
@@ -127,8 +127,8 @@ def begin_conversion(session: Session, database: str, table: str) -> None:
 def confined_user(session: Session, database: str) -> Iterator[str]:
     """Yield the name of a temporary user who can access only one database. Raises HostError.
 
-    The database's application could replace a table with a view or add a trigger. Such code must not run in a
-    superuser's session.
+    The application that owns the database could replace a table with a view, or add a trigger. The code of such a
+    view or trigger must not run in a superuser's session.
     """
     name = f"{CONFINED_USER_PREFIX}{sha256(database.encode()).hexdigest()[:8]}"
     user = f"{name}@localhost"
@@ -176,8 +176,8 @@ def finish_conversion(session: Session, database: str, table: str) -> str:
 def is_unfinished(has_live: bool, has_old: bool, has_new: bool, *, copied: bool) -> bool:
     """Return whether a conversion is unfinished, given which versions of its table exist.
 
-    The live table alone does not prove that it has finished, because the application may have created that table
-    again.
+    The live table is the one with the original name. Its existence does not prove that the conversion has finished,
+    because the application may have created it again. ``copied`` means that the new table has received all rows.
     """
     return has_new if copied else has_old or not has_live
 

@@ -1,8 +1,8 @@
 """Detect damaged pages, and mark this member's data as corrupt.
 
-MariaDB reports damage only in its log, where an application can plant text. So such lines are mere hints, which
-``log-filter`` and a failed ``mariadb-backup`` leave in `HINTS`. Only a wrong checksum on disk counts as evidence, or
-an error when this module reads an index.
+MariaDB reports damage only in its log, where an application can plant text. So log lines about damage are mere hints.
+The script that filters the server's log copies them to the folder `HINTS`, and so does a failed ``mariadb-backup``.
+Only two things count as evidence: a wrong checksum on disk, and an error when this module reads an index.
 """
 
 import re
@@ -19,10 +19,11 @@ from .facts import DAMAGE_FILE, DATA, HINTS
 from .session import TRANSIENT_ERRORS, Session, SqlError, identifier
 
 POLL_S, REREAD_S = 2.0, 0.5
-# After a scan, the next one waits for this many times its duration, so that forged hints cannot overload the server.
+# The time between the starts of two index scans is at least the first scan's duration multiplied by this factor, so
+# that forged hints cannot overload the server.
 SCAN_PAUSE_FACTOR = 10
 PAGE_BYTES = 16384
-# The tablespace flags in page 0, and their value for uncompressed pages with full_crc32 checksums.
+# The offset of the tablespace flags in page 0, and their value for uncompressed pages with full_crc32 checksums.
 _FLAGS_OFFSET, _PLAIN_FLAGS = 54, b"\0\0\0\x15"
 # These pages of ibdata1 are the doublewrite buffer. They hold copies of pages in any format, so they are not checked.
 _DOUBLEWRITE_PAGES = range(64, 192)

@@ -1,10 +1,10 @@
 """Clear the data directory for a full state transfer (SST): galera-tool datadir FACTS transfer|rebuild|seeded
 
-The last argument gives the reason. The old data moves to a quarantine, unless it is obsolete.
+The old data moves to a quarantine folder, unless a restore has made it obsolete. The last argument gives the reason:
 
 transfer  an SST begins. MariaDB's own script is configured to delete no tables, so only this program removes them
 rebuild   an operator has asked for a new copy, so the old one is deleted if the disk cannot hold both
-seeded    `seed.py` has replaced data that belonged to no cluster
+seeded    `seed.py` has filled the database from the backups; the data that it replaced belonged to no cluster
 
 Each step may be interrupted and repeated.
 """
@@ -18,7 +18,8 @@ from holdfast.host.errors import HostError
 
 from .facts import COPIES, DATA, INCOMPLETE_MARKER_FOLDER, OBSOLETE_DATA_FILE, SST_REFUSED, read_facts
 
-# The next three paths lie inside the data directory, which is a mount point: nothing can be renamed out of it.
+# The next three paths are relative to the data directory. They must lie inside it, because it is a mount point, and
+# a file cannot be renamed to a path outside its mount.
 QUARANTINE = f"{COPIES.name}/quarantine"
 # The old files are collected here, so that they enter the quarantine in one step.
 OUTGOING_FOLDER = f"{COPIES.name}/outgoing"
@@ -61,7 +62,8 @@ def clear(data_dir: Path, *, keep: bool = True) -> None:
     """Mark a data directory as incomplete; quarantine its contents if ``keep``, else delete them. Raises OSError."""
     files.make_folder(data_dir / INCOMPLETE_MARKER_FOLDER, 0o700)
     outgoing = data_dir / OUTGOING_FOLDER
-    # An empty database or an incomplete transfer is not quarantined, because it would displace an older entry.
+    # An empty database or an incomplete transfer is not quarantined, because it could push older, real data out of
+    # the quarantine.
     if keep and has_databases(data_dir) and not (data_dir / CLEARED_MARKER).exists():
         files.make_folder(outgoing, 0o700)
     for path in list_contents(data_dir):
@@ -77,7 +79,10 @@ def clear(data_dir: Path, *, keep: bool = True) -> None:
 
 
 def move_tree(source: Path, target: Path) -> None:
-    """Move a file or directory, also on overlayfs, which cannot rename a directory of its image. Raises OSError."""
+    """Move a file or directory. Raises OSError.
+
+    A directory that cannot be renamed is moved entry by entry. On overlayfs this applies to those of a lower layer.
+    """
     try:
         files.move(source, target)
     except OSError as error:

@@ -1,10 +1,12 @@
 """Decide which member bootstraps a cluster that is down. Pure: each member decides alone, and all agree.
 
-A stopped member does not change. So all members see the same facts whenever they decide, and apply these rules:
+A member is *ready* when its server is stopped and waits to start. The data of a ready member does not change. So all
+members see the same facts whenever they decide, and apply these rules:
 
 1. The members of the last primary component can bootstrap without the others. Galera records that component on each
    member's disk before it accepts another change. If all members named in such a record are ready and have the same
-   record, no later component can exist: it would have needed one of them. A record is ignored in three cases:
+   record, no later component can exist. Its quorum would have included one of them, who would then have a newer
+   record. A record is ignored in three cases:
 
    - None of its members had applied all earlier changes. Galera also records a component that consists of joiners
      whose donor has left, or of members that lag behind a writer that has left.
@@ -18,8 +20,9 @@ A stopped member does not change. So all members see the same facts whenever the
 A missing member may have newer data, or still be running. The others wait for it, and only an operator can declare
 it lost (``lost_members``).
 
-In a point-in-time recovery one member restores the data, and all others wait for it. From then on their former
-history is ignored (``ended_histories``): a member with data of that history gets a full state transfer (SST).
+In a point-in-time recovery one member restores the data, and all others wait for it. The restore ends the
+cluster's history, which is the sequence of changes under one cluster UUID. Data of such a history is ignored
+(``ended_histories``), and a member that has it gets a full state transfer (SST).
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -115,8 +118,9 @@ def decide(host: str, member_names: Iterable[str], answers: Mapping[str, Bootstr
             "wait", f"waits for the restored data: {', '.join(outdated)} only have data from before the restore"
         )
     if bootstrapper == host:
-        # Only the member that would bootstrap may discard its record. Otherwise two members could apply different
-        # rules, and both bootstrap.
+        # If a ready member has newer data, this member's record of the last primary component is outdated. Only the
+        # member that would bootstrap may discard its record. Otherwise one member could apply rule 1 and another
+        # rule 2, and both could bootstrap.
         for name, other in ready.items():
             if other.cluster == ready[host].cluster and other.position > ready[host].position:
                 return Decision("forget", f"{name} has newer data than the last primary component on this disk")

@@ -79,7 +79,7 @@ def compare_settings(facts: GaleraFacts, session: Session) -> dict[str, tuple[st
 def allowed_access(account: str, passwords: Mapping[str, list[str]]) -> tuple[set[str] | None, set[str]] | None:
     """Return the logins and the grants that the account ``user@host`` may have, or None if it should not exist.
 
-    The logins are as in `list_logins`. If they are None, any login is allowed.
+    A login is a password hash or the name of an authentication plugin. If the logins are None, any login is allowed.
     """
     user, _, host = account.rpartition("@")
     owner, _, purpose = user.partition("-")
@@ -101,7 +101,10 @@ def allowed_access(account: str, passwords: Mapping[str, list[str]]) -> tuple[se
 
 
 def is_former_application(account: str, grants: set[str]) -> bool:
-    """Return whether an account has exactly an application's grants. Such accounts outlive their application."""
+    """Return whether an account has the name and exactly the grants of an application's account.
+
+    Such an account stays behind when its application is removed, and does not count as drift.
+    """
     user, _, host = account.rpartition("@")
     application_grants = {"USAGE", *(f"access to {pattern}" for pattern in grant_patterns(user))}
     return host == "%" and bool(_APPLICATION.fullmatch(user)) and grants == application_grants
@@ -165,9 +168,12 @@ class DriftCheck:
 
 
 def main(facts: GaleraFacts, session: Session, action: str) -> None:
-    """Reset the settings that have drifted; for "check", exit with 1 if there are any. Raises HostError, OSError."""
+    """Reset the settings that have drifted. Raises HostError, OSError.
+
+    The action "check" changes nothing, and exits with 1 if any setting has drifted.
+    """
     if fetch_state(facts, facts.host).phase != RUNS:
-        # The server reads its option files when it starts.
+        # There is nothing to reset, because the server reads its option files when it starts.
         return
     for name, (actual, expected) in compare_settings(facts, session).items():
         if action == "check":

@@ -1,6 +1,7 @@
 """Dump one database from the backups: galera-tool dump FACTS TARGET DATABASE
 
-TARGET is a `state.RecoveryTarget` as JSON. The running server is not used.
+TARGET is a `state.RecoveryTarget` as JSON. The dump is taken from a temporary copy that is recovered to that target.
+The running server is not used.
 """
 
 import sys
@@ -23,7 +24,8 @@ def dump(facts: GaleraFacts, target: RecoveryTarget, database: str) -> None:
     catalog, output = read_catalog(facts, target.folder)[0], sys.stdout
     begin_dump(COPIES, choose_base_backup(catalog, target).data_bytes)
     with redirect_stdout(sys.stderr), temporary_copy(facts, "dump", target, catalog) as (socket, _):
-        # An import may have changed the collation, and tables with different collations cannot be joined.
+        # The dump must set the database's default collation, which an import may have changed. Otherwise tables that
+        # are created later would get another collation, and could not be joined with the dumped ones.
         collation = run_sql(socket, f"USE `{database}`; SELECT @@collation_database")
         print(f"ALTER DATABASE `{database}` COLLATE {collation};", file=output, flush=True)
         login = ("--no-defaults", f"--socket={socket}", LARGE_PACKETS)

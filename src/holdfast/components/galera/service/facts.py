@@ -1,4 +1,7 @@
-"""The facts that the design writes for a member's programs, and the files that these programs share."""
+"""The configuration ("facts") of a member's programs, and the files that these programs share.
+
+A *history* is the life of a cluster from one restore to the next. Galera identifies it by the cluster's UUID.
+"""
 
 import re
 from dataclasses import dataclass, field
@@ -21,15 +24,15 @@ SOCKET = "/run/mysqld/mysqld.sock"
 SITE_CONNECTION = "other_site"
 # Galera's record of the last primary component.
 LAST_VIEW = DATA / "gvwstate.dat"
-# Holds the transaction after which this site last took over. The file stays when the other site is removed, because
-# the binlog from before the takeover stays too.
+# Holds the number of the transaction after which this site last took over the writes from the other site. The file
+# stays when the other site is removed, because the binlog from before the takeover stays too.
 TAKEOVER_FILE = DATA / "site-opened"
 # The folder of the copies that are restored beside the database. Its leading dot hides it from the server.
 COPIES = DATA / ".copies"
 # The script of a state transfer (SST) creates this folder before it deletes the data, and removes it at the end.
-# These programs use it to mark incomplete data too.
+# Our own programs also create it, to mark the data as incomplete.
 INCOMPLETE_MARKER_FOLDER = ".sst"
-# Our `mariadb-backup` creates this file when all data of an SST has arrived.
+# Our wrapper of `mariadb-backup` creates this file when all data of an SST has arrived.
 SST_RECEIVED_FILE = Path("/run/mysqld/sst-received")
 # Tells `datadir.py` that a restore has ended this data's history, so that the data need not be kept.
 OBSOLETE_DATA_FILE = Path("/run/mysqld/obsolete")
@@ -37,11 +40,12 @@ OBSOLETE_DATA_FILE = Path("/run/mysqld/obsolete")
 SST_REFUSED = Path("/run/mysqld/sst-refused")
 # The damage that `corruption.py` has found. It is removed with the data, and is in no backup or state transfer.
 DAMAGE_FILE = DATA / "holdfast.corrupt"
-# Log lines about damage, which `corruption.py` verifies.
+# The folder that collects log lines about damage. They are only hints until `corruption.py` has verified them.
 HINTS = Path("/run/mysqld/hints")
 # The `ForcedBootstrap` that `force.py` writes.
 FORCED_BOOTSTRAP_FILE = Path("/run/mysqld/forced.json")
-# The UUID of a history that must not continue, because all other members were given up (`survivor.py`).
+# Holds the UUID of a history that must not continue, because an operator has declared all other members lost
+# (`survivor.py`).
 ABANDONED_HISTORY_FILE = DATA / "abandoned-history"
 # When no member has data, the bootstrapping member creates this file to ask `seed.py` for data from the backups.
 SEED_WANTED = Path("/run/mysqld/seed")

@@ -1,6 +1,7 @@
-"""Bootstrap a cluster without members that are lost for good: galera-tool force FACTS [HOST…]
+"""Bootstrap a cluster although some members are lost for good: galera-tool force FACTS [HOST…]
 
-Without a host it only prints what would be lost. A named host gets a full state transfer if it ever comes back.
+Each HOST names a lost member, which gets a full state transfer if it ever comes back. If no HOST is given, the
+program only prints what would be lost.
 """
 
 import sys
@@ -40,8 +41,9 @@ def main(facts: GaleraFacts, lost_hosts: list[str]) -> None:
     if sorted(lost_hosts) != sorted(silent_hosts):
         sys.exit(f"nothing was done. To accept the loss of their data, name them: force {' '.join(silent_hosts)}")
     if local_state.phase != READY:
-        # The server runs without a quorum, so restart it. Setting pc.bootstrap instead would keep the cluster's UUID,
-        # which must change. Other members without a quorum restart by themselves once this one waits.
+        # The server runs without a quorum, so restart it. Setting pc.bootstrap instead would keep the cluster's UUID.
+        # The UUID must change, or a lost member could later rejoin as if it had the same data as the others.
+        # Other members without a quorum restart by themselves once this member is waiting to start.
         kill_server(server_pid(), NO_QUORUM)
         if not holds_within(lambda: fetch_state(facts, facts.host).phase == READY, RESTART_TIMEOUT_S, 0.5):
             sys.exit("the server is still recovering its data: run this again when it waits for the others")
@@ -55,7 +57,10 @@ def main(facts: GaleraFacts, lost_hosts: list[str]) -> None:
 
 
 def describe_loss(name: str, last_seen: dict[str, float], *, others_have_data: bool) -> str:
-    """Describe the data that is lost with a member. ``last_seen``: when each was last in the cluster (Unix time)."""
+    """Describe the data that is lost with the member ``name``.
+
+    ``last_seen`` maps each member to the Unix time at which it was last seen in the cluster.
+    """
     if not others_have_data:
         return f"{name} does not answer, and no reachable member has any data: ALL DATA on it would be lost"
     if name not in last_seen:

@@ -1,4 +1,4 @@
-"""Watch this host's server for the signs of `stuck.py`, and act on them.
+"""Watch this host's server for signs that it is stuck, and apply the remedy that `stuck.py` chooses.
 
 The guard runs in its own thread and writes no file, because the disk itself may hang.
 """
@@ -25,11 +25,12 @@ PID_FILE = Path("/run/mysqld/mysqld.pid")
 POLL_S, RETRY_S = 0.2, 1.0
 # Values of gcs.fc_limit, the length of the receive queue at which a member pauses the others by flow control.
 # `FC_LIMIT` is Galera's default. `NO_FC_LIMIT` is never reached, and so turns flow control off for this member.
+# A member with that limit is said to *stand aside*: it catches up without pausing the others.
 FC_LIMIT, NO_FC_LIMIT = 16, 99999999
 
 
 class StuckServerGuard:
-    """Watches the server. ``_server`` is its last status in the primary component, or None while it is outside."""
+    """Watches the server. ``_server`` is its last status, or None while it is not in the primary component."""
 
     def __init__(self, facts: GaleraFacts) -> None:
         self._facts, self._disk = facts, DiskMonitor(DATA)
@@ -75,8 +76,9 @@ class StuckServerGuard:
 
     def _update_signs(self, server: ServerStatus, elapsed_s: float) -> StuckSigns:
         self._silent_s += elapsed_s
-        # A full receive queue also counts as pausing the others. In measurements, a slow member paused the cluster
-        # nearly all the time and its queue stayed full, but it showed a pause request in only a third of the polls.
+        # A full receive queue also counts as pausing the others. The pause request alone is unreliable: we measured a
+        # slow member that paused the cluster nearly all the time, but showed the request in only a third of the
+        # polls. Its queue stayed full throughout.
         is_pausing = server.requests_flow_control or (
             server.receive_queue_length >= FC_LIMIT and not server.stands_aside
         )

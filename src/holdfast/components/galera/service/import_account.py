@@ -2,13 +2,14 @@
 
 The login works on this member only, and only in the database of its own name. `create` reads the password from stdin.
 
-A trial loads a dump only to test it. Privileges fully confine a session only if it is not replicated, because the
-other members apply statements without checking privileges. A trial's database therefore has a procedure that switches
-the session's replication off. Only a superuser can switch it on again.
+A trial loads a dump only to test it, so the dump must be confined to the trial's database. Privileges ensure that
+only if the session is not replicated, because the other members apply statements without checking privileges. A
+trial's database therefore has a procedure that switches the session's replication off. Only a superuser can switch
+replication on again.
 
 For a real import, this program only unlocks an account that `accounts.py` has created. That account is the definer
-of the dump's functions, so it must exist on all members of both sites. A member without it could not create a view
-that calls such a function.
+of the dump's functions, so it must exist on every member, including those of a standby site. A member without the
+account could not create a view that calls such a function.
 """
 
 import sys
@@ -19,7 +20,7 @@ from holdfast.host.errors import HostError
 from .accounts import grant_patterns, hash_password
 from .session import Session, identifier, quoted
 
-TRIAL = "-trial"
+TRIAL_SUFFIX = "-trial"
 TIMEOUT_S = 120.0
 LOCAL_ONLY = "SET SESSION wsrep_on = OFF, sql_log_bin = OFF"
 
@@ -28,7 +29,7 @@ def create(session: Session, name: str, password: str) -> None:
     """Create the login and its database, replacing the remains of an interrupted import. Raises HostError."""
     user, database = f"{quoted(name)}@'%'", identifier(name)
     login = f"{user} IDENTIFIED BY PASSWORD {quoted(hash_password(password))}"
-    if name.endswith(TRIAL):
+    if name.endswith(TRIAL_SUFFIX):
         if session.query("SELECT @@event_scheduler", TIMEOUT_S) == ["ON"]:
             raise HostError("event_scheduler is on, and would run the dump's events outside of the trial")
         statements = [
@@ -40,6 +41,7 @@ def create(session: Session, name: str, password: str) -> None:
     else:
         session.query(f"CREATE DATABASE IF NOT EXISTS {database}", TIMEOUT_S)
         statements = [f"ALTER USER {login} ACCOUNT UNLOCK"]
+    # `drop` also switches off this session's replication, so the statements below affect only this member.
     drop(session, name)
     for statement in statements:
         session.query(statement, TIMEOUT_S)
@@ -52,7 +54,7 @@ def drop(session: Session, name: str) -> None:
     """
     user = f"{quoted(name)}@'%'"
     statements = [LOCAL_ONLY, f"ALTER USER IF EXISTS {user} ACCOUNT LOCK", f"KILL USER {quoted(name)}"]
-    if name.endswith(TRIAL):
+    if name.endswith(TRIAL_SUFFIX):
         statements += [f"DROP USER IF EXISTS {user}", f"DROP DATABASE IF EXISTS {identifier(name)}"]
     for statement in statements:
         session.query(statement, TIMEOUT_S)

@@ -1,6 +1,6 @@
 """Restore a table or a database into the running server: galera-tool partial_restore FACTS TARGET DATABASE TABLE
 
-TARGET is a `state.RecoveryTarget` as JSON. One of the two names may be empty. Nothing is overwritten.
+TARGET is a `state.RecoveryTarget` as JSON. Either DATABASE or TABLE may be empty. Nothing is overwritten.
 """
 
 import sys
@@ -25,20 +25,20 @@ from .survey import find_unsafe_tables
 
 LIVE_SOCKET = Path(SOCKET)
 SYSTEM_SCHEMAS = ("information_schema", "performance_schema", "sys", "mysql")
-# An empty table that marks a database until it is completely restored.
+# The name of an empty table that exists in a database until the restore of that database is complete.
 INCOMPLETE_MARKER = f"{LOADING_TABLE}_database"
 
 
 def partial_restore(facts: GaleraFacts, target: RecoveryTarget, database: str, table: str) -> None:
     """Recover a copy, and load a table or a whole database from it. Raises HostError."""
     with temporary_copy(facts, "part", target, read_catalog(facts, target.folder)[0]) as (copy_socket, _):
-        names = find_matching_databases(copy_socket, database, table)
-        if len(names) != 1:
+        found = find_matching_databases(copy_socket, database, table)
+        if len(found) != 1:
             location = (
-                f"in {', '.join(names)}: choose one with --database" if names else "in no database at that time"
+                f"in {', '.join(found)}: choose one with --database" if found else "in no database at that time"
             )
             raise HostError(f"{table or database} was {location}")
-        print(restore_table(copy_socket, names[0], table) if table else restore_database(copy_socket, names[0]))
+        print(restore_table(copy_socket, found[0], table) if table else restore_database(copy_socket, found[0]))
     update_progress(partial_restore_at=time.time())
 
 
@@ -75,13 +75,16 @@ def restore_table(copy_socket: Path, database: str, table: str) -> str:
     load(copy_socket, database, LOADING_TABLE)
     run_sql(LIVE_SOCKET, f"SET foreign_key_checks = 0; RENAME TABLE {loading_table} TO {new_table}")
     # Count the rows in the copy. In the live database the application could have replaced the table with a view by
-    # now, whose code would run in this superuser's session.
+    # now. The view's code would then run in this session, which has superuser privileges.
     row_count = run_sql(copy_socket, f"SELECT count(*) FROM {loading_table}")  # noqa: S608
     return f"{database}.{name} was restored, with {row_count} rows"
 
 
 def drop_foreign_keys(copy_socket: Path, database: str, table: str) -> None:
-    """Drop a table's foreign keys in the copy. Their names are unique per database, and the live table uses them."""
+    """Drop a table's foreign keys in the copy.
+
+    The name of a foreign key must be unique in its database, and the live table already uses these names.
+    """
     where = f"CONSTRAINT_SCHEMA = {quoted(database)} AND TABLE_NAME = {quoted(table)}"
     query = f"SELECT CONSTRAINT_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS WHERE {where}"  # noqa: S608
     for key in run_sql(copy_socket, query).splitlines():
@@ -91,10 +94,10 @@ def drop_foreign_keys(copy_socket: Path, database: str, table: str) -> None:
 def load(copy_socket: Path, database: str, table: str = "") -> None:
     """Load a table, or all of a database, from a copy into the running server. Raises HostError."""
     with closing(Session(str(copy_socket))) as source:
-        make_safe(source, database, table)
+        convert_unsafe_tables(source, database, table)
         objects = [] if table else list(stored_objects(source, database))
     # The dump has no LOCK TABLES, which Galera does not replicate. It has no DROP TABLE either, because a later
-    # `restore --before-drop` would take that for the operator's mistake.
+    # `restore --before-drop` looks for the last DROP in the binlog, and would find ours, not the accidental one.
     options = ("--single-transaction", "--skip-add-locks", "--skip-disable-keys", "--skip-add-drop-table")
     selection = (*dump_options(objects), "--", database, *filter(None, (table,)))
     copy_login = ("--no-defaults", f"--socket={copy_socket}", LARGE_PACKETS)
@@ -108,7 +111,7 @@ def load(copy_socket: Path, database: str, table: str = "") -> None:
     create_all(objects)
 
 
-def make_safe(copy_session: Session, database: str, table: str) -> None:
+def convert_unsafe_tables(copy_session: Session, database: str, table: str) -> None:
     """Give the tables of a copy the engine and the primary key that the running server requires."""
     for schema, name, *_ in find_unsafe_tables(copy_session):
         if schema == database and table in ("", name):
@@ -117,7 +120,7 @@ def make_safe(copy_session: Session, database: str, table: str) -> None:
 
 
 def has_tables(database: str, table: str = "") -> bool:
-    """Return whether the running server has ``table``, or without one any table, in a database. Raises HostError."""
+    """Return whether a live database has ``table``. An empty ``table`` matches any table. Raises HostError."""
     table_condition = f" AND TABLE_NAME = {quoted(table)}" if table else ""
     where = f"TABLE_SCHEMA = {quoted(database)}{table_condition}"
     return bool(run_sql(LIVE_SOCKET, f"SELECT 1 FROM information_schema.TABLES WHERE {where} LIMIT 1"))  # noqa: S608

@@ -1,8 +1,9 @@
 """Find the recovery target of a restore: galera-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601)
 
-Prints a JSON list of `state.Restore`. It begins with the last restore, if that had the same argument and so can be
-resumed. A newly planned restore follows, if one is possible.
-latest@FOLDER and TIME@FOLDER refer to another site's backups.
+Prints the restores that can run now, as a JSON list of `state.Restore`. If the last restore was requested with the
+same argument, it can be resumed, and comes first. A newly planned restore follows, if one is possible.
+
+The arguments latest@FOLDER and TIME@FOLDER select another site's backups, which are stored in FOLDER.
 """
 
 import json
@@ -54,10 +55,10 @@ def list_choices(facts: GaleraFacts, request: str) -> list[Restore]:
 
 
 def current_history(facts: GaleraFacts, member_states: Collection[MemberState]) -> str:
-    """Return the cluster's current history, which a restore must end. Raises HostError.
+    """Return the UUID of the cluster's current history (see `catalog.py`). Raises HostError.
 
-    Otherwise a member with data of that history could bootstrap the cluster. If the members' states do not determine
-    the history, the backups do.
+    A restore must mark this history as ended, so that no member can bootstrap the cluster with the old data. If the
+    members' states do not identify the history, it is taken from the backups.
     """
     if serving := [state.cluster for state in member_states if state.role]:
         return serving[0]

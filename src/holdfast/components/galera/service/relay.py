@@ -1,4 +1,4 @@
-"""Encrypt the sessions of clients that do not use TLS: relay CA_FILE PORT:PORT…"""
+"""Encrypt the sessions of clients that do not use TLS: relay CA_FILE LISTEN_PORT:ROUTER_PORT…"""
 
 import asyncio
 import sys
@@ -19,14 +19,16 @@ OK, ERROR = b"\x00", b"\xff"
 async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> relay.Stream:
     """Request TLS on the client's behalf, and forward its login. Raises HostError.
 
-    The client does not know of that request, so until the login ends the server numbers its packets one higher.
+    The request is an extra packet that the client does not know of. Until the login ends, sequence numbers are
+    therefore one higher on the server's side than on the client's, and this function translates them.
     """
     client.writer.write(encode_packet(*await read_packet(server)))
     number, login = await read_packet(client.reader)
     if len(login) < SSL_REQUEST_BYTES:
         raise HostError("the client speaks another protocol")
     if login[1] & CLIENT_SSL:
-        # This client uses TLS itself. The greeting that we forwarded offers it, because newer clients require it.
+        # This client uses TLS itself. It can do so because the server's greeting was forwarded with its offer of TLS.
+        # That offer cannot be removed, since newer clients refuse a server that lacks it.
         await server.send(encode_packet(number, login))
         return await server.pass_through()
     login = bytes((login[0], login[1] | CLIENT_SSL)) + login[2:]

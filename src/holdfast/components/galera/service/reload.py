@@ -23,8 +23,8 @@ _CHANGED_VARIABLES = """SELECT LOWER(VARIABLE_NAME) FROM information_schema.SYST
 def reload_statements(text: str, changed_variables: Iterable[str], options: Mapping[str, str]) -> tuple[str, ...]:
     """Return the statements that put the option file ``text`` into effect.
 
-    Each of the ``changed_variables`` that the file does not set is reset. It gets its value from ``options``, which
-    has the values of all our option files, or else MariaDB's default.
+    Each of the ``changed_variables`` that the file does not set is reset. If the variable is in ``options``, which
+    holds the values of all our option files, it gets that value. Otherwise it gets MariaDB's default.
     """
     lines = [line for line in text.splitlines() if " = " in line and not line.startswith("#")]
     configured = {line.partition(" = ")[0] for line in lines}
@@ -35,8 +35,8 @@ def reload_statements(text: str, changed_variables: Iterable[str], options: Mapp
 def main(session: Session, path: Path, computed_variables: Mapping[str, str]) -> None:
     """Apply the option file. Raises SystemExit if the server refuses a value or does not answer in time.
 
-    A variable that was removed from the file gets its value from ``computed_variables`` (see `sizing.py`), if it is
-    there.
+    If a variable was removed from the file and is among the ``computed_variables`` (see `sizing.py`), it gets the
+    computed value.
     """
     try:
         changed_variables = session.query(_CHANGED_VARIABLES.format(quoted(str(path))), TIMEOUT_S)

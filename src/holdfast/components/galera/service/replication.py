@@ -19,7 +19,7 @@ from .stored_objects import StoredObject, create_all, dump_options, stored_objec
 from .survey import find_unsafe_tables
 
 CONNECTION = quoted(SITE_CONNECTION)
-# Each site has its own accounts and its own writer.
+# These databases are neither dumped nor replicated, because each site has its own accounts and its own writer.
 LOCAL_DATABASES = ("mysql", "sys", "holdfast")
 LOCAL_LOGIN = (f"--socket={SOCKET}",)
 # The dump has no LOCK TABLES, which Galera does not replicate.
@@ -83,9 +83,9 @@ class ReplicationSource:
             return "".join(session.query(statement, SOURCE_TIMEOUT_S))
 
     def stored_objects(self) -> tuple[StoredObject, ...]:
-        """Return the stored objects of all copied databases.
+        """Return the routines, views, triggers and events of all databases except `LOCAL_DATABASES`.
 
-        Raises HostError, also if the source has unsafe tables.
+        Raises HostError, also if the source has a table that is not InnoDB or has no primary key.
         """
         with self.session() as session:
             if unsafe := [f"{schema}.{name}" for schema, name, *_ in find_unsafe_tables(session)]:
@@ -112,7 +112,10 @@ def _environment(password: str = "") -> dict[str, str]:
 
 
 def last_number_in_position(position: str, domain: int) -> int:
-    """Return the last transaction of a domain in a position such as ``1-1-70,101-101-4``; 0 when it has none."""
+    """Return the number of a domain's last transaction in a GTID position such as ``1-1-70,101-101-4``.
+
+    Returns 0 if the position does not include the domain.
+    """
     return next((int(gtid.rpartition("-")[2]) for gtid in position.split(",") if gtid.startswith(f"{domain}-")), 0)
 
 

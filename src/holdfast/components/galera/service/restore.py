@@ -5,8 +5,9 @@ hold     this member stops, and waits with all others for the restoring member
 finish   the restoring member puts the data in place and bootstraps the cluster; the others get an SST
 undo     an unfinished restore is rolled back: the cluster starts with the data that it had
 
-RESTORE is a `state.Restore` as JSON. The restoring member keeps it in a journal with its phase, and the others
-read it from that member before they start. So any member may lose power or come back at any point.
+RESTORE is a `state.Restore` as JSON. The restoring member records the restore and its current phase in a journal.
+The other members ask that member for its state before they start. So any member may lose power or come back at any
+point.
 """
 
 import sys
@@ -37,13 +38,17 @@ from .state import DONE, PREPARED, RESTORED, RecoveryTarget, Restore, dump_witho
 from .store import FACTS, TOOL, read_catalog, run_as_server_user
 
 UNIT = "mariadb.service"
-# The restored data until it is in place, and the data that it replaces.
+# `RESTORED_DATA` holds the restored data until it moves into the data directory. `FORMER_DATA` then receives the data
+# that it replaces.
 RESTORED_DATA, FORMER_DATA = COPIES / "restored", COPIES / "former"
 STOP_TIMEOUT_S, START_TIMEOUT_S = 600.0, 180.0
 
 
 def record_phase(job: Restore, phase: str) -> None:
-    """Record a phase in the journal, which also keeps the last finished restore in case of a rollback."""
+    """Record the phase of ``job`` in the journal.
+
+    The journal also keeps the last finished restore, which becomes the current entry again if ``job`` is rolled back.
+    """
     journal = read_last_restore()
     is_earlier_restore = journal.phase == DONE and journal.planned_at != job.planned_at
     previous = replace(journal, previous=None) if is_earlier_restore else journal.previous
@@ -78,14 +83,15 @@ def prepare(facts: GaleraFacts, job: Restore) -> None:
         archive_binlogs(facts, job.old_history, relist=True)
     catalog, errors = read_catalog(facts, job.target.folder)
     last_number = recover_beside_database(facts, job.target, catalog, check_sites=bool(facts.site_report_file))
-    # --undo must be able to return to the current data. If the copy has just replayed the whole binlog, that shows
-    # that the existing backups lead to the current data. Otherwise a new backup is needed.
+    # --undo must be able to return to the current data. If the target is the end of the current history, the recovery
+    # above has just shown that the existing backups lead to that data. For any other target a new backup is needed.
     if role and job.target != RecoveryTarget(job.old_history):
         back_up_current_data(
             facts, job, [repository for repository in facts.repositories if repository not in errors]
         )
     elif not role:
-        # The current data cannot be backed up, and its last binlog may reach no repository.
+        # This member does not serve, so it cannot back up the current data. The last binlog may never reach a
+        # repository either.
         records.write(NO_UNDO_BACKUP_FILE, job.planned_at)
     record_phase(job, PREPARED)
     print(f"restored up to transaction {last_number}; the database keeps running until all members stop")
@@ -128,8 +134,8 @@ def put_in_place(facts: GaleraFacts, job: Restore) -> None:
     """Stop this member, and replace its data with the restored data. Raises HostError."""
     stop_server()
     run_in_copies_folder(PUT_IN_PLACE_SCRIPT)
-    # `run.py` gives the restored data a new UUID only if its history counts as ended. So end the target's history
-    # too: it may be that of another site's backups, which no restore here has ended.
+    # The restored data belongs to the target's history, and `run.py` gives it a new UUID only if that history is
+    # recorded as ended. If the data comes from another site's backups, no earlier restore has recorded that.
     write_ended_histories(ENDED_HISTORIES_FILE, read_ended_histories(facts) | {job.old_history, job.target.history})
 
 
@@ -141,7 +147,7 @@ def hold(facts: GaleraFacts, job: Restore) -> None:
     if job.host == facts.host:
         record_phase(job, RESTORES)
     stop_server()
-    # The last primary component no longer matters.
+    # Delete the record of the last primary component: the restoring member will bootstrap the cluster regardless.
     run_as_server_user("rm", "-f", str(LAST_VIEW))
     if job.last_host == facts.host:
         repositories = archive_binlogs(facts, job.old_history, relist=True)
@@ -182,8 +188,10 @@ def finish(facts: GaleraFacts, job: Restore) -> None:
     print("the database runs with the restored data; the other members get a state transfer")
 
 
-# Both scripts run in the folder of the copies. They resume after an interruption: folder names record the progress.
-# `.sst` marks the data beside it as incomplete (`run.py`), so it moves with that data.
+# Both scripts run in the folder `COPIES`, whose parent is the data directory. They can resume after an interruption,
+# because folder names record the progress: `restored` is renamed to `fresh`, and `former` to `back`, before its
+# contents move into the data directory.
+# The folder `.sst` marks the data beside it as incomplete (`run.py`), so it moves with that data.
 PUT_IN_PLACE_SCRIPT = """
 set -eu
 if [ -d restored ]; then

@@ -13,7 +13,7 @@ from .state import DONE, PREPARED, RESTORED, Restore
 
 T = TypeVar("T")
 JOURNAL_FILE = Path("/var/lib/galera-archive/restore.json")
-# Names the `Restore` for which this member, as the last one to stop, has archived its binlog.
+# In a restore, the member that stops last archives its binlog. That member then records the `Restore` in this file.
 ARCHIVED_BINLOG_FILE = Path("/var/lib/galera-archive/handed-over.json")
 # The `Restore.planned_at` of a restore that could make no full backup of the data that it replaces.
 NO_UNDO_BACKUP_FILE = Path("/var/lib/galera-archive/unsaved.json")
@@ -30,7 +30,7 @@ def read_last_restore() -> Restore:
 def read_ended_histories(facts: GaleraFacts) -> frozenset[str]:
     """Return the histories that this host has recorded as ended by a restore. Raises HostError."""
     by_local_restores = _read(dict[str, frozenset[str]], ENDED_HISTORIES_FILE, lambda record: "ended" in record) or {}
-    # This file may be lost or damaged: the other members report its contents again.
+    # It does no harm if this second file is lost or damaged, because the other members report its contents again.
     by_other_hosts = records.read_or(dict[str, frozenset[str]], facts.ended_histories_file, {})
     return frozenset().union(*by_local_restores.values(), *by_other_hosts.values())
 

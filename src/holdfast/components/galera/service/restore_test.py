@@ -33,7 +33,7 @@ GAP_TIMEOUT_S = 90.0
 
 
 def list_results() -> list[tuple[str, RestoreTest]]:
-    """Return the last test of every repository, each with its subject."""
+    """Return the last test result of every repository, each with a phrase that names what was tested."""
     return [(f"the backup on {repository}", result) for repository, result in read_progress().test_results.items()]
 
 
@@ -97,15 +97,17 @@ def record_test_result(facts: GaleraFacts, backup: CatalogEntry, passed: bool) -
 
 
 def wait_for_catalog(facts: GaleraFacts, history: str, repository: str) -> list[CatalogEntry]:
-    """Return a repository's catalog, once a gap after its newest backup has had time to close. Raises HostError.
+    """Return a repository's catalog. If binlog is missing after its newest backup, first wait for that to arrive.
 
-    After an SST this member lacks the earlier binlog. The archiver has it, and uploads it in its next run.
+    After an SST this member lacks the earlier binlog, and so cannot upload it. The member that makes the backups has
+    that binlog, and uploads it in its next run. Raises HostError.
     """
     for _ in polls(GAP_TIMEOUT_S, 10.0):
         all_entries, errors = read_catalog(facts)
         if repository in errors:
             raise HostError(errors[repository])
-        # A restore avoids backups with a fault, but a test must try them again. So the faults are cleared.
+        # `choose_base_backup` avoids a backup with a fault, such as a failed restore test. A test must try such a
+        # backup again, so the faults are cleared.
         catalog = [replace(entry, fault="") for entry in all_entries if entry.repository == repository]
         if not has_gap_after(catalog, choose_base_backup(catalog, RecoveryTarget(history))):
             break
@@ -138,7 +140,8 @@ if __name__ == "__main__":
     try:
         if sys.argv[2] == "now":
             sys.exit(not restore_tests.run_test_unit(UNIT, list_results))
-        # The probe reports a bad backup, with the reason. The unit fails only if there is no result at all.
+        # A failed test does not fail the unit, because the health check reports the recorded result and its reason.
+        # The unit fails only if there is no result at all.
         run_restore_test(read_facts_as_root(sys.argv[1]))
     except HostError as error:
         sys.exit(str(error))

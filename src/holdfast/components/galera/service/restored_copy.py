@@ -28,14 +28,14 @@ SERVER_COMMAND = (
     *_ISOLATED_SERVER,
     "--wsrep-on=OFF",
     "--event-scheduler=OFF",
-    # Only root can write there, so no statement can create a file.
+    # This confines file access from SQL to a folder in which only root can write, so no statement can create a file.
     f"--secure-file-priv={FOLDER}",
     "--performance-schema=OFF",
     # Packets can be large: a row event contains the whole row, and for an update it contains the row twice.
     LARGE_PACKETS,
     "--innodb-buffer-pool-size=256M",
-    # The cluster accepted every statement in the binlog, perhaps under more lenient settings than it has today. So
-    # the copy must be lenient too.
+    # The copy must accept every statement in the binlog. The cluster may have run them under more lenient settings
+    # than it has today, so the copy uses the lenient values.
     "--innodb-strict-mode=OFF",
     "--system-versioning-alter-history=KEEP",
     # Commits need not be durable, because the copy can be recreated at any time.

@@ -101,8 +101,8 @@ def should_claim(server: ServerStatus) -> bool:
 def is_left_out(host: str, others: Iterable[MemberState]) -> bool:
     """Return whether the other members report that they serve in a cluster without ``host``.
 
-    A member cannot tell this from its own status, which is the same after a failed state transfer as while it is
-    catching up.
+    A member cannot learn this from its own status. That status looks the same whether the member is still catching
+    up, or has dropped out after a failed state transfer.
     """
     clusters = [state.members for state in others if state.role]
     return bool(clusters) and not any(host in members for members in clusters)

@@ -1,7 +1,8 @@
 """Run the server: galera-tool run FACTS
 
-It recovers this host's position, waits until the cluster runs or this member may bootstrap it, and then execs the
-server. A database with backups never starts empty unless `seed.py` or an operator confirms that it is new.
+This program first recovers this member's position, which is the number of the last commit in its data. It waits until
+the cluster runs or this member may bootstrap it, and then execs the server. If backups are configured, the database
+never starts empty unless `seed.py` or an operator confirms that it is new.
 """
 
 import os
@@ -51,8 +52,8 @@ from .state import DONE, RESTORED, SEED, MemberState, Restore, SeedingProgress, 
 SERVER = "/usr/sbin/mariadbd"
 LOG_FILTER = "/usr/local/lib/holdfast/galera-log-filter"
 BOOTSTRAP = "--wsrep-new-cluster"
-# Bash sources this before the SST script, which then finds our `mariadb-backup`. Setting PATH here would not work:
-# the server puts /usr/bin in front of it.
+# Bash sources this file before it runs the SST script, so that the script finds our wrapper of `mariadb-backup`.
+# Setting PATH in this program would not work, because the server puts /usr/bin at the front of PATH.
 SST_ENVIRONMENT = "/usr/local/lib/holdfast/galera-sst/environment"
 # Debian runs this same command when it installs the package.
 INSTALL = (
@@ -108,7 +109,8 @@ def main(facts: GaleraFacts) -> None:
         facts, replace(starting_state, failed_starts=failed_starts, started_s=time.monotonic(), joiner_pid=joiner_pid)
     )
     os.environ["BASH_ENV"] = SST_ENVIRONMENT
-    # A host of version 1.0.0 lacks the filter, because `restore --survivor` updates only the Python modules there.
+    # The log filter may be missing. Holdfast 1.0.0 did not install it, and `restore --survivor` updates only the
+    # Python modules on a host.
     command = [LOG_FILTER, SERVER] if Path(LOG_FILTER).exists() else [SERVER]
     argv = [*command, f"--wsrep-start-position={start_position}", *sizing_options, *options]
     os.execv(argv[0], argv)  # noqa: S606
@@ -122,8 +124,8 @@ def publish_state(facts: GaleraFacts, state: MemberState) -> None:
 def is_restored(cluster: str, restore: Restore) -> bool:
     """Return whether the data of ``cluster`` was put in place by the last restore on this host.
 
-    The journal alone does not show that. It still names this restore after a later one, on another host, has made the
-    data obsolete.
+    The phase of ``restore`` alone does not show that. This host's journal keeps naming ``restore`` even after a later
+    restore on another host has made the data obsolete.
     """
     return restore.phase in (RESTORED, DONE) and cluster == restore.target.history
 
@@ -204,9 +206,10 @@ def is_half_installed(data_dir: Path) -> bool:
 
 
 def reset_replication(data_dir: Path) -> None:
-    """Remove the connection to the other site, which `site.py` recreates from the binlog. Raises OSError.
+    """Delete the files of the replication connection to the other site. Raises OSError.
 
     The server does not flush its master info file, and refuses to start with one that a power cut has left empty.
+    Nothing is lost: `site.py` sets the connection up again, and takes the position from the binlog.
     """
     if connection_files := sorted(data_dir.glob(f"*-{SITE_CONNECTION}.*")):
         for path in (data_dir / "multi-master.info", *connection_files):
@@ -259,7 +262,8 @@ def wait_for_turn(facts: GaleraFacts, own_answer: BootstrapState) -> list[str]:
         publish_state(facts, build_waiting_state(replace(own_answer, reason=decision.reason), seed))
     SST_REFUSED.unlink(missing_ok=True)
     if decision.action == "join":
-        # Only now is it certain that the cluster continues with the restored data.
+        # Record the histories that restores on the running members have ended. That must not happen earlier, because
+        # a restore can still be rolled back until the cluster runs with the restored data.
         histories = ended_histories(answer for answer in answers.values() if answer.phase == RUNS)
         write_ended_histories(facts.ended_histories_file, own_answer.ended_histories | histories)
         if own_answer.cluster in histories:
@@ -274,7 +278,7 @@ def wait_for_turn(facts: GaleraFacts, own_answer: BootstrapState) -> list[str]:
 
 
 def describe_seeding(seed: SeedingProgress, host: str) -> str:
-    """Describe the wait of a member that is to bootstrap a cluster without data."""
+    """Describe what a member is waiting for when it is to bootstrap the cluster, but no member has any data."""
     if seed.error is not None:
         remedy = f"to ignore its backups and start empty, run this on {host}: touch {START_EMPTY_FILE}"
         return f"the database has no data yet: {seed.error}; {remedy}"
@@ -282,7 +286,10 @@ def describe_seeding(seed: SeedingProgress, host: str) -> str:
 
 
 def donor_options(member_states: Mapping[str, MemberState]) -> list[str]:
-    """Return the option that prefers replicas as donors, and rules out corrupt members if a sound one serves."""
+    """Return the server option that selects the donor of a state transfer.
+
+    Replicas are preferred to the writer. Corrupt members are ruled out if any undamaged member serves.
+    """
     sound = [name for name, state in member_states.items() if state.role and not state.damage]
     if sound and any(state.damage for state in member_states.values()):
         return [f"--wsrep-sst-donor={','.join(sorted(sound, key=lambda name: member_states[name].role != REPLICA))}"]
@@ -292,7 +299,9 @@ def donor_options(member_states: Mapping[str, MemberState]) -> list[str]:
 
 
 def allow_bootstrap(*, new_uuid: bool) -> None:
-    """Let Galera bootstrap on a member that was not the last to stop; `decision.py` has found it to be the newest.
+    """Mark this member as safe to bootstrap, because `decision.py` has found that it has the newest data.
+
+    Galera by itself sets that mark only on the member that was the last to stop.
 
     ``new_uuid`` gives the cluster another UUID, which is needed when a member was declared lost. That member may have
     commits whose numbers the cluster will now reuse. With the old UUID, it could rejoin as if it had the same data.

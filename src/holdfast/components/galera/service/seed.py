@@ -1,11 +1,12 @@
 """Give an empty cluster its first data: galera-tool seed FACTS [STANDBY [FOLDER]]
 
-systemd runs this when no member has data, on the member that would bootstrap the cluster (`run.py`). If the database
-has backups, all its servers were lost, and it continues from the newest backup and the binlog since. It starts empty
-only when every repository confirms that it is empty. Until then this program fails, and is run again.
+systemd runs this when no member has data, on the member that would bootstrap the cluster (`run.py`). If backups
+exist, the database is not new, but has lost all its servers. It then continues from the newest backup and the binlog
+since. The database starts empty only when every repository confirms that it holds no backup. While neither case is
+certain, this program fails, and systemd runs it again.
 
-STANDBY: a file that exists at a standby site, which gets its data from the other site. FOLDER: the folder of the
-other site's off-site backups.
+STANDBY is the path of a file that exists only at a standby site. Such a site starts empty, because it gets its data
+from the other site. FOLDER is the folder of the other site's off-site backups.
 """
 
 import sys
@@ -36,7 +37,7 @@ from .state import DONE, SEED, RecoveryTarget, Restore, SeedingProgress, dump_wi
 from .store import FACTS, TOOL, read_catalog, run_as_server_user
 
 PAUSE_S = 1.0
-# An operator creates this file to accept the backups of the reachable repositories.
+# An operator creates this file to seed from the reachable repositories, although an unreachable one may be newer.
 SKIP_UNREACHABLE = SEED_BEFORE.with_name("skip-unreachable")
 
 
@@ -46,7 +47,8 @@ def main(facts: GaleraFacts, standby: str = "", other_folder: str = "") -> None:
     if (restore.request, restore.phase) == (SEED, RESTORES):
         start_with_restored_data(facts, restore)
     elif not is_seed_wanted(facts):
-        # The member's state does not show the request yet. systemd reruns this program while the file exists.
+        # `run.py` has created the file `SEED_WANTED`, but has not published its new state yet. systemd reruns this
+        # program as long as that file exists.
         time.sleep(PAUSE_S)
     elif standby and Path(standby).exists():
         allow_empty()

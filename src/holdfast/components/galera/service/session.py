@@ -79,9 +79,9 @@ class Session:
         """Run one statement, and discard its result, even a malformed one. Raises as `query`.
 
         When `BINLOG` replays a statement that has a result, such as OPTIMIZE TABLE, the server never terminates that
-        result. To find its end, this method then selects a database with an unguessable name, and reads up to the
-        error that quotes that name. It does so with a protocol command: the error of an SQL statement would depend on
-        the `sql_mode` that the replayed event has set.
+        result. To find its end, this method follows the statement with a request to switch to a nonexistent database
+        with a random name, and reads up to the error that quotes that name. The request is a protocol command and not
+        SQL, because the error of an SQL statement would depend on the `sql_mode` that the replayed event has set.
         """
         end_marker = f"end_{secrets.token_hex(16)}"
         with self._connected(timeout_s) as connection:

@@ -1,7 +1,8 @@
 """Run a member of a database with two sites: galera-tool site FACTS SETTINGS
 
 Every member keeps itself read-only unless its site may write, and reports to the other site. The member named in
-``holdfast.writer`` also takes the steps of `standby.py`.
+``holdfast.writer`` also carries out the steps that `standby.py` chooses. That module describes the steps, the
+heartbeat and the lineage.
 """
 
 import sys
@@ -128,7 +129,7 @@ def _reports_of_current_term(view: SiteView, layer: str, hosts: Iterable[str]) -
 
 
 def stand_by(member: SiteMember, view: SiteView, active_hosts: set[str]) -> None:
-    """Take the next step of the standby site. ``active_hosts`` are the members that are in its cluster now."""
+    """Take the next step of the standby site. ``active_hosts`` are the members now in its Galera cluster."""
     local_reports = _reports_of_current_term(view, member.layer, active_hosts)
     remote_reports = _reports_of_current_term(view, member.layer, member.remote_hosts)
     if not all(host in local_reports and local_reports[host].fenced for host in active_hosts):
@@ -177,7 +178,8 @@ def follow(member: SiteMember, view: SiteView, lineage: Lineage) -> None:
 def copy_other_site(member: SiteMember, host: str, writer: Report) -> None:
     """Replace this site's data with that of the other site's ``writer``, which runs on ``host``.
 
-    The old data is not touched until the whole dump has arrived, and is then kept in a quarantine as a dump.
+    The old data is not touched until the other site's whole dump has arrived. Before it is replaced, the old data is
+    dumped into a quarantine folder.
     """
     heartbeat, lineage = member.read_heartbeat_and_lineage()
     if heartbeat.origin not in ("", writer.details["origin"]):
@@ -187,8 +189,8 @@ def copy_other_site(member: SiteMember, host: str, writer: Report) -> None:
     fetched_dump = replication.fetch(member.source(host), COPIES / "other-site.sql.gz")
     disconnect(member.session)
     if not lineage.is_copying:
-        # There are two quarantines, so that data which is merely outdated never displaces writes that only this site
-        # has.
+        # If this site wrote the last heartbeat, its data may contain writes that the other site lacks. Such data has
+        # a quarantine folder of its own, so that a later dump of merely outdated data never displaces it.
         quarantine_folder = COPIES / ("diverged" if heartbeat.site == member.site else "outdated")
         dump_folder = COPIES / "dump"
         replication.dump(dump_folder / "all.sql.gz")
@@ -222,13 +224,16 @@ def demote(session: Session) -> None:
 
 
 def read_membership(session: Session) -> tuple[str | None, str, list[str]]:
-    """Return the writer, the cluster's UUID and its members, after catching up. Raises HostError without a quorum."""
+    """Wait until this member has applied all commits, and return the writer, the cluster's UUID and its members.
+
+    Raises HostError if the member has no quorum.
+    """
     session.query("SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1")
     try:
         (answer,) = session.query(_CLUSTER)
     except SqlError:
-        # Reset wsrep_sync_wait after a failure too. Without a quorum, every later statement of this session would
-        # fail, including the one that makes this member read-only.
+        # Reset wsrep_sync_wait after a failure too. If it stayed set while there is no quorum, every later statement
+        # of this session would fail, including the one that makes this member read-only.
         session.query("SET wsrep_sync_wait = 0")
         raise
     session.query("SET wsrep_sync_wait = 0")

@@ -14,7 +14,7 @@ TEMP_TABLES_MB, MAX_TEMP_TABLES_MB = 2048, 65536
 
 
 def compute_variables(share_mb: int, disk_mb: int, free_mb: int) -> dict[str, str]:
-    """Return the variables for a member with this share of the memory, and this disk."""
+    """Return the variables, given the member's share of the memory and the size and free space of its data disk."""
     binlog_mb = min(disk_mb // 10, max(BINLOG_MB, free_mb // 10), MAX_BINLOG_MB)
     temp_tables_mb = min(max(TEMP_TABLES_MB, free_mb // 16), MAX_TEMP_TABLES_MB)
     return {

@@ -1,7 +1,8 @@
 """Pure rules for a database at two sites. `test_galera_sites.py` tries them in every order of events.
 
-The site in charge writes a heartbeat, which reaches the other site in order with all data. The last heartbeat is
-marked as final. A site that has received the final heartbeat has all data, and may write next.
+The site in charge writes heartbeats into the database. They are replicated to the other site in commit order, along
+with all other changes. When a site hands over, it marks its last heartbeat as final. So a site that has received the
+final heartbeat has all data, and may write next.
 """
 
 from collections.abc import Mapping
@@ -11,6 +12,8 @@ from enum import Enum
 from holdfast.model.site_state import Report, Term
 from holdfast.model.stored_keys import stored_keys
 
+# The steps that a site can take:
+# - WAIT: do nothing.
 # - BEAT: write the next heartbeat.
 # - OPEN: take over, by writing this site's first heartbeat.
 # - CLOSE: hand over, by writing the final heartbeat.
@@ -58,8 +61,8 @@ class Lineage:
     - ``takeover_token``: the `Heartbeat.token` of the other site's final heartbeat at that takeover.
     - ``source_history``: the other site's history that this site follows, or "".
     - ``start_number``: the transaction of that history after which replication starts.
-    - ``stale_number``: the other site's last transaction in this site's binlog when it began to follow. As long as
-      the binlog still ends there, nothing has been replicated yet.
+    - ``stale_number``: the last transaction of the other site that was already in this site's binlog when this site
+      began to follow. As long as the binlog has no later one, nothing has been replicated yet.
     - ``is_copying``: a dump is being loaded, so the data is incomplete.
     """
 
@@ -87,13 +90,14 @@ def leading_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, 
     if not heartbeat.site:
         return Step.OPEN if term.number == 1 else Step.WAIT
     is_other_site_lost = term.lost and not any(report.accepts_writes for report in remote_reports.values())
-    # The other site reports the current term, and has made no writes of its own. That is the case after this site was
-    # restored to a time in an earlier term.
+    # True if the other site reports the current term, and has made no writes of its own. This site may then resume
+    # writing even with a heartbeat of an earlier term, as it has after a restore to a time in that term.
     has_no_remote_writes = remote_reports and all(
         report.term == term.number and not report.details["history"] for report in remote_reports.values()
     )
     if heartbeat.site != site:
-        # Data with the other site's heartbeat, but without a source, comes from that site's backups.
+        # If the data has the other site's heartbeat although this site follows no history, the data was restored from
+        # the other site's backups.
         is_restored = has_no_remote_writes and not lineage.source_history
         is_handed_over = heartbeat.is_final and heartbeat.term == term.number
         return Step.OPEN if is_other_site_lost or is_restored or is_handed_over else Step.FOLLOW

@@ -1,6 +1,7 @@
 """The state that a member serves at ``/state``, including its restore journal. Pure.
 
-Members of two versions read each other's JSON during an apply, so the JSON keys must never change.
+During an apply, members that run different versions of Holdfast read each other's JSON. So the JSON keys must never
+change.
 """
 
 from dataclasses import dataclass
@@ -15,7 +16,7 @@ from .decision import NO_CLUSTER, BootstrapState, LastView
 PREPARED, RESTORED, DONE = "prepared", "restored", "done"
 # The phase that a member reports when it cannot read its journal.
 DAMAGED = "damaged"
-# The reason why a member is busy while its server runs outside a primary component.
+# The `MemberState.reason` of a member whose server runs outside a primary component.
 NO_QUORUM = "runs without a quorum"
 # The `Restore.request` of a restore that gives a cluster its first data (`seed.py`).
 SEED = "seed"
@@ -24,11 +25,11 @@ SEED = "seed"
 @stored_keys(before_time="at", before_number="before")
 @dataclass(frozen=True, slots=True)
 class RecoveryTarget:
-    """The point in a ``history`` at which a recovery ends.
+    """The point at which a recovery ends. ``history`` is the cluster UUID of the data to recover (see `catalog.py`).
 
-    It ends before the transaction ``before_number``, if that is set. Otherwise it ends before the Unix time
-    ``before_time``, if that is set, or else at the end of the history. ``folder`` is the folder of the backups, if
-    they are another site's.
+    The recovery ends before the transaction ``before_number``, if that is set. Otherwise it ends before the Unix time
+    ``before_time``, if that is set, or else at the end of the history. ``folder`` is set only if the backups are
+    another site's, and names the folder in which they are stored.
     """
 
     history: str
@@ -149,7 +150,7 @@ class MemberState:
     read_only: bool = False
     # Why the other members must not rely on it (`guard.py`).
     trouble: str = ""
-    # A change that it has been applying for a long time, and its unsafe tables (`survey.py`).
+    # A description of a change that it has been applying for a long time, or "" (`survey.py`).
     slow_change: str = ""
     tables: UnsafeTables = NO_TABLES
     drift: Drift | None = None
@@ -160,7 +161,7 @@ class MemberState:
     was_synced: bool = False
     lost_members: frozenset[str] = frozenset()
     seed: SeedingProgress | None = None
-    # The following fields are set while its server starts. The time is monotonic.
+    # The following fields are set while its server starts. ``started_s`` is a monotonic time.
     failed_starts: int = 0
     started_s: float | None = None
     joiner_pid: int | None = None

@@ -1,9 +1,11 @@
 """Serve this member's health, and ensure that there is a writer: galera-tool status FACTS
 
-- ``/writer``, ``/replica`` and ``/serves`` (either role, at the site in charge) answer 200 when this member may take
-  clients in that role, else 503; 404 while a switchover drains it.
-- ``/state`` is its `MemberState` as JSON; ``/metrics`` is for Prometheus. Drift is looked up only for a request
-  with the header ``Holdfast-Drift``, which version 1.0.0 ignores.
+- ``/writer`` and ``/replica`` answer 200 when this member may take clients in that role, and 503 otherwise.
+  ``/serves`` does the same for either role, but answers 200 only at the site in charge. While a switchover drains
+  this member, all three answer 404 instead of 200.
+- ``/state`` returns this member's `MemberState` as JSON. It includes the server's differences from the design (drift)
+  only if the request has the header ``Holdfast-Drift``. A member that runs Holdfast 1.0.0 ignores that header.
+- ``/metrics`` is for Prometheus.
 """
 
 import json
@@ -48,13 +50,14 @@ from .survey import ServerSurvey
 
 REQUEST_TIMEOUT_S = 5.0
 POLL_S = 0.2
-# How long the last status is valid before the server counts as hung. On a busy host an answer takes over a second,
-# and routers end all sessions of a writer that seems dead. (A server that has exited is noticed at once.)
+# How long the last status is valid before the server counts as hung. The time is generous, because on a busy host an
+# answer takes over a second, and routers end all sessions of a writer that seems dead. (A server that has exited is
+# noticed at once.)
 STATUS_VALID_S = 3.0
 # How often the cluster's members are recorded.
 RECORD_MEMBERS_S = 20.0
-# The shortest interval at which Prometheus scrapes.
-METRICS_S = 5.0
+# How often the metrics are refreshed. This is the shortest interval at which Prometheus scrapes.
+METRICS_INTERVAL_S = 5.0
 # A member without a quorum waits this long for the others to return. Then it checks whether they are waiting for it.
 QUORUM_WAIT_S = 5.0
 # The server is killed after this many consecutive checks show that the others serve without it. After a network
@@ -74,8 +77,8 @@ _STATUS = f"""SELECT JSON_SET(JSON_OBJECTAGG(LOWER(VARIABLE_NAME), VARIABLE_VALU
     '$.read_only', IF(@@read_only, 'ON', 'OFF'),
     '$.stands_aside', IF(@@wsrep_provider_options LIKE '%gcs.fc_limit = {NO_FC_LIMIT};%', 'ON', 'OFF'))
     FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_VARIABLE_NAMES})"""  # noqa: S608
-# The variable wsrep_incoming_addresses is not used, because of two members that join together, one may never list
-# the other in it.
+# The variable wsrep_incoming_addresses is not used for this. When two members join at the same time, that variable
+# on one of them may never list the other.
 _MEMBERS = "SELECT node_name FROM mysql.wsrep_cluster_members"
 _CREATE_WRITER_TABLE = (
     "CREATE DATABASE IF NOT EXISTS holdfast",
@@ -113,10 +116,10 @@ class MemberMonitor:
             self._status_at_s = time.monotonic()
             if should_claim(server):
                 self._claim_writer_role(server)
-            if time.monotonic() - self._metrics_at_s > METRICS_S and not self._certification:
+            if time.monotonic() - self._metrics_at_s > METRICS_INTERVAL_S and not self._certification:
                 self._metrics = self._session.query(METRICS_QUERY)
                 self._metrics_at_s = time.monotonic()
-                self._yield_if_corrupt(server)
+                self._hand_over_if_corrupt(server)
         except HostError as error:
             self._down_reason = "does not run" if isinstance(error, NotRunningError) else f"hangs: {error}"
             self._server, self._metrics, self._left_out_checks = None, [], 0
@@ -132,7 +135,10 @@ class MemberMonitor:
             self._rejoin()
 
     def _read_variables(self) -> dict[str, str]:
-        """Return the status variables, or the previous ones while a certification blocks them. Raises HostError."""
+        """Return the status variables. Raises HostError.
+
+        They cannot be read while Galera certifies a large transaction. The previous values are returned meanwhile.
+        """
         try:
             self._variables = json.loads(self._session.query(_STATUS)[0])
             self._certification = None
@@ -168,7 +174,7 @@ class MemberMonitor:
         change_writer(self._session, server.writer, self.facts.host)
         print(f"{server.writer or 'nobody'} was the writer, and is not there; asked to be the next", flush=True)
 
-    def _yield_if_corrupt(self, server: ServerStatus) -> None:
+    def _hand_over_if_corrupt(self, server: ServerStatus) -> None:
         self.substitute = self._find_substitute(server)
         if self.substitute and server.writer == self.facts.host:
             change_writer(self._session, self.facts.host, self.substitute)
@@ -193,7 +199,8 @@ class MemberMonitor:
     def _watch_joiner(self) -> None:
         """Kill a joining server whose donors are all gone.
 
-        A joiner never reports that it is ready. So when the donors come back, they would wait for it forever.
+        A joining server never reports the phase `READY`. When the donors come back, they wait for that report before
+        they bootstrap the cluster, so they would wait forever.
         """
         starting, now_s = self._read_starting_state(), time.monotonic()
         pid = starting.joiner_pid
@@ -212,7 +219,10 @@ class MemberMonitor:
         return records.read_or(MemberState, self.facts.starting_file, MemberState(BUSY, reason=self._down_reason))
 
     def _record_membership(self, server: ServerStatus, view_id: str) -> None:
-        """Record the cluster's members for `force.py`, and that this member is synced in the view for `run.py`."""
+        """Record the cluster's members, and that this member is synced in the primary component ``view_id``.
+
+        `force.py` reads the members, and `run.py` reads the component.
+        """
         if self._record_thread.is_alive():
             return
         membership = read_membership_record(self.facts)
@@ -230,8 +240,9 @@ class MemberMonitor:
     def _write_when_applied(self, membership: MembershipRecord) -> None:
         """Write the record once the server has applied all received changes. On failure a later poll tries again.
 
-        Galera reports "synced" even while received commits still wait in memory. If this member crashed then, it
-        would wrongly claim to have them, although they may be only on the disk of a writer that has left.
+        Galera reports "synced" even while received commits still wait in memory. If the record were written at once
+        and this member then crashed, the record would wrongly claim that the member has those commits. They might
+        exist only on the disk of a writer that has left.
         """
         with suppress(HostError), closing(Session()) as session:
             session.query("SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1")
@@ -271,7 +282,8 @@ class MemberMonitor:
         archived_restore = records.read_or(Restore, ARCHIVED_BINLOG_FILE, Restore())
         state = replace(self._build_server_state(ended_histories), restore=restore if restore.phase else None)
         if state.phase != READY:
-            # A waiting member must report the same answer on which it bases its decision.
+            # A member that waits to start (`READY`) is exempt. It must report exactly the state on which `run.py`
+            # bases the decision about bootstrapping, so that all members decide on the same facts.
             state = replace(state, damage=read_damage())
         return replace(
             state,

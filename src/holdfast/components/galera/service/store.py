@@ -1,6 +1,7 @@
 """Access to the backup repositories.
 
-Only root can open them. Commands that touch the server's folders run as the server's user instead.
+All access goes through the *store*, the program that `GaleraFacts.store_program` names. Only root can open the
+repositories. Commands that touch the server's folders run as the server's user instead.
 """
 
 import json
@@ -17,7 +18,7 @@ from .facts import USER, GaleraFacts
 
 # mariadb-backup keeps the files of all tables open, in a backup and in a restore. The default limit is 1,024.
 _WITH_MAX_OPEN_FILES = ("bash", "-c", 'ulimit -S -n hard && exec "$@"', "-")
-# setpriv opens no login session, which the journal would report each time.
+# setpriv is used because it opens no login session. The journal would log every such session.
 AS_SERVER_USER = (*_WITH_MAX_OPEN_FILES, "setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups", "--")
 TOOL = "/usr/local/lib/holdfast/galera-tool"
 FACTS = "/etc/holdfast/galera.json"

@@ -1,7 +1,8 @@
 """Routines, views, triggers and events, which our dumps leave out.
 
-Applications control their text. The client that loads a dump splits statements by other rules than the server, so it
-could find statements in there that the server never saw. A `Session` sends each definition whole, as one statement.
+Applications control the text of these objects. The command-line client that loads a dump splits statements by other
+rules than the server does. So an application could hide a statement in a definition, and the client would run it.
+This module copies the objects through a `Session` instead, which sends each definition whole, as one statement.
 """
 
 from collections.abc import Iterator, Sequence
@@ -24,7 +25,8 @@ _LIST_QUERIES = (
     "ORDER BY ACTION_ORDER, 2",
     "SELECT 'EVENT', EVENT_NAME FROM information_schema.EVENTS WHERE EVENT_SCHEMA = {} ORDER BY 2",
 )
-# The columns of SHOW CREATE after the name: variables of the creating session, and the definition.
+# The columns that SHOW CREATE returns after the object's name, for each kind of object. Apart from the definition,
+# they are variables of the session that created the object.
 _CHARSET = ("character_set_client", "collation_connection")
 _COLUMNS = {VIEW: ("definition", *_CHARSET), EVENT: ("sql_mode", "time_zone", "definition", *_CHARSET)}
 _OTHER_COLUMNS = ("sql_mode", "definition", *_CHARSET)
@@ -71,7 +73,7 @@ def dump_options(objects: Sequence[StoredObject]) -> tuple[str, ...]:
 def create_all(objects: Sequence[StoredObject]) -> None:
     """Create the objects on the local server, which must have their tables. Raises HostError.
 
-    A view whose dependency no longer exists is only reported.
+    If a view depends on something that no longer exists, the view is skipped with a message, and no error is raised.
     """
     errors = {stored_object: error for stored_object in objects if (error := _create(stored_object))}
     if 0 < len(errors) < len(objects):

@@ -5,7 +5,8 @@ stands aside by itself, provided that the healthy members keep a quorum without 
 
 - If it cannot keep up, it lifts its own flow control limit, and serves no clients until it has caught up. It does not
   set ``wsrep_desync``, because that request would itself wait for the pause that it is meant to end.
-- If its disk is full or stalled, it does not answer, or the pause still continues, it is killed and rejoins.
+- It is killed, and then rejoins, in three cases: its disk is full or stalled, it does not answer, or it still pauses
+  the others after lifting its limit.
 """
 
 from collections.abc import Collection, Iterable
@@ -15,8 +16,8 @@ from enum import Enum
 from .state import MemberState
 
 # A member reports that it pauses the others after `REPORT_PAUSING_AFTER_S`, and stands aside after
-# `STAND_ASIDE_AFTER_S`. In between, the members see each other's reports, so two of them never stand aside for the
-# same large change.
+# `STAND_ASIDE_AFTER_S`. In between, the members see each other's reports. A member that reports trouble does not
+# count as healthy in `is_dispensable`, so two members never stand aside for the same large change.
 REPORT_PAUSING_AFTER_S, STAND_ASIDE_AFTER_S = 1.0, 3.0
 # The leaky bucket of `update_pausing` drains this many times faster than it fills. So its level rises only if the
 # member pauses the others for more than 3/4 of the time.
@@ -26,7 +27,8 @@ LEAK_FACTOR = 3
 STILL_PAUSING_S = 30.0
 # How long the receive queue must stay short before the member serves again.
 CAUGHT_UP_S = 5.0
-# In this time five polls in a row go unanswered. A host that is merely busy misses one or two.
+# A server that has not answered for this long is killed. It has then missed five polls in a row, whereas a server
+# that is merely busy misses one or two.
 MAX_SILENCE_S = 12.0
 
 Remedy = Enum("Remedy", "NOTHING STAND_ASIDE RETURN KILL")

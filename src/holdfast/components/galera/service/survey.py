@@ -2,6 +2,7 @@
 
 A table is unsafe if it is not InnoDB or has no primary key. The server refuses to create such tables, but older ones
 may exist, and CREATE TABLE … SELECT bypasses that check.
+
 The same thread keeps the limit for temporary files below the free space of the data disk.
 """
 
@@ -49,7 +50,7 @@ _CHANGE = re.compile(
 
 
 def find_unsafe_tables(session: Session) -> list[tuple[str, str, str, str]]:
-    """Return database, name, engine and rows of all tables that are not InnoDB, or have no key. Raises HostError."""
+    """Return the database, name, engine and estimated row count of every unsafe table. Raises HostError."""
     tables_with_key = set(session.rows(_TABLES_WITH_KEY, TIMEOUT_S))
     return [
         (database, table, engine, rows)
@@ -78,8 +79,8 @@ def describe_long_change(appliers: Collection[str]) -> str:
 def limit_temporary_files(session: Session, options: Mapping[str, str]) -> None:
     """Limit temporary files to half of the data disk's free space, if they are on that disk.
 
-    A query that needs more then fails, instead of filling the disk and so restarting the member. A limit that the
-    user has set in ``options`` is left alone. Raises HostError, OSError.
+    A query that needs more space fails. Without the limit it would fill the disk, which makes the member restart. A
+    limit that the user has set in ``options`` is left alone. Raises HostError, OSError.
     """
     folder = Path(options.get("tmpdir", "/tmp").strip("'").partition(":")[0])  # noqa: S108
     # This service has a private /tmp and /var/tmp, so the folder may not exist here. Its parents are on the same
@@ -118,7 +119,7 @@ class ServerSurvey:
                 self._poll()
                 limit_temporary_files(self._session, read_options(self._parameters))
             except (HostError, OSError):
-                # The server may come back with different data.
+                # The server may come back with different data. Forgetting the count forces a new scan of the tables.
                 self.slow_change = self._schema_change_count = ""
 
     def _poll(self) -> None:

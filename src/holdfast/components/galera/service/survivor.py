@@ -1,4 +1,8 @@
-"""Continue from the only member that is left: galera-tool survivor FACTS assess|detach"""
+"""Continue from the only member that is left: galera-tool survivor FACTS assess|detach
+
+assess  print how recent this member's data is
+detach  make the next start begin a new history, which means a cluster with a new UUID
+"""
 
 import sys
 from collections.abc import Sequence
@@ -60,7 +64,7 @@ def assess(facts: GaleraFacts) -> None:
 def compare_with_archive(
     catalog: Sequence[CatalogEntry], history: str, last_transaction: int, synced_at: float
 ) -> str:
-    """Describe whether the archive has later transactions of this copy's history, or a later history."""
+    """Describe whether the backups have later transactions of this member's ``history``, or a later history."""
     if not catalog:
         return "there is no archived binlog to compare with"
     newer_times = []

@@ -1,7 +1,8 @@
 """Make another member the writer: galera-tool handover FACTS [HOST]
 
-This member is drained first, while new sessions wait at the routers. A short-lived session, as in PHP, ends with its
-request. A persistent session is killed between two transactions. Then the writer changes.
+The program runs on the current writer, and first drains it of sessions. New sessions wait at the routers meanwhile. A
+short-lived session, as in PHP, ends with its request. A persistent session is killed between two transactions. Then
+the writer changes.
 """
 
 import sys
@@ -22,8 +23,8 @@ from .state import MemberState
 TIMEOUT_S = 20.0
 # Every router notices a change within this time, as it checks three times a second.
 ROUTERS_S = 0.5
-# The limit for draining. New sessions wait at the routers for at most 5 s, and the next writer must take over in that
-# time too.
+# The time limit for draining. New sessions wait at the routers for at most 5 s. Both the draining and the next
+# writer's takeover must fit into those 5 s.
 DRAIN_S = 2.5
 # Polling faster would gain nothing, because the server refreshes INNODB_TRX only every 0.1 s.
 POLL_S = 0.12
@@ -69,7 +70,10 @@ def choose_successor(others: Mapping[str, MemberState], target: str) -> str:
 
 
 def find_persistent_sessions(session: Session) -> set[str]:
-    """Return the sessions that outlast a request. The server does not report their age, so this polls them."""
+    """Return the ids of the persistent sessions, which are those that stay open for `DRAIN_S`.
+
+    The server does not report the age of a session, so this function polls the list of sessions.
+    """
     session_ids = set(list_client_sessions(session))
     for elapsed_s in polls(DRAIN_S, POLL_S):
         if elapsed_s:

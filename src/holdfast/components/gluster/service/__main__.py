@@ -2,7 +2,8 @@
 
 gluster-tool prepare                before the engine starts: restore this server's identity, repair its state
 gluster-tool reload PID             make the running engine reread the list of servers
-gluster-tool stop [PID]             when its unit stops: stop serving files, unless glusterd has exited by itself
+gluster-tool stop [PID]             when glusterd's unit stops: stop serving files; without PID (glusterd has
+                                    exited by itself), do nothing
 gluster-tool volume [--is-made]     create the volume and set its options; runs on one server only
 gluster-tool copy [--is-made]       create this server's brick; an empty one gets all files from the others
 gluster-tool expel HOST             take the brick of a host out of the volume
@@ -16,6 +17,8 @@ gluster-tool mount UNIT             mount the folder as soon as enough servers a
 gluster-tool folder UNIT PATH UID   create the folder of an application
 gluster-tool has PATH               succeed if the folder is mounted and has this directory; fail if the client hangs
 gluster-tool status                 print the folder's status on this host as JSON
+
+With --is-made, a command changes nothing, and succeeds if its work is already done.
 """
 
 import json
@@ -51,7 +54,7 @@ def run_maintenance(unit: str) -> None:
         reindex()
     if has_brick() and (cause := scrubbing.next_cause()):
         scrubbing.request(cause)
-    # On a full disk no handle can be created, so the brick would be walked again and again in vain.
+    # On a full disk no handle (see `handles.py`) can be created, so the brick would be walked repeatedly in vain.
     if handles.DUE_MARKER.exists() and has_brick() and has_free_space():
         scrubbing.restore_handles()
         handles.DUE_MARKER.unlink()
@@ -96,7 +99,7 @@ def main(*arguments: str) -> None:
             case ("mount", unit):
                 mount(unit)
             case ("folder", unit, path, uid):
-                # A client that started too early can look mounted for a moment.
+                # Check the mount again: a client that started too early can look mounted for a moment.
                 mount(unit)
                 make_folder(path, int(uid))
             case ("has", path):

@@ -1,8 +1,8 @@
 """Compare a brick with the others before it is served, because its disk may have been reverted to a snapshot.
 
 The engine marks the changes that a brick misses while it is offline, but not data that the brick had and then lost.
-This module gives such entries the same marks. Clients then read them only from other bricks, and self-heal replaces
-them.
+This module has the other bricks mark such entries (files, links and directories) as if this brick had missed a
+change. Clients then read those entries only from the other bricks, and self-heal replaces the local versions.
 """
 
 import os
@@ -27,9 +27,10 @@ from .staleness import choose_sources
 from .volume import brick_hosts, has_volume_id, is_serving
 from .witness import WitnessReply, WitnessRequest, ask_witness
 
-# While this file exists, the brick may not start without a comparison. After an update from 1.0.0 it is missing until
-# another server can answer. An operator can remove it to force a start.
+# While this file exists, the brick may not start without a comparison. After an update from Holdfast 1.0.0,
+# the file is created only once another server can answer a comparison. An operator can remove it to force a start.
 REQUIRED_MARKER = STATE_FOLDER / "comparison-required"
+# To allow for wrong clocks, the comparison includes changes made up to this long before the brick was last served.
 CLOCK_TOLERANCE_S = 24 * 3600
 # If no comparison succeeds within TIMEOUT_S, the start fails, and systemd restarts the unit. During the first
 # GRACE_S, servers that boot at the same time wait for the slowest one, so that all bricks are compared.
@@ -42,7 +43,7 @@ class StaleEntry:
 
     - ``local_entry``: this brick's version.
     - ``peer_entries``: the version of each other brick.
-    - ``sources``: the bricks whose version replaces the local one, each with the mark that it must set.
+    - ``sources``: the bricks whose version replaces the local one, each with the mark that it must set on the entry.
     """
 
     local_entry: Entry
@@ -104,12 +105,13 @@ def _compare(brick: Path, hosts: Collection[str], grace_deadline: float) -> None
             stale_entries.append(StaleEntry(local_entry, peer_entries, sources))
     replaced_paths = _replaced_paths(brick, stale_entries)
     if not copy_to_quarantine(brick, {read_settings().local_host: (brick, replaced_paths)}):
+        # The local versions could not be saved, so replace only those that an application has changed since.
         stale_entries = [entry for entry in stale_entries if entry.is_superseded()]
         replaced_paths = _replaced_paths(brick, stale_entries)
     # Prepare the local brick before the peers set their marks. After an interruption, the next comparison would skip
     # the entries that they have already marked.
     for folder in (brick / path for path in replaced_paths if stat.S_ISDIR((brick / path).lstat().st_mode)):
-        _unlist_deleted(brick, folder)
+        _remove_from_heal_index(brick, folder)
     for entry in stale_entries:
         _request_heal(brick, entry)
     files.flush(brick)
@@ -161,8 +163,11 @@ def _child_gfids(entry: Entry) -> Collection[str]:
     return (entry.children or {}).values()
 
 
-def _unlist_deleted(brick: Path, folder: Path) -> None:
-    """Remove a deleted directory's contents from the index: self-heal deletes them only once the index is empty."""
+def _remove_from_heal_index(brick: Path, folder: Path) -> None:
+    """Remove a directory that self-heal must delete, and all entries below it, from the self-heal index.
+
+    Self-heal deletes the contents of such a directory only once the index is empty.
+    """
     for path, _ in walk(folder):
         with skip_if_gone():
             (brick / HEAL_INDEX / gfid_of(path)).unlink()
@@ -179,8 +184,9 @@ def _request_heal(brick: Path, entry: StaleEntry) -> None:
     for name in os.listxattr(path, follow_symlinks=False):
         if name.startswith(MARK_PREFIX):
             os.setxattr(path, name, PendingCounters().pack(), follow_symlinks=False)
-    # Self-heal may copy a directory from a brick that has not marked it. It compares all names in the directory only
-    # if the source or this brick has a nonzero data counter (`afr_need_full_heal`), so set one here.
+    # Self-heal compares all names in a directory only if the directory's mark has a nonzero data counter, either on
+    # the source brick or on this one (`afr_need_full_heal` in the engine). Self-heal may choose a source that has not
+    # marked the directory, so set the counter on this brick.
     for local_brick in {peer.requester_brick for peer, counters in entry.sources.items() if counters.entries}:
         os.setxattr(path, mark_of(local_brick), PendingCounters(data=1).pack(), follow_symlinks=False)
     # Index entries must be hard links to a base file: only then do clients stop trusting the sizes and modes in a

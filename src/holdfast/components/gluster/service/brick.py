@@ -1,13 +1,11 @@
 """gluster-brick: the commands that involve the bricks of other servers.
 
 gluster-brick admit          before this server's brick starts: compare it with the others
-gluster-brick witness        answer a server, at standard input, that compares its brick with this one
-gluster-brick load DIR NEW   copy a local directory into a shared folder, straight to all bricks
+gluster-brick witness        answer another server that compares its brick with this one; stdin is the connection
+gluster-brick load DIR NEW   copy the local directory DIR to the path NEW in a shared folder, straight to all bricks
 gluster-brick current        succeed if this server's brick lacks nothing, and so may be read instead of the mount
 gluster-brick rebuild UNIT   replace this server's brick with a new copy from the others
 """
-
-# These commands are separate from gluster-tool, which probes start often, so that it need not load the TLS library.
 
 import sys
 from pathlib import Path

@@ -1,6 +1,8 @@
 """Compare the bricks byte for byte while they are in use, and make the engine heal the differences.
 
 The engine notices only operations that failed for a client. It does not notice data that a disk has lost or changed.
+Such a comparison is called a scrub. The bricks vote on each difference: the version of the majority wins, and the
+bricks with another version are the losers. For the engine's marks, see `healing.py`.
 """
 
 import errno
@@ -28,7 +30,7 @@ from .preserving import copy_to_quarantine
 # Reading this attribute makes the engine heal a file at once, even in split-brain.
 HEAL_SPLIT_BRAIN = "glusterfs.heal-sbrain"
 MISSING_CONTENTS_MARK = PendingCounters(data=1).pack()
-# The pause between two comparisons of a file. It is longer than the kernel caches the file's attributes.
+# The pause between two comparisons of a file. It outlasts the kernel's cache of the file's attributes.
 PAUSE_S = 1.5
 # Reading a small file is mostly waiting for round trips, so several threads read files, in batches.
 READERS, BATCH_SIZE = 8, 256
@@ -39,7 +41,8 @@ THROTTLED_READERS, REST_FACTOR = 2, 1.0
 MAX_DIFFERENCES = 10_000
 # A file is given up after this many failed heals, or after changing this many times.
 MAX_ATTEMPTS, MAX_CHANGES = 3, 5
-# Heals are retried at least this long: they do nothing while a brick restarts, or self-heal has locked the file.
+# Heals are retried for at least this long, because a heal has no effect while a brick is restarting or while the
+# self-heal daemon has locked the file.
 HEAL_TIMEOUT_S = 120.0
 # Sparse files cost an application no disk space, but reading terabytes of holes would take days. So a file is
 # compared only by its size if it has at least SPARSE_BYTES, and less than SPARSE_SHARE of it is allocated.
@@ -103,9 +106,9 @@ def scrub(mounts: Mounts, paths: Iterable[Path] | None = None) -> tuple[list[str
 def heal_differences(mounts: Mounts, differences: dict[Path, Versions]) -> tuple[set[str], set[str]]:
     """Heal differences; return the paths that were healed, and those that still differ.
 
-    Differences that the engine had already marked, such as files that a server has missed, do not count as healed. A
-    file that is being written differs too, so a file is healed only if it differs in the same way twice. Raises
-    OSError when a brick becomes unreachable.
+    Differences that the engine had already marked, such as files that a server has missed, do not count as healed.
+    The bricks also differ while an application writes a file. A file is therefore healed only if two comparisons in a
+    row find the same versions. Raises OSError when a brick becomes unreachable.
     """
     attempts, changes = Counter[Path](), Counter[Path]()
     unmarked_paths, failed_paths = set[Path](), set[Path]()
@@ -154,9 +157,10 @@ def repair(mounts: Mounts, to_repair: Mapping[Path, Versions], preserved: dict[P
                 copies.setdefault(brick, (mounts.bricks[brick], []))[1].append(path)
     if copy_to_quarantine(mounts.local_brick_path, copies):
         preserved.update({path: to_repair[path] for path in losers})
-    # Compare again, because an application may have written while the files were copied to the quarantine. Removals
-    # are done first: a directory whose rename was interrupted cannot have its old and its new name at once.
+    # Compare again, because an application may have written while the files were copied to the quarantine.
     current_differences = find_differences(mounts, losers, descend=False)
+    # Paths that a loser lacks come last. If the rename of a directory was interrupted, the old name must be removed
+    # before the new one is created, because a directory cannot have two names.
     for path in sorted(losers, key=lambda path: to_repair[path][losers[path][0]] == MISSING):
         versions = to_repair[path]
         is_safe = preserved.get(path) == versions or not any(_has_contents(versions[brick]) for brick in losers[path])
@@ -184,8 +188,8 @@ def is_marked_by_engine(mounts: Mounts, path: Path, versions: Versions) -> bool:
 def find_outvoted_bricks(versions: Versions) -> list[str]:
     """Return the bricks whose version differs from that of a majority; none if there is no majority.
 
-    Empty files never outvote a file with contents, because two disks that lose their caches in the same power cut can
-    both be left with an empty file.
+    If the majority has an empty file and another brick has contents, the majority loses instead. Two disks that lose
+    their caches in the same power cut can both be left with an empty file.
     """
     ((majority_version, votes),) = Counter(versions.values()).most_common(1)
     if majority_version.kind == "unreadable" or 2 * votes <= len(versions):

@@ -28,8 +28,8 @@ def require_current() -> None:
 def is_confirmed(replies: Collection[WitnessReply]) -> bool:
     """Return whether the replies of the other servers confirm that this server's brick is complete.
 
-    A change that this brick missed is marked as a pending heal on both other bricks. So it is enough that one of them
-    is in service, and that no reply reports a pending heal.
+    A change that this brick missed is marked as a pending heal on both other bricks. It is therefore enough that one
+    of those two is in service, and that no reply reports a pending heal.
     """
-    has_witness = any(reply.brick and reply.is_serving for reply in replies)
-    return has_witness and not any(reply.pending_heals for reply in replies)
+    is_other_brick_serving = any(reply.brick and reply.is_serving for reply in replies)
+    return is_other_brick_serving and not any(reply.pending_heals for reply in replies)

@@ -25,14 +25,15 @@ _OPEN_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 
 
 def make_synchronous(root: Path) -> None:
-    """Set the attribute on a directory tree, except the engine's own index. Follows no link below ``root``."""
+    """Set the attribute ``S`` on a directory tree, except `.glusterfs`. Follows no link below ``root``."""
     if not needs_attribute(root):
         return
     root = root.resolve()
     add_flags(str(root), SYNC)
     for _, folders, names, descriptor in os.fwalk(root):
         if INTERNAL_PREFIX in folders and os.path.samestat(os.fstat(descriptor), root.stat()):
-            # The file system's journal commits the index with the next file, so a separate wait only costs time.
+            # This folder holds the engine's index. Changes to it reach the disk anyway, because the next synchronous
+            # write of a file commits the file system's whole journal. Waiting for them separately would cost time.
             folders.remove(INTERNAL_PREFIX)
         for name in (*folders, *names):
             add_flags(name, SYNC, descriptor)

@@ -17,9 +17,10 @@ from .handles import gfid_of, handle_of
 from .healing import DIRTY_XATTR, MARK_PREFIX, PendingCounters
 
 ROOT_GFID = str(uuid.UUID(int=1))
-# The attribute in which the engine stores an entry's times (`posix_mdata_disk_t`). The first is the time of the last
-# change; the client sends the same value to all bricks.
+# The attribute in which the engine stores an entry's times (`posix_mdata_disk_t`). The first of these times is the
+# ctime. The client sends the same ctime to all bricks.
 TIMES_XATTR, CHANGE_TIME = "trusted.glusterfs.mdata", struct.Struct(">9xQQ")
+# For each directory, this index lists the children whose creation or removal another brick has missed.
 PENDING_NAMES_INDEX = f"{INTERNAL_PREFIX}/indices/entry-changes"
 # The brick process rewrites this file twice a minute.
 HEALTH_CHECK_FILE = f"{INTERNAL_PREFIX}/health_check"
@@ -36,7 +37,7 @@ class Entry:
     - ``metadata``: the mode, the owner and a checksum of the user attributes.
     - ``size_bytes``: the size of a regular file; None for other entries.
     - ``children``: the gfid of each child of a directory, by name; None for other entries.
-    - ``marks``: the changes to this entry that other bricks have missed, by the engine's name for the brick.
+    - ``marks``: the changes to this entry that other bricks have missed, by the engine's name for each such brick.
     - ``pending_names``: the names of the children that those missed changes concern.
     """
 
@@ -112,8 +113,8 @@ def locate_entry(brick: Path, gfid: str) -> Path:
     with skip_if_gone():
         if gfid_of(handle := handle_of(brick, gfid)) == gfid:
             return handle
-    # A directory's handle is a symbolic link to "HANDLE OF ITS PARENT/NAME". The chain is resolved here, because the
-    # kernel follows at most 40 links.
+    # A directory's handle is a symbolic link to PARENT_HANDLE/NAME, so the handles form a chain up to the root. The
+    # chain is resolved here, because the kernel follows at most 40 links.
     ancestor, names = gfid, list[str]()
     while ancestor != ROOT_GFID and len(names) < MAX_DEPTH:
         ancestor, name = handle_of(brick, ancestor).readlink().parts[-2:]

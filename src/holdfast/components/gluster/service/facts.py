@@ -48,7 +48,7 @@ def read_settings() -> VolumeSettings:
 
 
 def run_gluster(*arguments: str, timeout_s: float = 60.0) -> str:
-    """Run gluster and return its stdout, retrying on `TRANSIENT_ERRORS` errors. Raises HostError with its message."""
+    """Run gluster and return its stdout, retrying on `TRANSIENT_ERRORS`. Raises HostError with gluster's message."""
     for _ in polls(timeout_s, interval_s=2):
         result = commands.run(("gluster", "--mode=script", *arguments), timeout_s)
         if result.ok:
@@ -64,7 +64,7 @@ def read_volume_info() -> dict[str, str]:
 
 
 def brick_files() -> list[Path]:
-    """Return the engine's state file for each current brick. Its name begins with the host and a colon."""
+    """Return the engine's state file for each current brick. Each file's name begins with ``HOST:``."""
     folder = STATE_FOLDER / "vols" / read_settings().volume / "bricks"
     return [folder / text for name, text in read_volume_info().items() if name.startswith("brick-")]
 

@@ -22,7 +22,8 @@ EXIT_TIMEOUT_S, COMMAND_TIMEOUT_S = 30.0, 300.0
 BRICK_START_S = 10.0
 # Exists from a clean stop until the next start.
 CLEAN_STOP_MARKER = STATE_FOLDER / "stopped"
-# The daemon exits if it cannot create the hook folders of these operations, and its unit may not write there.
+# The daemon exits if the hook folder of one of these operations is missing and cannot be created. Its unit makes the
+# hooks read-only, so `prepare` creates the folders.
 HOOK_OPERATIONS = ("add-brick", "create", "delete", "gsync-create", "remove-brick", "reset", "set", "start", "stop")
 
 
@@ -30,7 +31,8 @@ def prepare() -> None:
     """Prepare the daemon's start: restore this server's identity, and repair its state files. Raises HostError.
 
     When it removes a brick, the daemon deletes the brick's state file before it updates the volume's list of bricks.
-    After a crash between these two steps it cannot start.
+    After a crash between these two steps it cannot start. The volume's state is then moved aside, so that the daemon
+    fetches it from the other servers.
     """
     if any(map(is_daemon, other_pids())):
         # systemd skips ExecStop when it stops a unit that is still starting. The daemon that is left over holds the
@@ -46,7 +48,7 @@ def prepare() -> None:
         scrubbing.request(scrubbing.UNCLEAN_STOP)
     files.remove(CLEAN_STOP_MARKER)
     if len(settings.servers) > 1 and not all(state_file.exists() for state_file in brick_files()):
-        # Stop the brick process too: after receiving the volume again, the daemon would not find its port.
+        # Stop the brick process too. After fetching the volume again, the daemon would not know that process's port.
         stop()
         torn_folder = STATE_FOLDER / f"torn-{time.strftime('%Y%m%d-%H%M%S')}"
         files.move(STATE_FOLDER / "vols" / settings.volume, torn_folder)
@@ -69,7 +71,8 @@ def reload(pid: int) -> None:
 def restart_crashed_brick(unit: str) -> None:
     """Restart the brick process after a crash. The daemon starts that process only during its own start.
 
-    `volume start force` would act on all servers, and would mistake an unmounted disk for an empty brick.
+    The daemon is therefore reloaded. The alternative, `gluster volume start force`, would act on all servers, and
+    would mistake an unmounted disk for an empty brick.
     """
     if not holds_within(lambda: not is_unserved(unit), BRICK_START_S, interval_s=BRICK_START_S):
         print("the brick process of the shared files has ended: starting it again")
@@ -77,7 +80,7 @@ def restart_crashed_brick(unit: str) -> None:
 
 
 def is_unserved(unit: str) -> bool:
-    """Return whether the daemon runs and this server has a brick, but no process serves it."""
+    """Return whether the daemon runs and this server has a brick, but no process serves the brick."""
     return not is_serving() and is_started() and has_brick() and commands.systemctl("is-active", unit).ok
 
 

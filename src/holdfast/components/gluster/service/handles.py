@@ -1,4 +1,4 @@
-"""Handles: every entry of a brick has a second name, which is derived from its ID (gfid).
+"""Handles: every entry of a brick has a second name below `.glusterfs`, which is derived from its ID (gfid).
 
 The engine creates the entry, its gfid and its handle one after the other. If the power fails in between, or the disk
 has no space for the handle, the engine lists an entry that it cannot open. Self-heal does not notice that.
@@ -17,7 +17,8 @@ from holdfast.host import files
 from .facts import INTERNAL_PREFIX
 
 GFID_XATTR = "trusted.gfid"
-# `gluster-is-due` creates this file when a handle may be missing. It is in /run because the disk may be full.
+# The script `gluster-is-due` creates this file when a handle may be missing, so that `restore` is run. The file is in
+# /run because the disk may be full.
 DUE_MARKER = Path("/run/holdfast-files-upkeep.handles-due")
 # An entry also lacks its handle while the engine creates, moves or deletes it, but never for this long.
 SETTLE_S = 1.5
@@ -54,7 +55,7 @@ def create(entry: Path, handle: Path, parent_gfid: str) -> None:
 def remove(brick: Path, entry: Path) -> None:
     """Remove an entry of this server's brick recursively, including the handles. Raises OSError.
 
-    The engine cannot delete an entry whose creation was interrupted before it had a gfid.
+    This bypasses the engine, which cannot delete an entry whose creation was interrupted before it had a gfid.
     """
     is_folder = stat.S_ISDIR(entry.lstat().st_mode)
     if is_folder:

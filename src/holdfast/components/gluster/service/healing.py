@@ -1,6 +1,7 @@
 """Self-heal, by which a brick receives the changes that it has missed.
 
-The other bricks mark each affected file with an attribute, and list it in an index. Self-heal reads only the index.
+The other bricks give each affected file an extended attribute, called a mark, whose name identifies the brick that
+missed the change. They also list the file in an index. Self-heal finds its work only through that index.
 """
 
 import os
@@ -58,8 +59,8 @@ class PendingCounters(NamedTuple):
 def pause() -> None:
     """Stop self-heal until `resume` is called. Raises HostError.
 
-    While a brick is being added, self-heal would drop the index entries for it because it does not know the brick
-    yet. The new brick would then stay empty (glusterfs#1240).
+    While a brick is being added, the self-heal daemons do not know that brick yet, and would drop the index entries
+    of the files that it lacks. The new brick would then stay empty (glusterfs#1240).
     """
     if is_replicated():
         run_gluster("volume", "heal", read_settings().volume, "disable")
@@ -77,8 +78,8 @@ def is_paused() -> bool:
 
 def pending_heals(brick: Path) -> int:
     """Return how many entries of a brick wait to be healed; at least one while its index may be incomplete."""
-    # Check the marker before counting, because `reindex` may end in between. Names that begin with "xattrop" are the
-    # engine's base files, not pending heals.
+    # Check `REINDEX_DUE_FILE` before counting, because `reindex` may end during the count. Names that begin with
+    # "xattrop" are not pending heals: they are the files to which the engine hard-links its index entries.
     minimum = int(REINDEX_DUE_FILE.exists())
     return max(minimum, sum(not entry.name.startswith("xattrop") for entry in brick.glob(f"{HEAL_INDEX}/*")))
 
@@ -93,9 +94,9 @@ def reindex() -> None:
 def index_marked_files(brick: Path, marks: Collection[str]) -> None:
     """Add every file that has one of these marks to the self-heal index.
 
-    When a brick is removed, the files that it lacked leave the index but keep their marks. A new brick may get the
-    same number. The engine then assumes that the marked files are already in the index (`afr_new_entry_mark_status`),
-    so they stay empty on the new brick.
+    When a brick is removed, the files that it lacked leave the index but keep their marks. The engine may give a
+    new brick the name of the removed one, so that the old marks apply to the new brick. The engine then assumes that
+    the marked files are already in the index (`afr_new_entry_mark_status`), so they stay empty on the new brick.
 
     Unmarked files must not be added: the engine never removes the same index entry twice (`_index_action`), so they
     would stay in the index.

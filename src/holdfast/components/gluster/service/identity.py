@@ -8,7 +8,7 @@ from holdfast.host.errors import HostError
 
 from .facts import STATE_FOLDER, read_settings
 
-# The operating version of release 11, the first that we use.
+# The operating version of GlusterFS 11, the oldest release that Holdfast uses.
 OPERATING_VERSION = 110000
 
 

@@ -1,7 +1,8 @@
 """Bulk load: send a local directory tree to all bricks at once, bypassing the engine.
 
-Through the mount, each new file costs a dozen round trips and waits several times for three disks. Here the bricks
-get identical trees with identical gfids (`receiving.py`), and one rename through the mount makes them visible.
+Through the mount, each new file costs a dozen round trips and waits several times for three disks. In a bulk
+load, every brick stores the same tree with the same gfids, which are the engine's file IDs (see `receiving.py`). One
+rename through the mount then makes the tree visible.
 """
 
 import os
@@ -38,10 +39,11 @@ Connections = Mapping[str, ssl.SSLSocket]
 
 
 def load_tree(source: Path, target: Path) -> None:
-    """Copy a directory to a new name at the top of an application's shared folder, owned by that folder's owner.
+    """Copy the directory ``source`` to ``target``, a new name at the top of an application's shared folder.
 
-    Only root may be able to change ``source``. Prints the bytes sent so far about once a second. Raises HostError or
-    OSError, for example if a brick is out of service; the target does not exist then.
+    The copy belongs to the owner of that folder. ``source`` must be writable only by root. Prints the bytes sent so
+    far about once a second. Raises HostError or OSError, for example if a brick is out of service; the target does
+    not exist then.
     """
     settings = read_settings()
     if target.parent.parent != Path(settings.mount_point):
@@ -128,7 +130,7 @@ def _read_contents(path: Path, status: os.stat_result) -> Iterator[bytes]:
 
 
 def _primary_group(uid: int) -> int:
-    """Return the group of a user, who may not exist yet on a new server."""
+    """Return a user's primary group, or `NOGROUP` if the user does not exist yet, as on a new server."""
     try:
         return pwd.getpwuid(uid).pw_gid
     except KeyError:

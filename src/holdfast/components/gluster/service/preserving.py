@@ -12,8 +12,9 @@ COPY_ARGV = ("cp", "--recursive", "--no-dereference", "--preserve", "--parents",
 
 
 def copy_to_quarantine(brick: Path, paths_by_brick: Mapping[str, tuple[Path, Collection[Path]]]) -> bool:
-    """Copy files into one new entry of a brick's quarantine. If they do not all fit, copy none and return False.
+    """Copy files into one new entry of the quarantine. If they do not all fit, copy none and return False.
 
+    ``brick`` is this server's brick, beside which the quarantine lies. The files may come from any brick:
     ``paths_by_brick`` maps the name of each brick to its mount point and the relative paths to copy from it.
     """
     folder = quarantine.default_path(brick)

@@ -24,8 +24,8 @@ def rebuild(unit: str) -> None:
     ``unit``: the systemd unit of glusterd.
     """
     brick = Path(read_settings().brick_path)
-    donors = {donor.brick for donor in _ask_donors()}
-    if not donors or _is_only_source(brick, donors):
+    donor_bricks = {donor.brick for donor in _ask_donors()}
+    if not donor_bricks or _is_only_source(brick, donor_bricks):
         raise HostError(f"{brick} has files that no other server has: it is not rebuilt")
     try:
         commands.systemctl("stop", unit, timeout_s=COMMAND_TIMEOUT_S).stdout_or_raise()
@@ -35,7 +35,7 @@ def rebuild(unit: str) -> None:
         commands.systemctl("start", "--no-block", unit)
     make_brick()
     # No timeout here, because the operator's task has one. A single count can miss an entry that is moving from one
-    # donor's index to the other's, so wait for two counts of zero in a row.
+    # donor's self-heal index to the other's, so wait for two counts of zero in a row.
     counts = (sum(donor.pending_heals for donor in _ask_donors()) for _ in polls(FOREVER, HEAL_POLL_S))
     for previous_count, count in pairwise(counts):
         if previous_count == count == 0:
@@ -45,7 +45,10 @@ def rebuild(unit: str) -> None:
 
 
 def _ask_donors() -> list[WitnessReply]:
-    """Return the replies of the other servers, which supply the files. Raises HostError unless all are serving."""
+    """Return the replies of the donors: the other servers, which supply the files.
+
+    Raises HostError unless all their bricks are in service.
+    """
     hosts = read_settings().servers.keys() - {read_settings().local_host}
     replies, _ = peers.query_peers(hosts, lambda host: ask_witness(host, WitnessRequest(host)))
     if absent_hosts := [host for host in sorted(hosts) if host not in replies or not replies[host].is_serving]:
@@ -53,11 +56,11 @@ def _ask_donors() -> list[WitnessReply]:
     return list(replies.values())
 
 
-def _is_only_source(brick: Path, donors: set[str]) -> bool:
+def _is_only_source(brick: Path, donor_bricks: set[str]) -> bool:
     """Return whether the brick has a change that all donor bricks have missed."""
     for link in (brick / HEAL_INDEX).glob("[0-9a-f]*"):
         with skip_if_gone():
-            if donors <= read_entry(brick, locate_entry(brick, link.name)).marks.keys():
+            if donor_bricks <= read_entry(brick, locate_entry(brick, link.name)).marks.keys():
                 return True
     return False
 
@@ -67,7 +70,7 @@ def _discard(brick: Path) -> None:
         print(f"the former brick is in {quarantine.move_in(brick, quarantine.default_path(brick))}")
     except quarantine.NoSpaceError as error:
         print(f"{error}. It is deleted")
-        # A brick that is half deleted must never be served.
+        # Remove the volume's ID first. The engine then refuses to serve the brick if it is left half deleted.
         if has_volume_id():
             os.removexattr(brick, VOLUME_ID)
             files.flush(brick)

@@ -32,7 +32,8 @@ LAYOUT_XATTR = "trusted.glusterfs.dht"
 # `posix_mdata_disk_t`: version, flags, then seconds and nanoseconds of ctime, mtime and atime.
 TIMES_FORMAT, TIMES_VERSION = struct.Struct(">BQqQqQqQ"), 1
 CHUNK_BYTES = 2**20
-# The connection is silent longest during a flush, whose duration is bounded by the size of the page cache.
+# How long the connection may be silent. The longest silence occurs during a flush, which takes a limited time because
+# it writes at most the contents of the page cache.
 STALL_TIMEOUT_S = 300.0
 # The sender sends this empty line twice: after the last item, and again to commit the load.
 END_LINE = b"\n"
@@ -158,8 +159,8 @@ def _unpack(brick: Path, announcement: LoadAnnouncement, stream: IO[bytes]) -> N
         _set_metadata(*open_folders.pop(), announcement)
 
 
-def _require_valid(brick: Path, item: TreeItem, open_folders: int) -> None:
-    if not 0 <= item.depth <= open_folders or "/" in item.name or item.name in ("", ".", ".."):
+def _require_valid(brick: Path, item: TreeItem, max_depth: int) -> None:
+    if not 0 <= item.depth <= max_depth or "/" in item.name or item.name in ("", ".", ".."):
         raise ValueError(f"{item.name!a} is outside the tree")
     # If an existing entry has this gfid, discarding the tree would remove that entry's handle.
     if os.path.lexists(handles.handle_of(brick, item.gfid)):
@@ -184,7 +185,11 @@ def _read_exactly(stream: IO[bytes], size_bytes: int) -> bytes:
 
 
 def _copy_layout(brick: Path, folder: Path) -> None:
-    """Copy the root's hash range, if it has one. The volume is not distributed, so all directories share it."""
+    """Give a directory the layout attribute of the brick's root, if the root has one.
+
+    The layout says which hashes of file names belong on this brick. Every brick of this volume stores all files, so
+    all directories have the same layout.
+    """
     with suppress(OSError):
         os.setxattr(folder, LAYOUT_XATTR, os.getxattr(brick, LAYOUT_XATTR))
 
@@ -193,8 +198,9 @@ def _set_metadata(path: Path, item: TreeItem, announcement: LoadAnnouncement) ->
     """Set the owner, mode and times. The SYNC flag is set last, as every later change would wait for the disk."""
     os.lchown(path, announcement.uid, announcement.gid)
     changed, modified = divmod(announcement.changed_ns, 10**9), divmod(item.modified_ns, 10**9)
-    # The atime must not repeat the mtime. The two would cancel out in ext4's hash of the attribute, and each new file
-    # would be compared with all earlier ones (`ext4_xattr_block_cache_find`).
+    # The atime must not equal the mtime, because the two would cancel out in ext4's hash of the attribute. All files
+    # would then have the same hash, and ext4 would compare the attributes of each new file with those of all earlier
+    # files (`ext4_xattr_block_cache_find`).
     times = TIMES_FORMAT.pack(TIMES_VERSION, 0, *changed, *modified, *changed)
     os.setxattr(path, TIMES_XATTR, times, follow_symlinks=False)
     os.utime(path, ns=(announcement.changed_ns, item.modified_ns), follow_symlinks=False)

@@ -1,8 +1,8 @@
-"""A local socket that connects the client to any reachable server, from which it receives changes to the volume.
+"""A local socket that connects the client to any reachable server, which reports changes of the volume to it.
 
-The client's own list of servers is not used. The client moves to the next server whenever a connection ends, and
-never returns from the last one (`mgmt_rpc_notify`). If that host is gone, the client learns of no new brick and keeps
-writing to the old set of bricks.
+The client could be given a list of servers instead, but it moves to the next server whenever a connection ends, and
+stays with the last one for good (`mgmt_rpc_notify` in the engine). If that last host were gone, the client would
+learn of no new brick, and would keep writing to the old set of bricks.
 """
 
 import os

@@ -30,15 +30,17 @@ DUE_FILE, REPORT_FILE = STATE_FOLDER / "scrub-due", STATE_FOLDER / "scrub.json"
 # After an unclean stop, TORN_SINCE_FILE has the time from which changes may not have reached the disk completely.
 # DIFFERING_FILE lists the paths that still differed after the last scrub.
 TORN_SINCE_FILE, DIFFERING_FILE = STATE_FOLDER / "scrub-since.json", STATE_FOLDER / "scrub-differing.json"
-# The causes of a scrub.
+# The causes of a scrub. ROUTINE is a full scrub, weekly or started by hand. FIRST appears only in the report of a
+# server's first scrub. RETRY compares the paths in DIFFERING_FILE again.
 UNCLEAN_STOP, ROUTINE, FIRST, RETRY = "unclean stop", "routine", "first", "retry"
 # Files that changed within this time before an unclean stop may be only partly on the disk. This is a wide margin,
 # because the kernel writes everything within 35 s.
 TORN_WITHIN_S = 600.0
 FULL_SCRUB_INTERVAL_S, RETRY_S = 7 * 24 * 3600, 3600
 MAX_LOGGED_PATHS = 20
+# Matches one translator (a module of the engine) in a client's configuration. The groups are its name and its type.
 TRANSLATOR = re.compile(r"^volume (\S+)\n\s+type (\S+)\n.*?^end-volume\n", re.MULTILINE | re.DOTALL)
-# The client heals only on request. Background heals would go unreported.
+# With these options, the scrub's client of the volume heals only on request. Background heals would go unreported.
 HEALER_OPTIONS = ("data-self-heal=on", "background-self-heal-count=0", "heal-wait-queue-length=0")
 CLIENT_ARGV = ("glusterfs", "--fopen-keep-cache=off", "--log-file=/var/log/glusterfs/scrub.log", "--log-level=ERROR")
 COMMAND_TIMEOUT_S = 120.0
@@ -94,7 +96,7 @@ def due_cause() -> str:
 def next_cause() -> str:
     """Return why a scrub should start now, or "".
 
-    A scrub reads all bricks, so only the first server runs the weekly scrub.
+    A scrub reads all bricks, so only the alphabetically first server runs the weekly scrub.
     """
     settings, report = read_settings(), last_report()
     if DUE_FILE.exists():
@@ -111,8 +113,8 @@ def suspect_paths(mounts: comparison.Mounts, cause: str) -> Iterator[Path] | Non
     """Return the paths that a scrub for this cause must compare, or None for all paths. Raises OSError.
 
     After an unclean stop, these are the paths that changed recently on this brick. Entries that the brick lost
-    entirely were already found before it started (`admission.py`). Other servers that stopped uncleanly check their
-    own changes.
+    entirely were already found before the brick started (`admission.py`). Other servers that stopped uncleanly check
+    their own changes.
     """
     report = last_report()
     if cause not in (UNCLEAN_STOP, RETRY) or (report and report.differing and not DIFFERING_FILE.exists()):
@@ -161,7 +163,8 @@ def exit_on_stall() -> None:
         for _ in polls(FOREVER, watch.interval_s):
             if watch.has_stalled():
                 print(f"the scrub made no progress for {DATA_STALL.seconds:g} s", flush=True)
-                # An orderly exit would wait for the readers that hang. systemd ends the clients.
+                # An orderly exit would wait for the reader threads that hang. systemd ends the processes that serve
+                # the scrub's mounts.
                 os._exit(1)
 
     run_in_background(watch_for_stall)
@@ -181,7 +184,8 @@ def scrub() -> None:
         with _mount_all() as mounts:
             paths = suspect_paths(mounts, cause)
             healed_paths, differing_paths = comparison.scrub(mounts, paths)
-        # This server's brick is read without the engine, so the comparison does not notice when it is not served.
+        # The comparison reads this server's brick directly from the disk, so it does not notice if the local brick
+        # process has ended.
         if differing_paths and not _are_all_bricks_ready():
             raise OSError(errno.ENOTCONN, "a brick is unreachable")
     except OSError as error:

@@ -1,4 +1,8 @@
-"""Decide whether a returning brick's version of an entry must be replaced by that of the other bricks. No I/O."""
+"""Decide whether a returning brick's version of an entry must be replaced by that of the other bricks. No I/O.
+
+A returning brick is one that is about to start (see `admission.py`). A peer is another server's brick. A peer is
+complete if no brick has marked it as having missed a change to the entry (see `healing.py`).
+"""
 
 from collections.abc import Mapping
 
@@ -17,10 +21,10 @@ def find_unmarked_changes(local_entry: Entry, peer_entry: Entry, local_brick: st
     marks = peer_entry.marks.get(local_brick, PendingCounters())
     metadata = int(local_entry.metadata != peer_entry.metadata and not marks.metadata)
     if local_entry.children is not None and peer_entry.children is not None:
-        names = {name for name, _ in local_entry.children.items() ^ peer_entry.children.items()}
-        is_covered = not names or (marks.entries and (marks.data or names <= peer_entry.pending_names))
+        changed_names = {name for name, _ in local_entry.children.items() ^ peer_entry.children.items()}
+        is_marked = not changed_names or (marks.entries and (marks.data or changed_names <= peer_entry.pending_names))
         # On a directory, the data counter makes self-heal check all names instead of only the pending ones.
-        return PendingCounters(metadata=metadata) if is_covered else PendingCounters(1, metadata, 1)
+        return PendingCounters(metadata=metadata) if is_marked else PendingCounters(1, metadata, 1)
     is_changed = (local_entry.size_bytes, local_entry.changed_ns) != (peer_entry.size_bytes, peer_entry.changed_ns)
     return PendingCounters(int(local_entry.size_bytes is not None and is_changed and not marks.data), metadata)
 
@@ -43,6 +47,7 @@ def choose_sources(
         for peer, entry in peer_entries.items()
         if entry.changed_ns > local_entry.changed_ns and any(changes[peer])
     ]
+    # If the local brick has marked a newer peer and is not marked itself, self-heal uses the local, older version.
     if not complete_peers and any(
         peer.brick in local_entry.marks and peer.requester_brick not in incomplete_bricks for peer in newer_peers
     ):
@@ -58,6 +63,7 @@ def choose_sources(
 
 
 def _is_outvoted(local_entry: Entry, peer_entries: Mapping[WitnessReply, Entry]) -> bool:
+    """Return whether at least two peers agree on a version that takes precedence over the local one."""
     if len(peer_entries) <= 1:
         return False
     first_entry, *other_entries = peer_entries.values()

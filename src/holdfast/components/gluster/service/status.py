@@ -46,6 +46,6 @@ def has_free_space() -> bool:
 
 
 def used_percent(brick: Path) -> float:
-    """Return how full a brick's disk is. As for ``storage.reserve``, blocks reserved for root count as free."""
+    """Return how full a brick's disk is. Blocks reserved for root count as free, as in ``storage.reserve``."""
     usage = os.statvfs(brick)
     return 100 * (1 - usage.f_bfree / usage.f_blocks)

@@ -45,8 +45,8 @@ def detach() -> None:
     glusterd must be stopped.
     """
     brick = Path(read_settings().brick_path).resolve()
-    # The new volume numbers its bricks afresh. An old mark could then refer to this brick, and self-heal would
-    # overwrite its files with those of an empty brick.
+    # A mark identifies an outdated brick by its number, and the new volume numbers its bricks afresh. An old mark
+    # could then declare this brick outdated, and self-heal would overwrite its files with those of an empty brick.
     for path, _ in walk(brick):
         for name in os.listxattr(path, follow_symlinks=False):
             if name.startswith(MARK_PREFIX):

@@ -69,7 +69,7 @@ def make_volume() -> None:
 
 
 def create_volume() -> None:
-    """Create the volume, or wait for an existing one, which peers send a while after connecting. Raises HostError."""
+    """Create the volume. If the other servers already have it, wait until they send it. Raises HostError."""
     settings = read_settings()
     bricks = [f"{host}:{settings.brick_path}" for host in settings.servers]
     replicas = ("replica", str(len(bricks))) if len(bricks) > 1 else ()
@@ -87,7 +87,7 @@ def brick_hosts() -> set[str]:
 
 
 def connected_hosts() -> set[str]:
-    """Return this server and its connected peers; none while its daemon does not answer."""
+    """Return this server and its connected peers, or an empty set if the local daemon does not answer."""
     try:
         lines = run_gluster("pool", "list").splitlines()[1:]
     except HostError:
@@ -142,8 +142,9 @@ def make_brick() -> None:
 def add_brick() -> None:
     """Add a brick on this server, which may replace a lost one. Self-heal then fills it. Raises HostError.
 
-    A lost brick is first removed from the volume, because only for a new brick do the others mark all files as
-    missing. `heal full` is no alternative: it would walk the empty brick, and find nothing to copy.
+    A lost brick is removed from the volume and added again, because the other bricks mark all files as missing only
+    for a newly added brick. `gluster volume heal VOLUME full` is no alternative: it would walk the empty brick, and
+    find nothing to copy.
     """
     settings = read_settings()
     brick = Path(settings.brick_path)
@@ -172,8 +173,8 @@ def add_brick() -> None:
 def wait_for_consistent_bricks() -> None:
     """Wait until no daemon has a brick in memory that the volume does not have. Raises HostError.
 
-    Adding a brick may have failed half way. The next change would persist that brick on some servers only, and from
-    then on the two groups of servers would reject each other.
+    Such a brick remains if adding it has failed half way. The next change of the volume would store that brick on
+    some servers only. Those servers and the remaining ones would then reject each other.
     """
     for _ in polls(SETTLE_TIMEOUT_S, POLL_S):
         hosts = sorted(connected_hosts() & {*brick_hosts(), read_settings().local_host})
@@ -215,8 +216,8 @@ def remove_brick(host: str) -> None:
             "force",
         )
     except HostError as error:
-        # This server stores the change before its peers do. A peer whose daemon crashes while applying the change
-        # receives it again after its restart.
+        # This server stores the change before its peers do. If the brick is gone here, the command has failed only on
+        # a peer. A peer whose daemon crashed while applying the change receives the change again after its restart.
         if host in brick_hosts():
             raise
         wait_for_peers(f"a server to come back ({error})", lambda: is_connected_to(remaining_hosts))
@@ -251,7 +252,8 @@ def is_mounted() -> bool:
 def mount(unit: str) -> None:
     """Restart the client until the folder is mounted. Raises HostError.
 
-    A client that fetched the volume before its options were set keeps connecting without TLS, which servers refuse.
+    A restart is needed if the client fetched the volume's configuration before the options were set. Such a client
+    keeps connecting without TLS, which the servers refuse.
     """
     for _ in polls(MOUNT_TIMEOUT_S, interval_s=0):
         if is_mounted():
@@ -275,8 +277,9 @@ def has_folder(path: str) -> bool:
 def make_folder(path: str, uid: int) -> None:
     """Create the folder of an application. Only root can write to its parent, so the path cannot be a planted link.
 
-    Only the owner has access, so the group, whose GID may differ between hosts, does not matter. There is no setgid
-    bit: programs copy the parent's mode to new folders, and may not set that bit (RestrictSUIDSGID).
+    Only the owner has access, so the group, whose GID may differ between hosts, does not matter. The setgid bit is
+    not set. Programs copy a parent's mode to the folders that they create, and that would fail because the
+    application's unit forbids setting this bit (RestrictSUIDSGID).
     """
     if not is_mounted():
         raise HostError(f"{read_settings().mount_point} is not mounted")

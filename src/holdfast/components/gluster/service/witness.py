@@ -107,7 +107,8 @@ def _answer(connection: socket.socket) -> None:
                     peers.send(connection, AnswerLine(read_entry(brick, Path(path))))
             elif count % ENTRIES_PER_HEARTBEAT == 0:
                 peers.send(connection, AnswerLine())
-    # Set the marks twice: the brick process may have read a mark just before, and then write its old counters back.
+    # Set the marks twice. The brick process may read a mark just before the first pass changes it, and then write the
+    # old counters back.
     for _ in range(2 if request.missed_changes else 0):
         for gfid, missed_changes in request.missed_changes.items():
             with skip_if_gone():
@@ -118,7 +119,7 @@ def _answer(connection: socket.socket) -> None:
 
 
 def _add_mark(path: Path, brick_name: str, missed_changes: PendingCounters) -> None:
-    # An application may replace a directory with a link at any time.
+    # An application may replace a directory with a link at any time. `open_path` refuses to follow such a link.
     with files.open_path(path.parent) as folder:
         target, counters = f"/proc/self/fd/{folder}/{path.name}", PendingCounters()
         with skip_if_gone():

@@ -1,4 +1,7 @@
-"""hardware REPORT: examine all devices once, and write the report. The history is stored beside it."""
+"""hardware REPORT: examine all devices once, and write the report to the file REPORT.
+
+The history of earlier measurements is stored in the same directory.
+"""
 
 import json
 import sys
@@ -36,7 +39,7 @@ def read_disks() -> Iterator[Device]:
         return
     for scanned_disk in scanned_disks:
         path, kind = scanned_disk["name"], scanned_disk["type"]
-        # Disks behind a controller share its path, and differ in their type: "megaraid,3".
+        # Disks behind a controller all have the controller's path. They differ in their type, such as "megaraid,3".
         name = path.removeprefix("/dev/") + (f" {kind}" if "," in kind else "")
         try:
             yield smart.parse_disk(
@@ -56,7 +59,7 @@ def read_clock() -> Device:
 
 
 def main(report_file: Path) -> None:
-    """Examine the devices, and write the report. A history that a power cut has damaged starts again."""
+    """Examine the devices, and write the report. If a power cut has damaged the history, start a new one."""
     devices, now_s = (*read_disks(), *sysfs.read_devices(Path("/sys")), read_clock()), time.time()
     history_file = report_file.with_name("history.json")
     old_history: list[Any] = records.read_or(list[Any], history_file, [])

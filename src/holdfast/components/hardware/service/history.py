@@ -10,11 +10,11 @@ from .device import Device
 DAY_S = 86400
 RECENT_S, RETENTION_S = 7 * DAY_S, 180 * DAY_S
 # Wear is reported in whole per cent, so it must have risen by this much before its rate can be estimated.
-WEAR_STEPS = 2
+MIN_WEAR_RISE_PERCENT = 2
 
 
 class Snapshot(TypedDict):
-    """The measurements at one time. ``values`` has them by `Device.key`; ``disks`` counts the readable disks."""
+    """The measurements at one time. ``values`` holds them by `Device.key`; ``disks`` counts the readable disks."""
 
     at_s: float
     disks: int
@@ -37,7 +37,12 @@ def add_snapshot(history: Sequence[Snapshot], current: Snapshot) -> list[Snapsho
 
 
 def build_report(devices: Sequence[Device], history: Sequence[Snapshot], now_s: float) -> dict[str, Any]:
-    """Return the devices with the growth of their counters in the last week, and the days until they wear out."""
+    """Return the report: the values of each device, and their trends.
+
+    For each device, "growth" is the increase of each counter in the last week, "days_left" is the time until it wears
+    out, and "new" says that it was first seen in the last week. "disks_gone" is the number by which the readable
+    disks have decreased in that week.
+    """
     snapshots = [*history, take_snapshot(devices, now_s)]
     recent_snapshots = [entry for entry in snapshots if now_s - entry["at_s"] <= RECENT_S]
     old_keys = {key for entry in snapshots if now_s - entry["at_s"] > RECENT_S for key in entry["values"]}
@@ -68,6 +73,6 @@ def _days_left(wear: Sequence[tuple[float, float]]) -> int | None:
     if not wear:
         return None
     (first_s, first_percent), (last_s, last_percent) = wear[0], wear[-1]
-    if last_percent - first_percent < WEAR_STEPS or last_s - first_s < RECENT_S:
+    if last_percent - first_percent < MIN_WEAR_RISE_PERCENT or last_s - first_s < RECENT_S:
         return None
     return max(0, round((100 - last_percent) / (last_percent - first_percent) * (last_s - first_s) / DAY_S))

@@ -1,4 +1,4 @@
-"""ATA, NVMe and SCSI disks, from the JSON of smartctl."""
+"""Read the state of ATA, NVMe and SCSI disks from the JSON output of smartctl."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -60,7 +60,7 @@ def _read_counters(report: Json) -> dict[str, float]:
 
 
 def _raw_value(attribute: Json) -> int | None:
-    # Vendors pack several numbers into the raw value; smartctl's text separates them.
+    # Vendors pack several numbers into the raw value; smartctl's text shows them separately. Use the first one.
     match = re.match(r"\d+", attribute["raw"]["string"])
     return int(match.group()) if match else None
 

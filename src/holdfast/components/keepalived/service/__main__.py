@@ -1,9 +1,13 @@
-"""holdfast-node keepalived SETTINGS: run keepalived's checks, and exchange results with it by files and a pipe.
+"""holdfast-node keepalived SETTINGS: the service vip-watch, which runs the health checks for keepalived.
 
-keepalived would have to fork for each check, and a fork waits for all processes that are mapping the same libraries.
-On a busy host this delayed adverts by 0.6 s, and a second host took the address.
+It writes the results to files that keepalived tracks, and reads keepalived's state changes from a pipe.
 
-This program has real-time priority, so it does not import `holdfast.host`: that would stall the host at each start.
+If keepalived ran the checks itself, it would have to fork for each one, and a fork waits for all processes that are
+mapping the same libraries. On a busy host this delayed the VRRP adverts by 0.6 s, and a second host took the floating
+address.
+
+This program does not import `holdfast.host`. It has real-time priority, so the CPU time of that import would stall
+the host at each start.
 """
 
 import json
@@ -21,12 +25,13 @@ from typing import NamedTuple
 from .gateway import Gateway, Pings, RoutedGateway, Uplink
 from .peers import Peers, PeerSockets, open_advert_socket, poll_peers_forever
 
-# A killed server restarts within half a second, so two failed checks in a row indicate a longer failure.
+# The edge counts as failed after `EDGE_FALL` failed checks in a row, and as healthy after `EDGE_RISE` good ones.
+# A killed edge restarts within half a second, so two failed checks in a row indicate a longer failure.
 EDGE_CHECK_INTERVAL_S, EDGE_FALL, EDGE_RISE = 0.5, 2, 4
 EDGE_TIMEOUT_S = 1.0
 # The name of the file from which keepalived learns that the edge has failed.
 EDGE_FAILED_FILE = "front"
-# keepalived's state names. Its pipe also carries other events.
+# The names of the VRRP states, as keepalived writes them to its pipe.
 HOLDER, OTHER_STATES = "MASTER", ("BACKUP", "FAULT", "STOP", "DELETED")
 ROUTES = Path("/proc/net/fib_trie")
 
@@ -90,7 +95,10 @@ def is_edge_answering(port: int, name: str, path: str, address: str = "127.0.0.1
 
 
 def is_local_address(address: str, routes: Path = ROUTES) -> bool:
-    """Return whether an address is assigned to this host. (Binding is no test: it succeeds on every host.)"""
+    """Return whether an address is assigned to this host.
+
+    Binding a socket to the floating address would be no test, because that succeeds on every edge host.
+    """
     lines = routes.read_text().splitlines()
     return any(line.split()[-1:] == [address] and "host LOCAL" in next_line for line, next_line in pairwise(lines))
 
@@ -102,7 +110,7 @@ def parse_holder_event(line: str) -> bool | None:
 
 
 def write_flag(path: Path, value: bool) -> None:
-    """Write 0 or 1 to a file that keepalived tracks; keepalived rereads it when it is closed."""
+    """Write 0 or 1 to a file that keepalived tracks; keepalived rereads the file when the writer closes it."""
     path.write_text(f"{int(value)}\n")
 
 
@@ -135,8 +143,8 @@ def report_edge_health(folder: Path, is_healthy: bool) -> None:
 class HolderState:
     """Tracks whether and since when this host holds the address, according to both keepalived and the kernel.
 
-    ``was_standby``: keepalived last reported standby before this program started. If the address is on this host
-    nevertheless, keepalived did not add it.
+    ``was_standby`` means that keepalived's last report before this program started was that the host is a standby.
+    Such a host is not the holder even if it has the address: some providers advise configuring it on every server.
     """
 
     def __init__(self, address: str, was_standby: bool = False) -> None:
@@ -169,7 +177,7 @@ def track_holder(pipe: Path, holder_file: Path, holder_state: HolderState) -> No
 
 
 def report_yield(folder: Path, reason: str) -> None:
-    """Tell keepalived whether this host must yield the address, and log it. It must if there is a ``reason``."""
+    """Tell keepalived, and log, that this host must give up the address for ``reason``; "" lifts that ban."""
     (folder / "why").write_text(f"{reason}\n" if reason else "")
     write_flag(folder / "yields", bool(reason))
     log_message(

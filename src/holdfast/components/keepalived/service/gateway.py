@@ -1,8 +1,9 @@
 """Use the gateway as a witness when a host reaches no other edge host: is it the last survivor, or cut off?
 
-If all others are dead, this host must serve. If it is cut off, another host holds the address by now. The gateway
-answers pings unless this host is cut off from clients too. A ping from the floating address tells more: the
-gateway sends the reply, like client traffic, to the host that it believes to be the holder.
+If all other edge hosts are dead, this host must serve. If it is cut off, another host holds the floating address by
+now. To tell these cases apart, the host pings its default gateway, which answers unless the host is cut off from
+clients too. A ping whose source is the floating address tells more: the gateway sends the reply, like client traffic,
+to the host that it believes to be the holder.
 """
 
 import os
@@ -24,8 +25,9 @@ IDLE_PING_INTERVAL_S = 5.0
 TAKEOVER_S = 10.0
 # The ping interval if visitors arrive on a separate interface, the uplink.
 UPLINK_PING_INTERVAL_S = 0.5
-# An uplink counts as healthy after `UPLINK_SETTLE_S` of replies, and as lost after as much silence. It stops being
-# healthy sooner, after `MAX_GAP_S`, so that if the gateway fails for all hosts, none of them looks better.
+# An uplink counts as healthy after `UPLINK_SETTLE_S` of replies, and as lost after as much silence. It already stops
+# counting as healthy after `MAX_GAP_S` of silence. So if the gateway fails for all hosts, no peer still reports a
+# healthy uplink when the holder's counts as lost, and the address stays where it is.
 MAX_GAP_S, UPLINK_SETTLE_S = 2.5, 4.5
 
 
@@ -90,8 +92,8 @@ class Gateway:
     def pings_to_send(self, gateway: str, is_holder: bool, misses_adverts: bool) -> dict[str, tuple[str, str]]:
         """Return the pings to send as (source, target), keyed by the address for which their replies count.
 
-        On a separate uplink the source is left to the kernel, because that gateway has no route to the address that
-        the hosts use among themselves.
+        On a separate uplink the source is "", which lets the kernel choose it. The uplink's gateway could not reply
+        to ``own_address``, because it has no route to the network that the hosts use among themselves.
         """
         gateway_ping = {self.own_address: ("" if self.uplink else self.own_address, gateway)}
         return gateway_ping | ({self.vip: (self.vip, gateway)} if is_holder else {})
@@ -127,7 +129,9 @@ class Gateway:
 
 
 class RoutedGateway(Gateway):
-    """The witness for an address that a provider routes, and needs up to ``takeover_memory_s`` to move.
+    """The witness for a floating address that a hosting provider routes.
+
+    Here ``takeover_memory_s`` is the longest time that the provider needs to move the address.
 
     At such a provider, the gateway's replies to the floating address arrive late or never. Instead, a standby pings
     the floating address itself. ``is_vip_local`` returns whether that address is on an interface of this host.
@@ -159,8 +163,9 @@ class RoutedGateway(Gateway):
             return GatewayVerdict.ELSEWHERE
         if held_s is not None and now_s - held_s < self.last_peer_contact_s:
             self.takeover_seen_s = self.last_peer_contact_s
-        # An isolated holder cannot see whether a peer takes over. So there is no verdict until a move could be
-        # complete, and until then the majority of hosts decides.
+        # An isolated holder cannot see whether a peer takes over, so it assumes a takeover at the last contact. It
+        # gets no verdict until the provider could have moved the address. Meanwhile the majority rule in `quorum.py`
+        # decides.
         verdict = self.reachability(now_s, since_s)
         is_in_doubt = verdict is GatewayVerdict.WELL and self._remembers_takeover(now_s)
         return GatewayVerdict.UNKNOWN if is_in_doubt else verdict
@@ -213,7 +218,8 @@ class Pings:
         kind, _, _, identifier, _ = _ICMP_HEADER.unpack_from(packet + bytes(_ICMP_HEADER.size), ip_header_bytes)
         sender = socket.inet_ntoa(packet[12:16])
         if (kind, identifier) == (_ECHO_REQUEST, self.identifier) and name == self.gateway.vip:
-            # A provider's NAT has led the ping back to this host, so this host will answer it itself.
+            # A provider's NAT has led the ping of the floating address back to this host. The reply will come from
+            # this host itself, and must not count as a sign of another holder.
             self.looped_back_s = now_s
         elif (kind, identifier, sender) == (_ECHO_REPLY, self.identifier, self.targets[name]):
             is_from_this_host = sender != self.gateway_address and now_s - self.looped_back_s <= REPLY_TIMEOUT_S

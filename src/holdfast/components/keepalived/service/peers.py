@@ -1,8 +1,8 @@
-"""UDP queries between edge hosts: which hosts are alive, and which one holds the address.
+"""UDP queries between edge hosts: which hosts are alive, and which one holds the floating address.
 
-Only the holder sends adverts. A standby that misses them cannot distinguish a dead holder from a dead link, and the
-holder does not notice that they are lost. So every host also answers UDP queries. Queries still get through if only
-adverts are dropped. And if the link between two hosts is cut, a third host can report which of them is the holder.
+Only the holder sends VRRP adverts. A standby that misses them cannot distinguish a dead holder from a dead link, and
+the holder does not notice that they are lost. So every host also answers UDP queries. Queries still get through if
+only adverts are dropped. If the link between two hosts is cut, a third host can report which of them is the holder.
 """
 
 import select
@@ -17,21 +17,24 @@ from .quorum import EdgeView, reason_to_yield
 
 VRRP_PROTOCOL, RESIGN_PRIORITY = 112, 0
 QUERY, ANSWER_PREFIX = b"who holds?", "holds"
-# Appended to the answer by a host whose uplink is healthy.
+# A host appends this to its answer if it has a separate public interface (an uplink), and that interface works.
 UPLINK_HEALTHY_SUFFIX = " +uplink"
 # Adverts come every 0.02 s, and keepalived on the first standby takes over after 0.25 s without one. This program
-# must have its peers' answers by then. It reads adverts in batches, to avoid waking up for each. If none came between
-# two reads (0.08 to 0.12 s after the last advert), it queries the peers, and decides 0.05 s later.
+# must have its peers' answers by then. To avoid waking up for each advert, it reads them every `ADVERT_POLL_S`. When
+# it has read none for `ADVERT_SILENCE_S`, which is 0.08 to 0.12 s after the last advert, it queries the peers. It
+# decides `STANDBY_GRACE_S` later.
 ADVERT_POLL_S, ADVERT_SILENCE_S = 0.04, 0.07
-# A host reports a holder for only this long after the holder's last advert. So it has forgotten a dead holder by the
-# time that a standby decides.
+# In its answers, a host names another host as holder for only this long after that host's last advert. So no answer
+# still names a dead holder when a standby decides whether to take over.
 ADVERT_VALID_S = 0.08
 # How long a host waits for answers after its `Situation` has changed. A holder waits longer, because its peers may
-# be busy, and a slow link has a round trip of 0.4 s. So it gives up a little later than a standby takes over.
+# be busy, and a slow link has a round trip of 0.4 s. As a result, a holder that is cut off gives up the address a
+# little later than a standby takes it.
 HOLDER_GRACE_S, STANDBY_GRACE_S = 0.9, 0.05
 # How long a standby relies on a peer's answer.
 ANSWER_VALID_S = 0.25
-# The query interval of a standby that receives adverts (it only counts its peers), and that of the holder.
+# The query interval of a standby that receives adverts, and that of the holder. Such a standby queries only to learn
+# how many peers are alive.
 IDLE_QUERY_S, HOLDER_QUERY_S = 1.0, 0.2
 # When adverts or answers are missing, a host sends queries at the fast interval for `FAST_QUERY_PERIOD_S`, and then
 # at the slow one. It needs many attempts, because with 30 % packet loss every second query goes unanswered.
@@ -72,6 +75,7 @@ class Peers:
         self.situation, self.situation_since_s = Situation.HEARS, time.monotonic()
         # The times of the first and the latest advert, by holder.
         self.adverts: dict[str, tuple[float, float]] = {}
+        # Each peer's latest answer: when it arrived, and the holders that it names (see `parse_answer`).
         self.answers: dict[str, tuple[float, dict[str, float]]] = {}
         self.last_answer_s: dict[str, float] = {}
         # When each peer last reported a healthy uplink.
@@ -176,7 +180,11 @@ def parse_answer(text: str) -> dict[str, float]:
 
 
 class PeerSockets:
-    """The sockets: ``listener`` answers queries, one socket for each peer sends them, ``adverts`` receives VRRP."""
+    """The sockets through which this host talks to its peers.
+
+    ``listener`` answers the peers' queries. This host sends its own queries through one socket for each peer.
+    ``adverts`` receives the VRRP adverts.
+    """
 
     def __init__(
         self,
@@ -224,7 +232,8 @@ class PeerSockets:
         with suppress(BlockingIOError):
             while self.adverts:
                 data, (sender, _) = self.adverts.recvfrom(2048)
-                # After the IP header: version and type, router ID, priority. Padded in case it is truncated.
+                # The three bytes after the IP header are the version and type, the router ID, and the priority. The
+                # packet is padded, in case it is truncated.
                 _, router, priority = (data[4 * (data[0] & 15) :] + bytes(3))[:3]
                 if router == self.router_id and sender in self.peer_by_address:
                     self.peers.record_advert(self.peer_by_address[sender], priority, time.monotonic())

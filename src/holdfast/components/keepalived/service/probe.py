@@ -16,7 +16,8 @@ def collect(settings_file: str, units: Sequence[str]) -> dict[str, str]:
     unit_state, watch_state = read_unit_states(*units)
     listing = commands.output(("ip", "-oneline", "-4", "address", "show", "to", f"{settings['vip']}/32"), FOREVER)
     interface = listing.split()[1] if listing.strip() else ""
-    # Providers advise configuring the address permanently on every server. That does not make a holder.
+    # The key "moved_within_s" means that a hosting provider routes the address. Providers advise configuring it
+    # permanently on every server, so a host that has the address is not the holder if keepalived says otherwise.
     if "moved_within_s" in settings and read_text(f"{settings['folder']}/holder") == "0":
         interface = ""
     reason = read_text(f"{settings['folder']}/why") or ""

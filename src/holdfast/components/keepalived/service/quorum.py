@@ -5,8 +5,9 @@ from dataclasses import dataclass
 
 from .gateway import GatewayVerdict
 
-# A holder yields to another only if that one has held the address for this long. Two holders that receive each
-# other's adverts settle the conflict within milliseconds, but on a slow link peers may still report both afterwards.
+# A holder yields to a rival holder only if the rival has held the address for at least this long. A report of a newer
+# rival may be outdated: two holders that receive each other's VRRP adverts settle the conflict within milliseconds,
+# but on a slow link peers may still report both afterwards.
 RIVAL_MIN_HELD_S = 1.0
 
 
@@ -20,7 +21,8 @@ class EdgeView:
       address. A peer knows of itself, and of hosts whose adverts it receives.
     - ``host_count``: the number of edge hosts seen recently, including this one.
     - ``gateway_verdict``: the result of pinging the gateway. It is used only if no peer answers.
-    - ``peers_with_uplink``: the peers that have a working uplink, if this host has lost its own.
+    - ``peers_with_uplink``: the peers whose uplink (a separate public interface) works. It is empty unless this
+      host has lost its own uplink.
     """
 
     held_s: float | None
@@ -34,7 +36,8 @@ class EdgeView:
 def reason_to_yield(own_name: str, view: EdgeView) -> str:
     """Return the reason why a host must not hold the address now, or "" if it may.
 
-    While adverts arrive, keepalived decides correctly by itself, unless the uplink is dead but still has a carrier.
+    While adverts arrive, keepalived decides correctly by itself. The exception is an uplink that passes no traffic
+    although its link is up, which keepalived does not notice.
     """
     if view.peers_with_uplink:
         peer = view.peers_with_uplink[0]
@@ -45,11 +48,11 @@ def reason_to_yield(own_name: str, view: EdgeView) -> str:
         return reason
     for reporter, holders in sorted(view.peer_reports.items()):
         for holder, held_s in sorted(holders.items()):
-            # Neighbours follow the latest announcement, so the more recent of two holders stays.
-            is_more_recent = view.held_s is None or (
+            # Clients follow the latest gratuitous ARP, so of two holders, the one that took the address last stays.
+            has_precedence = view.held_s is None or (
                 held_s >= RIVAL_MIN_HELD_S and (held_s, holder) < (view.held_s, own_name)
             )
-            if holder != own_name and is_more_recent:
+            if holder != own_name and has_precedence:
                 source = "by its own report" if reporter == holder else f"reported by {reporter}"
                 return f"{holder} holds the address ({source}), but its adverts do not arrive here"
     return ""
@@ -64,8 +67,8 @@ def _isolation_reason(view: EdgeView) -> str:
                 return "this host reaches no other edge host, and the gateway routes the address elsewhere"
             case GatewayVerdict.WELL:
                 return ""
-    # Without a verdict from the gateway, a host may serve if it is among at least half of the hosts. Exactly half is
-    # enough, because two holders are better than none.
+    # Without a verdict from the gateway, a host may serve if it and the peers that it reaches are at least half of
+    # the edge hosts. Exactly half is enough, because two holders are better than none.
     reached_count, peer_count = len(view.peer_reports), view.host_count - 1
     if 2 * (1 + reached_count) < view.host_count:
         return f"this host reaches only {reached_count} of {peer_count} other edge hosts: it is cut off"

@@ -44,7 +44,7 @@ class Selection(NamedTuple):
 
     - ``names``: list the updates of these packages instead.
     - ``all_updates``: list all updates.
-    - ``is_rollback``: list none, and return only the last turn, which a rollback would undo.
+    - ``is_rollback``: list no updates, and return only this host's last turn at patching, which a rollback undoes.
     """
 
     names: Sequence[str] = ()
@@ -69,7 +69,7 @@ def _refuse_if_patching() -> None:
 
 
 def follow(offset: int) -> None:
-    """Print the log's lines after the first ``offset`` as they appear, then the result."""
+    """Print the lines of the patch log as they appear, and then the result. Skip the first ``offset`` lines."""
     # Start the unit again if it was stopped. Without a saved request it does nothing.
     commands.systemctl("start", "--no-block", UNIT)
     # No timeout here, because every step of the patching has its own.
@@ -122,14 +122,17 @@ def main(verb: str = "", offset: str = "0") -> None:
     verbs: dict[str, Callable[[], object]] = {
         "order": lambda: _print_json(load_state(SavedRequest, "order") or {}),
         "installed": lambda: _print_json({"packages": apt.list_installed(), "kernel": os.uname().release}),
+        # Store the known vulnerabilities, which the operator's side uploads.
         "holes": lambda: save_state("holes", json.load(sys.stdin)),
         "pending": lambda: _print_json(_find_pending(records.parse(Selection, sys.stdin.read()))),
         "begin": lambda: begin(records.parse(PatchOrder, sys.stdin.read())),
         "follow": lambda: follow(int(offset)),
+        # Record the pending updates for `holdfast status`.
         "look": lambda: _find_pending(Selection()),
         "schedule": _begin_scheduled,
         "work": _run_saved_request,
         "check-releases": lambda: check_releases(_read_settings()),
+        # "answer" accepts another host's query without privileges, and forwards it to "look-up", which runs as root.
         "answer": lambda: queries.serve(_read_settings()),
         "look-up": lambda: queries.answer_forwarded(_read_settings(), socket.socket(fileno=0)),
     }

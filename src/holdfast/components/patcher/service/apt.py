@@ -33,7 +33,7 @@ INSTALL_ARGV = (
     *("apt-get", "install", "--quiet", "--yes", "--no-install-recommends"),
     *("-o", f"DPkg::Lock::Timeout={LOCK_TIMEOUT_S:.0f}", "-o", "APT::Cmd::Pattern-Only=true"),
     *("-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold"),
-    # With its own terminal, dpkg would leave the process group that is killed when it hangs.
+    # A hung installation is ended by killing apt's process group. With its own terminal, dpkg would leave that group.
     *("-o", "Dpkg::Use-Pty=0"),
 )
 BOOT = Path("/boot")
@@ -113,7 +113,7 @@ def resolve_changes(versions: Sequence[str]) -> tuple[Update, ...]:
 
 
 def filter_feasible(updates: tuple[Update, ...]) -> tuple[Update, ...]:
-    """Drop the updates that would remove a package, or add a kernel that does not fit. Raises HostError."""
+    """Return the updates that remove no package and need no more space in /boot than is free. Raises HostError."""
     with suppress(HostError):
         _require_feasible(updates)
         return updates
@@ -128,6 +128,10 @@ def filter_feasible(updates: tuple[Update, ...]) -> tuple[Update, ...]:
 
 
 def _require_feasible(updates: Sequence[Update]) -> None:
+    """Raise HostError if the updates remove a package, or if a new kernel does not fit.
+
+    If the updates add a kernel, old kernels are removed to make room for it.
+    """
     if removed_names := [update.name for update in updates if not update.new]:
         raise HostError(
             f"the updates would remove {', '.join(removed_names)}; apt-mark hold PACKAGE leaves an update out"
@@ -190,7 +194,8 @@ def _save_rollback_package(update: Update) -> None:
     if not commands.run(
         ("apt-get", "download", f"{update.name}={update.old}"), DOWNLOAD_TIMEOUT_S, cwd=download_dir
     ).ok:
-        # Debian's archives drop superseded versions. dpkg-repack needs Perl, so it is installed only on demand.
+        # Debian's archives drop superseded versions, so rebuild the package from its installed files. dpkg-repack
+        # needs Perl, so it is installed only on demand.
         if not shutil.which("dpkg-repack"):
             commands.output((*INSTALL_ARGV, "--no-remove", "dpkg-repack"), DOWNLOAD_TIMEOUT_S)
         commands.output(("nice", "dpkg-repack", "--tag=none", update.name), DOWNLOAD_TIMEOUT_S, cwd=download_dir)
@@ -200,7 +205,7 @@ def _save_rollback_package(update: Update) -> None:
 
 
 def prune_rollback_packages(updates: Sequence[Update]) -> None:
-    """Remove the saved packages that ``updates`` do not need for a rollback, and obsolete downloads."""
+    """Remove obsolete downloads, and all saved packages except those needed to roll back ``updates``."""
     commands.run(("apt-get", "autoclean"), COMMAND_TIMEOUT_S)
     for path in set(ROLLBACK_FOLDER.glob("*.deb")) - set(map(_rollback_package_path, updates)):
         path.unlink()

@@ -1,6 +1,8 @@
 """Decide whether a host may leave service for patching, and whether it is healthy again afterwards.
 
-The functions do no I/O. They return a list of objections, and an empty list means that patching may continue.
+A *turn* is the patching of one host, from its first change until it is healthy again.
+
+The functions do no I/O. Most return a list of objections, and an empty list means that patching may continue.
 """
 
 from collections import Counter
@@ -27,7 +29,7 @@ class MemberHealth:
     - ``running_jobs``: the jobs that a restart would interrupt, each with the time to wait for it (seconds).
     - ``application``: the application's name, if the member is one.
     - ``suspect_versions``: the package versions after whose installation that application became unhealthy.
-    - ``minor_units``: the failed units, if these are its only problem and customers do not need them.
+    - ``minor_units``: the member's failed units, if they are its only problem and customers do not need them.
     - ``progress``: how far the member has got while it recovers or catches up; see `Reading.gate_progress`.
     """
 
@@ -114,11 +116,12 @@ def objections_to_begin(
 ) -> list[str]:
     """Return objections to beginning a turn: vital members must be healthy, and no other change may be in progress.
 
-    An application that is unhealthy elsewhere is an objection only if this host is the last one that serves it, or if
-    it became unhealthy after one of the package ``versions`` that this host is about to install.
+    An application that is unhealthy on another host is an objection in two cases only. Either this host is the last
+    one that serves it, or it became unhealthy after the other host installed one of ``versions``. These are the
+    package versions that this host is about to install.
     """
     return [
-        *_absent_hosts(health),
+        *_absent_host_objections(health),
         *(f"patching has stopped at {host}" for host in health.failed_hosts),
         *(["an operator is changing the cluster"] if scheduled and health.locked_hosts else []),
         *(member.problem for member in health.unhealthy_members if member.vital and not member.application),
@@ -147,7 +150,7 @@ def objections_to_leave(health: ClusterHealth, ignored_apps: Collection[str] = (
         if member.host != health.host and not member.is_serving and not member.application
     )
     return [
-        *_absent_hosts(health),
+        *_absent_host_objections(health),
         *(member.problem for member in stopped_members if member.component in local_components),
         *_last_server_objections(health, ignored_apps),
     ]
@@ -173,7 +176,8 @@ def _last_server_objections(health: ClusterHealth, ignored_apps: Collection[str]
 def objections_to_finish(health: ClusterHealth, turn: Turn) -> list[str]:
     """Return objections to ending a turn.
 
-    This host's members and all vital members must be as healthy as before, and leaders must have as many standbys.
+    This host's members and all vital members must be as healthy as before the turn. Each leader must have as many
+    standbys as before.
     """
     unhealthy_members = (
         member
@@ -202,7 +206,7 @@ def missing_standbys(health: ClusterHealth, required_counts: Mapping[str, int]) 
 
 
 def running_jobs(health: ClusterHealth, waited_s: float) -> list[str]:
-    """Report the local jobs that a restart would interrupt, each until ``waited_s`` reaches its timeout."""
+    """Report the local jobs that a restart would interrupt, except those whose timeout ``waited_s`` has reached."""
     local_members = (member for member in health.members if member.host == health.host)
     return [
         f"{job} is running"
@@ -215,13 +219,16 @@ def running_jobs(health: ClusterHealth, waited_s: float) -> list[str]:
 def list_excused_members(
     health: ClusterHealth, last_turn: Turn, is_rollback: bool = False, ignored_apps: Collection[str] = ()
 ) -> tuple[str, ...]:
-    """Return the members and units whose bad health is not caused by this host's updates, or is to be ignored."""
+    """Return the members and units for whose health the new turn will not wait: its `Turn.ignored_members`.
+
+    These are the ones whose bad health is not caused by this host's updates, and the members of ``ignored_apps``.
+    """
 
     def is_blameless(member: MemberHealth) -> bool:
         is_local = member.host == health.host
         if last_turn.unfinished:
             return not is_local and member.state == State.DOWN
-        # A rollback must bring back the local members that are down or hung.
+        # A local application that does not serve is not excused in a rollback, unless the last turn excused it too.
         if member.application:
             return not member.is_serving and (
                 not (is_rollback and is_local) or member.name in last_turn.ignored_members
@@ -238,8 +245,8 @@ def list_excused_members(
 def with_suspects(members: Sequence[MemberHealth], last_turn: Turn) -> list[MemberHealth]:
     """Return a host's members with their ``suspect_versions`` filled in.
 
-    An update may do harm only after its turn has ended. So if an application has become unhealthy since the host's
-    last turn, the versions that this turn installed are suspect.
+    The harm of an update may not show until its turn has ended. So if an application has become unhealthy since the
+    host's last turn, the versions that were installed in that turn are suspect.
     """
     versions = () if last_turn.is_rollback else tuple(update.apt_argument for update in last_turn.updates)
     newly_unhealthy = [
@@ -250,5 +257,5 @@ def with_suspects(members: Sequence[MemberHealth], last_turn: Turn) -> list[Memb
     return [replace(member, suspect_versions=versions) if member in newly_unhealthy else member for member in members]
 
 
-def _absent_hosts(health: ClusterHealth) -> list[str]:
+def _absent_host_objections(health: ClusterHealth) -> list[str]:
     return [*health.host_errors, *(f"{host} is being patched" for host in health.patching_hosts)]

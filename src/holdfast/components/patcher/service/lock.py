@@ -1,8 +1,9 @@
 """The dcs lock that lets only one host at a time do scheduled patching: a key whose value is the holder's name.
 
-The lock has no lease. A lease would expire while the holder hangs in a reboot, and the next host would begin. Only
-hosts that run the dcs access the lock, on behalf of the others, because write access to the dcs would allow a
-takeover of the databases.
+The lock has no lease. A lease would expire while the holder hangs in a reboot, and the next host would begin.
+
+Only the hosts that run the dcs access the lock, and they do so on behalf of the other hosts. Those get no access of
+their own, because write access to the dcs would allow a takeover of the databases.
 """
 
 from holdfast.host.dcs import DcsGateway, JsonObject, decode_base64, encode_base64

@@ -36,16 +36,18 @@ from .state import (
 )
 
 PAUSE_S, LOCK_PAUSE_S = 2.0, 5.0
-# Health is checked again after this time, because a service that starts and then crashes is healthy for a moment.
+# After the host has returned to service, its health is checked a second time after this delay. A service that starts
+# and then crashes is healthy for a moment.
 STEADY_S = 5.0
-# How long to wait for an unhealthy application to recover before a turn. One that is only briefly unhealthy, for
-# example while its workers move, must not be excused for the whole turn.
+# How long to wait for an unhealthy application to recover before a turn. The turn tolerates the problems that exist
+# when it begins. That must not include a brief one, such as workers that are moving to another host.
 RECOVERY_S = 20.0
 # The interval of progress reports while a member catches up.
 REPORT_INTERVAL_S = 30.0
 # A scheduled turn must begin within this time of its request. After that, the maintenance window is over.
 WINDOW_S = 4 * 3600.0
-# This limit is only a last resort. systemd enforces each service's own stop timeout, which for workers may be hours.
+# How long to wait for a service to stop. This limit is only a last resort: systemd enforces each service's own stop
+# timeout, which for workers may be hours.
 STOP_TIMEOUT_S = 86400.0
 REMEDY_AFTER_CHANGES = (
     "holdfast host patch --rollback brings the former versions back; holdfast host patch tries again"
@@ -64,7 +66,8 @@ def run_request(settings: PatcherSettings, saved_request: SavedRequest) -> None:
         failure = str(error) if isinstance(error, HostError) else repr(error)
     turn = last_turn()
     if turn.unfinished:
-        # The dcs lock stays held, so no other host installs the update. Members that still work rejoin their quorums.
+        # The turn has failed. The dcs lock stays held, so that no other host installs the update. The members are
+        # started, so that those that still work rejoin their quorums.
         _enter_phase(turn, Phase.FAILED)
         _start_members(settings)
     CLAIM_FILE.unlink(missing_ok=True)
@@ -85,7 +88,7 @@ def _carry_out(settings: PatcherSettings, saved_request: SavedRequest) -> None:
         log_progress("nothing to do")
         return
     CLAIM_FILE.touch()
-    if has_left := turn.phase is Phase.INSTALLING:
+    if has_left_service := turn.phase is Phase.INSTALLING:
         _leave_service(settings, request)
         if turn.updates:
             package_names = ", ".join(update.name for update in turn.updates)
@@ -95,7 +98,7 @@ def _carry_out(settings: PatcherSettings, saved_request: SavedRequest) -> None:
     if turn.phase is Phase.RESTARTING:
         # Leave service again. Another host may have died during the installation, and this one may have taken its
         # roles.
-        _leave_service(settings, request, is_drained=has_left)
+        _leave_service(settings, request, is_drained=has_left_service)
         turn = _restart(settings, turn)
     _return_to_service(settings, request, turn)
     apt.prune_rollback_packages(turn.updates)
@@ -112,7 +115,7 @@ def _enter_phase(turn: Turn, phase: Phase) -> Turn:
 
 
 def _begin_turn(settings: PatcherSettings, saved_request: SavedRequest, previous_turn: Turn) -> Turn:
-    """Do the steps that interrupt no service, and return the new turn; the previous one if there is nothing to do."""
+    """Prepare a turn without interrupting any service, and return it; ``previous_turn`` if there is nothing to do."""
     request = saved_request.request
     continues_previous_turn = request.roll_back or previous_turn.unfinished
     earlier_updates = previous_turn.updates if continues_previous_turn else ()
@@ -144,7 +147,8 @@ def _begin_turn(settings: PatcherSettings, saved_request: SavedRequest, previous
         )
     turn = previous_turn if continues_previous_turn else Turn(request.run_id, time.time())
     if not previous_turn.unfinished:
-        # The retry of a failed turn must restore the health from before that turn, so it keeps these two fields.
+        # Record the health that the turn must restore. The retry of a failed turn skips this, because it must restore
+        # the health from before the first attempt.
         unhealthy_applications = cluster_health.unhealthy_applications
         turn = replace(
             turn, standby_counts=dict(cluster_health.standbys), unhealthy_applications=unhealthy_applications
@@ -169,7 +173,7 @@ def _select_updates(request: PatchOrder) -> tuple[Update, ...]:
 
 
 def merge_updates(earlier_updates: Iterable[Update], new_updates: Iterable[Update]) -> tuple[Update, ...]:
-    """Merge the updates of a failed turn and of its retry, so that a rollback restores the versions before both."""
+    """Merge the updates of a failed turn and its retry. A rollback then restores the versions from before both."""
     by_name = {update.name: update for update in earlier_updates}
     retried_updates = {
         update.name: replace(update, old=by_name.get(update.name, update).old) for update in new_updates
@@ -201,7 +205,7 @@ def _acquire_lock(settings: PatcherSettings, requested_at: float) -> None:
 
 
 def _release_lock(settings: PatcherSettings, request: PatchOrder) -> None:
-    """Release the dcs lock if this host holds it. If the dcs stays unreachable, the next request releases it."""
+    """Release the dcs lock if this host holds it. If the dcs stays unreachable, the next request does so."""
     for _ in polls(request.timeout_s, LOCK_PAUSE_S):
         with suppress(HostError):
             queries.query_dcs(settings, "unlock")
@@ -209,7 +213,10 @@ def _release_lock(settings: PatcherSettings, request: PatchOrder) -> None:
 
 
 def _leave_service(settings: PatcherSettings, request: PatchOrder, is_drained: bool = False) -> None:
-    """Switch over this host's leaders and drain its traffic. With ``is_drained``, skip the wait after draining."""
+    """Wait for running jobs, switch over this host's leaders, and drain its traffic.
+
+    ``is_drained`` means that an earlier call has drained the host, so there is no need to wait for traffic to end.
+    """
     started_s = time.monotonic()
     cluster_health = _wait_for_gate(
         settings, FOREVER, lambda health: gate.running_jobs(health, time.monotonic() - started_s)
@@ -224,7 +231,8 @@ def _leave_service(settings: PatcherSettings, request: PatchOrder, is_drained: b
         if member.switchover and member.name in led_components:
             log_progress(member.switchover.description)
             commands.output(member.switchover.argv, member.switchover.timeout_s)
-            # This wait also keeps the interruptions of two switchovers from adding up to one long outage.
+            # Wait until the new leader has as many standbys as the old one had. This also keeps the interruptions of
+            # two switchovers from adding up to one long outage.
             _wait_for_gate(
                 settings,
                 request.timeout_s,

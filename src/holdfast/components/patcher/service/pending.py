@@ -70,11 +70,15 @@ def find_pending(names: Sequence[str] = (), everything: bool = False) -> Pending
 
 
 def record_open_updates() -> tuple[tuple[Update, ...], tuple[str, ...], set[str]]:
-    """Record the data for `holdfast status`; return all updates, and the names of held and of security updates."""
+    """Save the `OpenUpdates` record for `holdfast status`.
+
+    Return the available updates, the names of the packages that apt holds back, and the names of the packages that
+    have a security update.
+    """
     packages = apt.list_installed()
     vulnerabilities = filter_unfixed(load_state(dict[str, Any], "holes") or {}, packages, os.uname().release)
     upgrades, held_names = apt.find_upgrades()
-    # A held package is still vulnerable.
+    # Include the updates of held packages, because a held package is still vulnerable.
     all_upgrades = apt.find_upgrades("--ignore-hold")[0] if held_names else upgrades
     # Some vulnerabilities are fixed only in a point release, so any update of a vulnerable package counts.
     vulnerable_names = {
@@ -92,9 +96,12 @@ def record_open_updates() -> tuple[tuple[Update, ...], tuple[str, ...], set[str]
 
 
 def _find_superseded_security_updates() -> set[str]:
-    """Return packages that lack a security update, also when a point release has a still newer version."""
+    """Return the packages for which Debian's security archive has a newer version than the installed one.
+
+    If a point release has a still newer version, apt offers that one, and it does not look like a security update.
+    """
     archive = f"{platform.freedesktop_os_release()['VERSION_CODENAME']}-security"
-    # apt refuses the name of an archive that is not among its sources.
+    # apt fails if the security archive is not among its sources.
     with suppress(HostError):
         return {
             update.name for update in apt.find_upgrades("--target-release", archive)[0] if update.is_security_update

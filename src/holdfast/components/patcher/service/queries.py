@@ -1,4 +1,8 @@
-"""Queries between hosts: one word, which is answered by a line of JSON. No query changes the answering host."""
+"""Queries between the patchers of different hosts.
+
+A query is one word (`_compute_answer` lists them), and its answer is a line of JSON. No query changes the answering
+host.
+"""
 
 import json
 import socket
@@ -36,7 +40,7 @@ class PatchStatus(NamedTuple):
     """A host's answer to the queries ``progress`` and ``health``.
 
     - ``is_patching``, ``has_failed``: whether its turn at patching is in progress, or has failed.
-    - ``is_locked``: whether an operator holds its lock.
+    - ``is_locked``: whether an operator has locked the host, in order to change the cluster.
     - ``rejected_versions``: the package versions that it has rolled back.
     - ``members``: the health of its members; filled only for the query ``health``.
     """
@@ -53,7 +57,7 @@ def query_health(settings: PatcherSettings) -> ClusterHealth:
     ask = partial(query_host, PatchStatus, settings, question="health")
     other_statuses, errors = peers.query_peers((host for host in settings.addresses if host != settings.host), ask)
     answers = dict(other_statuses)
-    # Probes fork, so this host is examined after the threads of the other queries have ended.
+    # Probes fork, which is unsafe while threads run. So this host is examined after the other queries have ended.
     try:
         answers[settings.host] = ask(settings.host)
     except HostError as error:
@@ -188,7 +192,7 @@ def _probe_members(settings: PatcherSettings) -> list[MemberHealth]:
 
 
 def _with_disk_traffic(work: DataProgress | None, probes: Sequence[dict[str, Any]]) -> DataProgress | None:
-    """Fill in the disk traffic of a member whose engine does not count its work."""
+    """Return a member's progress. If its engine reports no byte count, the disk traffic of its units is used."""
     if work is None or work.done_bytes is not None:
         return work
     return replace(work, done_bytes=measure_disk_bytes(unit for probe in probes for unit in probe["units"]))

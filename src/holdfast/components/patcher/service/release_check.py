@@ -1,4 +1,6 @@
-"""At boot, keep an application stopped if this host has missed a release, or was reverted to an old snapshot.
+"""At boot, keep an application stopped if the other hosts serve a later release of it.
+
+That happens if this host has missed a release, or was reverted to an old snapshot.
 
 If no other host answers, the application starts, because this host may be the only survivor. The check then keeps
 retrying in the background.
@@ -26,13 +28,14 @@ def check_releases(settings: PatcherSettings) -> None:
     # The other hosts may be down indefinitely.
     for _ in polls(FOREVER, RETRY_S):
         is_settled = _compare_releases(settings)
+        # systemd starts the applications once this unit is ready.
         notify("READY=1")
         if is_settled:
             return
 
 
 def _compare_releases(settings: PatcherSettings) -> bool:
-    """Disable outdated releases. Returns False if a later answer could reveal another outdated one."""
+    """Disable this host's outdated releases. Return False if the comparison must be repeated later."""
     answers, errors = peers.query_peers(
         settings.addresses.keys() - {settings.host},
         lambda host: queries.query_host(dict[str, LiveRelease], settings, host, "releases"),
@@ -64,7 +67,10 @@ def _find_serving_hosts(settings: PatcherSettings, member: LocalMember, hosts: l
 
 
 def _disable_release(member: LocalMember, release: LiveRelease) -> None:
-    """Stop the application and point its link to /dev/null. That survives a reboot; the next apply repairs it."""
+    """Stop the application, and point the link to its live release at /dev/null.
+
+    The application then stays off even after a reboot, until the next apply repairs the link.
+    """
     with suppress(locks.LockBusyError), locks.hold_lock(APPLY_LOCK, 0):
         # An apply may have changed the release meanwhile.
         if read_live_releases().get(member.name) == release:

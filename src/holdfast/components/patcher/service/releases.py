@@ -16,7 +16,7 @@ class LiveRelease(NamedTuple):
 
 
 def read_live_releases() -> dict[str, LiveRelease]:
-    """Return this host's releases by component, without those that were disabled."""
+    """Return this host's live releases by component, without those that `release_check.py` has disabled."""
     return {
         entry["member"].partition("@")[0]: LiveRelease(path, str(link.readlink()), link.lstat().st_mtime)
         for path, entry in read_ledger()["files"].items()
@@ -27,7 +27,7 @@ def read_live_releases() -> dict[str, LiveRelease]:
 def is_outvoted(
     local_release: LiveRelease, peer_releases: Mapping[str, LiveRelease], serving_hosts: Collection[str]
 ) -> bool:
-    """Return whether more of the other hosts serve a later release than have the same release as this host.
+    """Return whether the peers that serve a later release outnumber the peers that have this host's release.
 
     A later release counts only on ``serving_hosts``, where the application works: a broken release must not displace
     the last good one.

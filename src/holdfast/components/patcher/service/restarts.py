@@ -16,7 +16,8 @@ from .state import COMMAND_TIMEOUT_S, log_progress
 RESTART_TIMEOUT_S = 600.0
 _DELETED_MAPPING = re.compile(r"^\S+ ..x. .* /usr/.* \(deleted\)$", re.MULTILINE)
 _SERVICE = re.compile(r"/system\.slice/(?:[^/\n]+\.slice/)*([^/\n]+\.service)")
-# Restarting these disconnects their clients or the network, or repeats the machine's initial setup.
+# The name prefixes of services that need a reboot instead of a restart. A restart would disconnect their clients or
+# the network, or would repeat the machine's initial setup.
 _UNSAFE_TO_RESTART = ("dbus", "systemd-logind", "networking", "ifup@", "NetworkManager", "cloud-", "rc-local")
 
 
@@ -37,8 +38,8 @@ def reboot_reason() -> str:
     boot_time = commands.systemctl(
         "show", "--timestamp=unix", "--value", "--property=UserspaceTimestamp"
     ).stdout_or_raise()
-    # Compare the files' times with the boot time, not kernel versions. New microcode changes only the initrd, and a
-    # host that is set to boot an older kernel would otherwise reboot at every run.
+    # Look for a kernel or initrd that has changed since the boot. Comparing kernel versions would miss new microcode,
+    # which changes only the initrd. It would also make a host that is set to boot an older kernel reboot every time.
     for path in (*Path("/boot").glob("vmlinu[xz]-*"), *Path("/boot").glob("initrd.img-*")):
         if path.lstat().st_ctime > float(boot_time.strip().removeprefix("@")):
             return f"{path} is new"

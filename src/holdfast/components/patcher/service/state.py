@@ -124,9 +124,10 @@ def last_turn() -> Turn:
 
 @contextmanager
 def flush_afterwards(name: str) -> Iterator[bool]:
-    """Run a block whose programs do not flush their writes, and flush the disks afterwards.
+    """Flush the disks after a ``with`` block that runs programs which do not flush their own writes.
 
-    The state file ``name`` marks the block as running. Yields whether a power cut interrupted the previous attempt.
+    Until that flush, the state file ``name`` exists as a marker, and holds the boot ID. A marker from an earlier boot
+    means that a power cut interrupted the previous attempt. Yields whether that is the case.
     """
     boot_id = BOOT_ID.read_text()
     was_interrupted = (load_state(dict[str, str], name) or {}).get("boot", boot_id) != boot_id
@@ -135,7 +136,7 @@ def flush_afterwards(name: str) -> Iterator[bool]:
     try:
         yield was_interrupted
     except HostError:
-        # After a power cut the marker stays, because the damage is not repaired yet.
+        # If this attempt was to repair the damage of a power cut, the marker stays for the next attempt.
         if not was_interrupted:
             _flush_and_unmark(name)
         raise

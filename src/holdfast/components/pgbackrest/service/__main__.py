@@ -5,17 +5,17 @@ pgbackrest-tool restore DATA_DIRECTORY time|xid|lsn TARGET [--repo N] [--timelin
 pgbackrest-tool has-backup DATA_DIRECTORY    prints yes or no; fails if that cannot be determined
 pgbackrest-tool archive-end DATA_DIRECTORY   the newest archived WAL segment, and how to fetch WAL, as JSON
 pgbackrest-tool timelines DATA_DIRECTORY --from FOLDER   the timelines for which another site has archived WAL
-pgbackrest-tool prove             a restore test of each database that this host does not lead
+pgbackrest-tool prove             a restore test of each database here, unless it leads and has replicas
 pgbackrest-tool prove-now         run those tests now in the weekly test's systemd unit, and print the results
 pgbackrest-tool open DATABASE latest|time|xid|lsn|immediate [TARGET] [--timeline N]   start a copy for inspection
 pgbackrest-tool give DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part WORD…   a partial restore into the
-                                  running database; the WORDs are passed to the database's own program
+                                  running database; the WORDs name the database and the table to restore
 pgbackrest-tool dump DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part NAME   prints one database as SQL
 pgbackrest-tool run               a full backup into the repository of this host, now
 pgbackrest-tool upkeep HH:MM      make a backup if one is due; HH:MM (UTC) is the time of the daily backup
 pgbackrest-tool refill            resend the WAL that repositories have missed, until all have caught up
-pgbackrest-tool list [--try]      the contents of all repositories that this host reaches, as JSON; --try: a leader
-                                  archives a WAL segment at once, and checks that it arrives in each
+pgbackrest-tool list [--try]      the contents of all repositories that this host reaches, as JSON; with --try, a
+                                  leader also archives a WAL segment, and checks that it arrives in each repository
 
 With --from FOLDER, restore, open, give, dump and list read another site's folder in the off-site storages.
 With --require-all, restore and has-backup fail unless every repository answers.
@@ -70,7 +70,7 @@ def parse_arguments() -> argparse.Namespace:
         subparsers.choices[verb].add_argument("--from", dest="folder", default="")
     for subparser in (restore_parser, open_parser, partial_parser):
         subparser.add_argument(
-            "--lineage", default="", help="the lineage for the database's own program to check after recovery"
+            "--lineage", default="", help="JSON with which the database checks that it replayed no abandoned WAL"
         )
     for subparser in (restore_parser, subparsers.choices["has-backup"]):
         subparser.add_argument("--require-all", action="store_true")

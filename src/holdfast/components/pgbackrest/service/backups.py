@@ -45,18 +45,19 @@ from .restoring import history_of
 from .sources import is_known_uncorrupted, mark_corrupt_sources, reachable_sources, write_settings
 from .wal import find_gaps, list_segments, set_archive_writable
 
-# The lock allows one backup at a time. The state file holds the `LastRun` record that the probe reads.
+# LOCK allows one backup at a time. LAST_RUN_FILE holds the `LastRun` record that the probe reads.
 LOCK, LAST_RUN_FILE = SPOOL / "upkeep.lock", SPOOL / "note.json"
 # WAL that is still missing after this time counts as lost, because a returning repository catches up in a minute.
 WAL_LOST_AFTER_S = 600.0
-# After this long without a backup, the next backup may fill the disk up to the higher limit that applies to WAL.
+# After this long without a backup, a backup may fill the disk beyond BACKUPS_REFUSED_PERCENT, up to WAL's limit.
 URGENT_AFTER_S = 2 * DAY_S
 # A backup that is flagged as bad is followed by a full backup, but at most this many times in a row. No backups
 # expire meanwhile, so further full backups would fill the repository.
 MAX_FLAGGED_FULLS = 3
 INVALID_BACKUP = re.compile(r"backup: (\S+), status: invalid")
 WAL_CHECKED = re.compile(r"total WAL checked: (\d+), total valid WAL: (\d+)")
-# A backup fails with this error until a new leader's first checkpoint. It forces that checkpoint, so a retry works.
+# Until a new leader's first checkpoint, a backup fails with this error. The failed attempt forces that checkpoint,
+# so a retry works.
 OLD_TIMELINE = "does not match pg_control timeline"
 NO_PRIMARY = "unable to find primary cluster"
 # These errors do not count as failed backups. Either the database is down or still being created, which its own
@@ -82,8 +83,8 @@ class BackupState:
     - ``newest_end``: when the newest backup without a fault ended.
     - ``retry_at``: the earliest time for the next attempt after a failure.
     - ``gaps_checked_at``, ``verified_at``: the last search for gaps in the WAL, and the last check of all files.
-    - ``damaged_label``: the label of a backup in which that check found damaged files.
-    - ``damaged_segments``: the number of damaged WAL segments that it found.
+    - ``damaged_label``: the label of a backup in which the last check of all files found damage.
+    - ``damaged_segments``: the number of damaged WAL segments that the same check found.
     - ``fault``: why the latest backup cannot be relied on, or "".
     """
 
@@ -139,7 +140,7 @@ def run_due_backups(schedule: str, term_file: str = "") -> None:
 
 
 def states_since_switch(last_run: LastRun, switched_at: float) -> dict[str, BackupState]:
-    """Return the last run's states without errors from before a site switch, which may have interrupted a backup."""
+    """Return the last run's states. Errors from before a site switch are cleared: the switch may have caused them."""
     return {
         name: replace(state, error="", retry_at=0) if last_run.ended_at < switched_at else state
         for name, state in last_run.states.items()
@@ -192,7 +193,8 @@ def back_up_if_due(
             state = replace(state, damaged_label="")
         if not kind and now - state.gaps_checked_at > WAL_LOST_AFTER_S:
             state = replace(state, gaps_checked_at=now)
-            # After a restore to a point before the newest backup, no WAL leads from that backup to the present.
+            # A full backup is needed if no WAL leads from the newest backup to the present. That happens when WAL
+            # is lost, or when the database was restored to a point before that backup.
             history = history_of(stanza, number, stanza_infos[0], None, REPOSITORY_CONFIG)
             first_segment = backups[-1]["archive"]["start"]
             if history.has_abandoned(backups[-1]) or has_lost_wal(stanza, number, first_segment, now):
@@ -203,8 +205,8 @@ def back_up_if_due(
         return with_newest_backup(state, backups)
     result = try_backup(stanza, number, kind, state)
     if any(message in result.error for message in IGNORED_ERRORS):
-        # The next run may retry at once. The timer may have fired just before a promotion, and `site switch` then
-        # waits for this backup.
+        # The next run may retry without the usual delay. During a site switch this attempt may have come just before
+        # the database's promotion, and `site switch` waits until the backup has been made.
         return replace(result, error="", retry_at=0)
     return result if result.error else verify_if_due(stanza, number, result)
 
@@ -242,9 +244,9 @@ def has_lost_wal(stanza: str, number: int, first_segment: str, now: float) -> bo
 
 
 def verify_if_due(stanza: str, number: int, state: BackupState) -> BackupState:
-    """Verify every file of a local repository once a week. Reading a remote repository may cost money."""
+    """Verify every file of a local repository once a week. Off-site ones are skipped: reading may cost money."""
     now = time.time()
-    # Only a verification shows that the damaged WAL has expired, so it is repeated after each backup.
+    # While damaged WAL is on record, every backup is followed by a verification: nothing else shows that it expired.
     has_damaged_wal = state.damaged_segments and not state.damaged_label
     if number not in local_folders() or not (has_damaged_wal or is_due(now, state.verified_at, WEEK_S)):
         return state
@@ -300,8 +302,8 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     clean_ends = {backup["label"]: backup["timestamp"]["stop"] for backup in backups if backup["label"] not in faults}
     option = f"repo{number}-retention-full"
     keep_s = read_config(REPOSITORY_CONFIG).getint("global", option) * DAY_S
-    # Normally the retention does not count time without backups. On a full disk it must, because backups can resume
-    # only after old ones have expired.
+    # Normally a long pause between backups extends the retention period. On a full disk it must not, because backups
+    # can resume only after old ones have expired.
     start = retention_start(() if is_disk_full else clean_ends.values(), time.time(), keep_s)
     full_labels = [backup["label"] for backup in backups if backup["type"] == "full"]
     # The oldest backup to keep is the last full one without a fault that ended before the retention period began.
@@ -336,7 +338,7 @@ def run_within_disk_limit(config_path: Path, stanza: str, number: int, *argument
     try:
         return checked_stdout(disks.run_backup(argv, DATA_STALL, check_disk))
     except disks.BackupSpaceError:
-        # The manifest is written last, and our lock excludes other backups: a folder without one is a leftover.
+        # The manifest is written last, and LOCK excludes other backups. So a folder without a manifest is a leftover.
         if folder:
             for backup_dir in folder.glob(f"backup/{stanza}/[0-9]*-*[FDI]"):
                 if not (backup_dir / "backup.manifest").exists():
@@ -345,7 +347,7 @@ def run_within_disk_limit(config_path: Path, stanza: str, number: int, *argument
 
 
 def back_up(stanza: str, number: int, kind: str) -> None:
-    """Make one backup, and first the stanza if the repository has none. Raises HostError."""
+    """Make one backup. If the repository lacks the stanza, create the stanza first. Raises HostError."""
     if not any(stanza_info["archive"] for stanza_info in query_info(REPOSITORY_CONFIG, stanza, number)):
         pgbackrest(REPOSITORY_CONFIG, stanza, "stanza-create", timeout_s=STANZA_TIMEOUT_S)
     started_at = time.monotonic()
@@ -354,7 +356,7 @@ def back_up(stanza: str, number: int, kind: str) -> None:
         raise HostError(NO_PRIMARY)
     healthy_sources = [source for source in sources if is_known_uncorrupted(stanza, source)]
     suspect_sources = [source for source in sources if source not in healthy_sources]
-    # Pages resumed from an aborted backup are not checked again, and may come from a corrupt member.
+    # Resuming an aborted backup reuses its pages unchecked. So do not resume if they may be from a corrupt member.
     argv = (f"--repo={number}", f"--type={kind}", *(("--no-resume",) if suspect_sources else ()), "backup")
     with NamedTemporaryFile("w", dir=SPOOL) as file:
         config_path = Path(file.name)

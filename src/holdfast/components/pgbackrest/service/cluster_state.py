@@ -1,8 +1,8 @@
-"""Copy the cluster's sealed state into the backup repositories, so that it survives the loss of all servers.
+"""Copy the cluster's encrypted state into the backup repositories, so that it survives the loss of all servers.
 
 The state in a repository may contain the only remaining copy of the key that encrypts its backups. So only a cluster
 that has the same backup key may replace that state. The backup key is suitable for recognising the owner because it
-is never rotated. The recovery key is not: it can change, and no server has it.
+is never rotated. The recovery key is not suitable: it can change, and no server has it.
 """
 
 import os
@@ -109,7 +109,7 @@ def can_decrypt(repo_number: int, path: str) -> bool:
 
 def sync_state_files(repo_number: int) -> None:
     """Upload the state files that a repository lacks, and remove the obsolete ones. Raises HostError."""
-    # Files that are still being written are hidden.
+    # The name of a file that is still being written begins with a dot.
     local_names, remote_names = {path.name for path in STATE.glob("[!.]*")}, list_entries(repo_number, REMOTE_FOLDER)
     # `current` refers to the other files, so it goes last: an interrupted upload leaves the previous state valid.
     for name in (*(local_names - remote_names - {"current"}), "current"):

@@ -36,7 +36,7 @@ def read_config(config_path: Path) -> configparser.ConfigParser:
 
 
 def read_stanzas(config_path: Path) -> tuple[str, ...]:
-    """Return the names of the databases."""
+    """Return the names of the stanzas. A stanza is pgBackRest's term for one database with all its members."""
     return tuple(name for name in read_config(config_path).sections() if not name.startswith("global"))
 
 
@@ -49,8 +49,8 @@ def read_repo_numbers(config_path: Path) -> tuple[int, ...]:
 def config_for_site_folder(folder: str, config_path: Path = DATABASE_CONFIG) -> Path:
     """Return a configuration file that points each off-site repository at another site's ``folder``.
 
-    Returns ``config_path`` if ``folder`` is empty. The file stays until the next boot, because a recovery reads it
-    for each segment. It is never passed to a command that writes.
+    Returns ``config_path`` if ``folder`` is "". The generated file stays until the next boot, because a recovery
+    reads it for each segment. It is never passed to a command that writes to a repository.
     """
     if not folder:
         return config_path
@@ -68,7 +68,7 @@ def config_for_site_folder(folder: str, config_path: Path = DATABASE_CONFIG) -> 
 
 
 def repository_identity(config_path: Path, repo_number: int) -> str:
-    """Return a stable name for a repository. Its number can be reassigned when the cluster file changes."""
+    """Return a stable name for a repository. Its number is not stable: a change of the cluster file may alter it."""
     config, options = read_config(config_path), ("host", "s3-endpoint", "s3-bucket", "sftp-host", "path")
     values = (config.get("global", f"repo{repo_number}-{option}", fallback="") for option in options)
     return " ".join(filter(None, values))

@@ -43,7 +43,7 @@ def newest_fault(backups: Sequence[Info], test_results: Mapping[str, bool]) -> s
 
 
 def read_test_results(config_path: Path, stanza: str, repo_number: int) -> dict[str, bool]:
-    """Return whether the last test of each full backup has passed, by label, oldest backup first.
+    """Return whether the last restore test of each full backup has passed, by label, oldest backup first.
 
     Raises HostError.
     """

@@ -97,7 +97,11 @@ def list_repository(config_path: Path, stanza: str, repo_number: int, thorough: 
 
 
 def no_backup_reason(stanza_infos: list[Info]) -> str:
-    """Return why a repository has no backup. Its own status is preferred to the stanza's, which is less specific."""
+    """Return why a repository has no backup.
+
+    `pgbackrest info` reports one status for the repository and one for the stanza. The former is more specific, so it
+    is preferred.
+    """
     if not stanza_infos:
         return NO_BACKUP_ERRORS[0]
     statuses = (repository["status"] for repository in stanza_infos[0].get("repo", ()))
@@ -110,9 +114,9 @@ def find_archived_until(
 ) -> float:
     """Return the time up to which a repository has every commit. Raises HostError if it has no WAL at all.
 
-    That is the time at which its last segment was closed, which is the mtime of that segment in the database's
-    pg_wal. Where that file is not available, as on a host without the database or at the other site, the segment's
-    arrival time in the repository is used. It is about a second later.
+    The result is the time at which the last archived segment was closed: the mtime of that segment in the database's
+    pg_wal. That file is not available on a host without the database, or for the other site's backups. Then the time
+    at which the segment arrived in the repository is used, which is about a second later.
     """
     if not arrival_times:
         raise HostError("its WAL is missing, so its backups cannot be restored")
@@ -131,7 +135,8 @@ def unrestorable_periods(backups: list[Info], arrival_times: dict[str, float]) -
         later_ends = [
             backup["timestamp"]["stop"] for backup in backups if backup["archive"]["start"] >= segment_after
         ]
-        # A backup can be restored up to its end, which comes a moment after the last WAL that it needs.
+        # A backup can be restored up to its end, which comes a moment after its last segment has arrived. So the
+        # period starts no earlier than the end of a backup that precedes the gap.
         earlier_ends = [
             backup["timestamp"]["stop"] for backup in backups if backup["archive"]["stop"] <= segment_before
         ]

@@ -10,7 +10,7 @@ from holdfast.host.collectors import Data, read_host_state, read_mtimes
 def collect(databases: Mapping[str, Mapping[str, Any]], standby_file: str, state: Mapping[str, Any]) -> Data:
     """Return the state of each local database, and the result of `read_host_state` for the options in ``state``.
 
-    Only the site in charge makes backups, so the result has only the time while ``standby_file`` exists.
+    ``standby_file`` exists at a standby site. Such a site makes no backups, so the result has only the current time.
     """
     if standby_file and Path(standby_file).exists():
         return read_host_state()
@@ -18,9 +18,12 @@ def collect(databases: Mapping[str, Mapping[str, Any]], standby_file: str, state
 
 
 def _examine(data_folder: str, given_file: str, missed_files: Mapping[str, str]) -> Data:
-    """Return the Unix times at which a ``copy`` was opened, a backup was ``given`` out, and WAL began to wait.
+    """Return these Unix times for one database, as far as they apply:
 
-    ``waits`` is about all repositories, and ``misses`` has a time for each repository that lacks some WAL.
+    - ``copy``: when the restored copy for inspection was started.
+    - ``given``: when the last partial restore ended. Such a restore touches ``given_file``.
+    - ``waits``: since when the oldest segment has been waiting to be archived.
+    - ``misses``: for each repository that lacks some WAL, when its marker in ``missed_files`` was written.
     """
     patterns = {"copy": f"{data_folder}-copy/postmaster.pid", "given": given_file}
     misses = {}

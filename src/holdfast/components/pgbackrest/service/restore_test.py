@@ -37,7 +37,7 @@ def last_test_results() -> list[tuple[str, RestoreTest]]:
 
 
 def run_restore_tests() -> None:
-    """Test one repository of each database that this host does not lead, and record the result."""
+    """Test one repository of each database on this host, and record the result. A leader with replicas is skipped."""
     started_at, tests = time.time(), read_restore_tests()
     for stanza, database in read_copy_settings().items():
         if database.host_count > 1 and is_leader(stanza):
@@ -54,7 +54,7 @@ def test_next_repository(
 ) -> dict[str, RestoreTest]:
     """Test the least recently tested repository; return each repository's last test, by `repository_identity`."""
     numbers = {repository_identity(DATABASE_CONFIG, listing.repository): listing.repository for listing in listings}
-    # Otherwise the failure of a repository that was removed from the cluster file would be reported forever.
+    # Forget the tests of repositories that were removed from the cluster file, or their failures would stay forever.
     current_tests = {name: test for name, test in previous_tests.items() if name in numbers}
     names = [name for name, number in numbers.items() if number in testable_repositories(listings)]
     return restore_tests.run_next_test(names, current_tests, lambda name: restore_and_read(stanza, numbers[name]))

@@ -20,7 +20,7 @@ TOOL = "/usr/local/lib/holdfast/pgbackrest-tool"
 class CopySettings:
     """The settings for restoring copies of a database on this host.
 
-    - ``program``: the database's own program, which starts, checks and dumps a copy.
+    - ``program``: the program of the database's component that starts, checks and dumps a copy.
     - ``host_count``: the number of hosts that the database runs on.
     - ``check_queries``: the user's queries for restore tests, by name.
     - ``other_site_folder``: the folder of the other site's backups in the off-site storages.
@@ -33,12 +33,12 @@ class CopySettings:
 
 
 def read_copy_settings() -> dict[str, CopySettings]:
-    """Return the databases of this host, by stanza."""
+    """Return the settings of each database on this host, by stanza."""
     return records.read(dict[str, CopySettings], CONFIG_FOLDER / "copies.json")
 
 
 def copy_of(stanza: str, purpose: str) -> RestoredCopy:
-    """Return the copy of a database for ``purpose``. Its folder lies beside the data directory, on the same disk."""
+    """Return a copy of a database. Its folder, DATA_DIRECTORY-``purpose``, is on the disk of the data directory."""
 
     def stop(folder: Path) -> None:
         if (folder / "PG_VERSION").exists():

@@ -34,9 +34,10 @@ from .wal import LAST_SEGMENT, STORED_SEGMENT, WAL_FOLDER, find_gaps, list_folde
 
 # The status codes of a healthy repository without a backup of a database: no such stanza, or only WAL.
 NO_BACKUP_CODES = (1, 2)
-# Written into the data directory, so that the database's own program can distinguish a gap from the end of the WAL.
+# A restore writes this file into the data directory. It names the newest archived segment, so that the program that
+# replays the WAL can distinguish a gap from the end of the WAL.
 ARCHIVE_END_FILE = "archive_end.json"
-# The name of a timeline's history file, and one of its lines: an ancestor timeline and the LSN of the fork.
+# HISTORY matches the name of a timeline's history file. FORK matches a line in it: an ancestor and the fork's LSN.
 HISTORY, FORK = re.compile(r"[0-9A-F]{8}\.history"), re.compile(r"^(\d+)\t([0-9A-F]+/[0-9A-F]+)", re.MULTILINE)
 
 
@@ -53,7 +54,7 @@ class TimelineHistory:
     valid_until: float = inf
 
     def has_abandoned(self, backup: Info) -> bool:
-        """Return whether a backup has changes that the timeline lacks, so that recovery from it cannot get there."""
+        """Return whether a backup has changes that this timeline lacks, so that it cannot lead to this timeline."""
         backup_timeline = int(backup["archive"]["stop"][:8], 16)
         if backup_timeline >= self.timeline or backup["timestamp"]["start"] > self.valid_until:
             return False
@@ -77,9 +78,10 @@ def restore(
 
     - ``timeline``: the timeline of the target, if that is not an ancestor of the current timeline.
     - ``folder``: another site's folder in the off-site storages, to restore that site's backups.
-    - ``repository``: use only this one, and its newest backup even if that is flagged as bad (for restore tests).
+    - ``repository``: the only repository to use, for a restore test. A backup that is flagged as bad is not avoided.
     - ``require_all``: fail unless every repository answers.
-    - ``lineage``: passed on to the database's own program, which checks it after the recovery.
+    - ``lineage``: JSON that is only copied into `ARCHIVE_END_FILE`. The program that replays the WAL uses it to
+      check that it has followed no abandoned timeline.
     """
     if bool(target) != (target_type in ("time", "xid", "lsn")):
         raise HostError(f"restore to {target_type} takes {'no' if target else 'a'} target")
@@ -102,14 +104,16 @@ def restore(
         raise HostError("; ".join(("no repository has a backup from before the recovery target", *errors)))
     for error_text in errors:
         print(f"restoring without a repository that may have newer data: {error_text}")
-    # A repository that was unreachable while the database was recreated holds the WAL of the former database.
+    # Use only the repositories with the same system ID as the newest backup. One that was unreachable while the
+    # database was recreated still holds the WAL of the former database.
     system_id = system_id_of(infos[next(iter(backups))])
     usable_infos = {number: entry for number, entry in infos.items() if system_id_of(entry) == system_id}
     segment = max(
         newest_segment(stanza, number, entry, timeline, config_path) for number, entry in usable_infos.items()
     )
     if folder and target_type == "time":
-        # The other site may have written WAL that it never archived, so the end of its archive proves nothing.
+        # The other site may have written WAL that it never archived. So record the highest possible segment name:
+        # a replay that runs out of WAL before the target time then counts as incomplete.
         segment = LAST_SEGMENT
     # Recovery to the end of the WAL is pgBackRest's default, and needs no target action.
     recovery_options = [] if target_type == "latest" else [f"--type={target_type}", "--target-action=promote"]
@@ -156,13 +160,14 @@ def restore_first(
     timeline: int | None,
     config_path: Path,
 ) -> Info:
-    """Try the backups in order and return the first one that restores. Raises HostError with the errors of all."""
+    """Try the backups in order and return the first one that restores. Raises HostError if every one fails."""
     errors = []
     for number, backup in backups:
         arguments = [f"--pg1-path={data_dir}", "--delta", f"--repo={number}", f"--set={backup['label']}"]
         arguments += recovery_options
         if timeline:
-            # A numeric timeline needs its history file, which is missing in a repository added during that timeline.
+            # Prefer "current" to a number. A number requires the timeline's history file, which a repository lacks if
+            # it was added after that timeline began.
             is_current = int(backup["archive"]["stop"][:8], 16) == timeline
             arguments.append(f"--target-timeline={'current' if is_current else timeline}")
         description = f"backup {backup['label']} on {location_of(number)}"
@@ -283,9 +288,9 @@ def newest_segment(
 def restore_command(data_dir: str, stanza: str, numbers: Iterable[int], config_path: Path = DATABASE_CONFIG) -> str:
     """Return a `restore_command` that fetches a WAL file from the first repository that has it.
 
-    pgBackRest's own command queries all repositories, and waits half a minute per file for an unreachable one. This
-    one exits with 1 if the file does not exist. Other errors are retried, and then abort the recovery with a status
-    above 125, because the server would take a lower one for the end of the WAL.
+    pgBackRest's own command queries all repositories, and waits half a minute per file for an unreachable one. The
+    returned command exits with 1 if the file does not exist. After any other error it retries, and finally exits with
+    200, which aborts the recovery. The server would take a status below 126 for the end of the WAL.
     """
     options = f"--config={config_path} --pg1-path={data_dir} --stanza={stanza}"
     archive_get = f'{PGBACKREST} {options} --repo=$repo archive-get %f "%p"'
@@ -344,7 +349,7 @@ def unreadable_errors(infos: Mapping[int, Info]) -> list[str]:
 
 
 def archive_end(data_dir: str) -> dict[str, object]:
-    """Return the newest segment in the reachable repositories, their restore_command, and the others' errors."""
+    """Return the newest archived segment, a restore_command, and the errors of unreadable repositories."""
     stanza = stanza_of(data_dir)
     infos, errors = repositories_with_backups(stanza, DATABASE_CONFIG)
     segment = max(

@@ -17,7 +17,8 @@ from holdfast.host.errors import HostError
 INIT, CLOSE, OPENDIR, READDIR, STATUS = 1, 4, 11, 12, 101
 OK, END_OF_FILE, NO_SUCH_FILE = 0, 1, 2
 VERSION = 3
-# Attribute flags: the fields that precede the times (with their sizes in bytes), the times, and the extensions.
+# Flags that say which attributes an entry has. SKIPPED_ATTRIBUTES maps the flag of each attribute that precedes the
+# times to the size of that attribute in bytes.
 SKIPPED_ATTRIBUTES, TIMES, EXTENDED = {0x1: 8, 0x2: 8, 0x4: 4}, 0x8, 0x80000000
 # Text that a login shell prints would be misread as the length of a huge packet, so the length is limited.
 MAX_PACKET_BYTES = 1 << 24

@@ -1,7 +1,8 @@
 """Choose the member that a backup reads from. A member that is marked as corrupt is the last choice.
 
-The marker is the file DATA.corrupt beside a member's data directory. A repository host reads and writes it over
-pgBackRest's own connection: it uses the `repo-*` commands, with the parent of the data directory as the repository.
+The marker is the file DATA_DIRECTORY.corrupt beside a member's data directory. A repository host reads and writes it
+over pgBackRest's own connection. It uses the `repo-*` commands, with the parent of the data directory as the
+repository.
 """
 
 import re
@@ -41,7 +42,10 @@ def _is_reachable(source: Source) -> bool:
 
 
 def write_settings(path: Path, stanza: str, sources: Sequence[Source]) -> None:
-    """Write this host's settings with only these members. pgBackRest reads from the first replica among them."""
+    """Write a copy of `REPOSITORY_CONFIG` to ``path``, in which the database has only the members ``sources``.
+
+    pgBackRest reads from the first replica among them.
+    """
     config, text = read_config(REPOSITORY_CONFIG), StringIO()
     config[stanza] = {
         f"pg{number}-{option}": value
@@ -86,7 +90,7 @@ def _marker_name(source: Source) -> str:
 def _run_beside_data(stanza: str, source: Source, *command: str, stdin_text: str = "") -> str:
     options = [f"--repo1-{option}={value}" for option, value in source.items() if option.startswith("host")]
     if options:
-        # Otherwise the other host would apply the encryption of its own first repository.
+        # The other host must ignore its own configuration, or it would apply the encryption of its first repository.
         options.append("--repo1-host-config=/dev/null")
     options.append(f"--repo1-path={Path(source['path']).parent}")
     argv = (PGBACKREST, "--no-config", f"--stanza={stanza}", *options, *command)

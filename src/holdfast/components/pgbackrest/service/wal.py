@@ -31,8 +31,8 @@ REFILL_INTERVAL_S = 10
 def set_archive_writable(repository: Path, *, is_writable: bool) -> None:
     """Make the WAL archives of a local repository writable or read-only. pgBackRest has no option for that."""
     mode = 0o750 if is_writable else 0o550
-    # Folders may vanish as backups expire. The outer folder is changed last, so its mode shows that all its
-    # subfolders have been changed.
+    # Folders may vanish as backups expire. An archive's own folder is changed last, so if it has the right mode, all
+    # its subfolders have that mode too.
     with suppress(FileNotFoundError):
         for archive in repository.glob("archive/*/[0-9]*-*"):
             if stat.S_IMODE(archive.stat().st_mode) != mode:
@@ -54,7 +54,7 @@ def refill_repositories() -> None:
 
 
 def archive_again(marker: Path, stanza: str, repo_number: int) -> None:
-    """Queue the WAL that a repository lacks for archiving again.
+    """Queue the WAL that a repository lacks for archiving again, and remove its ``marker`` in `MISSED_FOLDER`.
 
     Raises HostError while the repository rejects WAL.
     """
@@ -89,10 +89,10 @@ def find_missing_wal(wal_folder: Path, stanza: str, repo_number: int) -> list[Pa
 
 
 def history_status_files(wal_folder: Path) -> list[Path]:
-    """Return the status files of the archived history files for the timelines of the segments in ``pg_wal``."""
+    """Return the ".done" files of the history files, from the oldest timeline that has a segment in ``pg_wal``."""
     timelines = (path.name[:8] for path in wal_folder.iterdir() if SEGMENT.fullmatch(path.name))
     oldest_timeline = min(timelines, default="")
-    # An empty history file only reserves its timeline number.
+    # Empty history files are skipped. A restore creates them only to keep their timeline numbers from being reused.
     names = sorted(
         path.name for path in wal_folder.glob("*.history") if path.name >= oldest_timeline and path.stat().st_size
     )
@@ -129,7 +129,8 @@ def list_segments(config_path: Path, stanza: str, repo_number: int, first_segmen
 def list_folders(config_path: Path, stanza: str, repo_number: int, folders: Sequence[str]) -> dict[str, float]:
     """Return the modification time of every entry in folders of a repository, by name. Raises HostError.
 
-    The timeout applies per folder: an archive grows with the retention, but a folder holds at most 4 GB of WAL.
+    The timeout applies to each folder separately, because a folder holds at most 4 GB of WAL, whereas the whole
+    archive grows with the retention.
     """
 
     def list_folder(folder: str) -> dict[str, float]:
@@ -163,7 +164,7 @@ def are_contiguous(earlier_segment: str, later_segment: str) -> bool:
     later_timeline, *position = parse_segment_name(later_segment)
     successors = [[log, segment + 1]]
     # The number of segments in a logical WAL file depends on their size, but is always a power of two. So a segment
-    # may be the last one of its file if the next number is a power of two.
+    # may be the last one of its file if its number plus one is a power of two.
     if segment > 2 and segment & (segment + 1) == 0:
         successors.append([log + 1, 0])
     return position in successors or (later_timeline != timeline and position <= max(successors))

@@ -12,7 +12,8 @@ from holdfast.host.collectors import Data, parse_validity, read_text
 def collect(required: Sequence[str], optional: Sequence[str], failure_file: str) -> Data:
     """Return the time, the expiry of each certificate file, and the last renewal's error. Raises HostError.
 
-    An ``optional`` certificate is skipped until it has been issued, because the apply that does so waits for health.
+    An ``optional`` certificate is skipped until an apply has issued it. That apply waits for the host to be healthy,
+    so a missing certificate must not count as an error.
     """
     issued = (path for path in optional if Path(path).with_suffix(".issuer.pem").exists())
     expiry_times: dict[str, str] = {}

@@ -1,8 +1,8 @@
 """pki-renew: renew this host's certificates without an operator.
 
 Beside each certificate lies an issuing CA that can sign only for the same names. A certificate that expires soon is
-renewed and copied into the files that use it, which the ledger lists. Their units are then reloaded, as after an
-apply.
+renewed. The ledger lists the files that contain a copy of it. These files are rewritten, and the units that read them
+are reloaded, as after an apply.
 """
 
 import grp
@@ -129,7 +129,7 @@ def update_file(ledger: Ledger, part: FilePart) -> None:
 
 
 def reload(ledger: Ledger, unit: str) -> None:
-    """Reload a unit if it is active; otherwise, as during boot, it reads its files at startup. Raises HostError."""
+    """Reload a unit if it is active. An inactive unit reads the new files when it starts. Raises HostError."""
     state = commands.systemctl("show", "--property=ActiveState", "--value", "--", unit, timeout_s=TIMEOUT_S)
     if state.stdout_or_raise().strip() in ("active", "reloading"):
         result = commands.systemctl("reload-or-restart", "--", unit, timeout_s=TIMEOUT_S)

@@ -1,9 +1,9 @@
 """Bootstrap a cluster that has backups: postgres-tool bootstrap FACTS OPTION…, with the options of `initdb`.
 
-Patroni runs this on one member when there is no database yet. If a backup of this cluster exists, all servers were
-lost, and the latest state is restored. An empty database is created only if every repository reports no backup.
-Until all repositories have answered, this program waits and reports the reason, because a guess could put an empty
-or outdated database online.
+Patroni runs this on one member when there is no database yet. If a backup of this cluster exists nevertheless, the
+cluster has lost all its servers, so this program restores the latest state. It creates an empty database only if
+every repository reports that it has no backup. Until all repositories have answered, it waits and reports why it is
+waiting, because a guess could put an empty or outdated database online.
 """
 
 import sys
@@ -20,7 +20,8 @@ from .recovery import Recovery
 from .sessions import run
 
 RETRY_S = 10.0
-# The timeout of initdb, and of the query to the repositories, which also has shorter timeouts of its own.
+# The timeout for initdb, and for asking the archive program whether a backup exists. The archive program has its own,
+# shorter timeouts.
 TIMEOUT_S = 3600.0
 
 
@@ -50,7 +51,7 @@ def skip_unreachable_marker(facts: MemberFacts) -> Path:
 
 
 def bootstrap(facts: MemberFacts, options: Sequence[str]) -> None:
-    """Restore the data directory, or create it. Raises HostError."""
+    """Restore the data directory from a backup, or run initdb with ``options`` if there is none. Raises HostError."""
     archive_options = () if skip_unreachable_marker(facts).exists() else ("--require-all",)
     has_backup = not no_backups_marker(facts).exists() and is_backed_up(facts, *archive_options)
     # If a power cut interrupts the bootstrap, `start.py` finds this marker and removes the incomplete data.

@@ -18,12 +18,13 @@ from .sessions import run
 INITDB_OPTIONS = ("--no-sync", "--no-instructions", "--locale=C.UTF-8")
 # These options keep the test server inside its own folder.
 ISOLATION_OPTIONS = "-c listen_addresses='' -c archive_mode=off -c logging_collector=off -c log_destination=stderr"
-# The real server may hold all huge pages and, if the kernel does not overcommit, most of the memory.
+# The test server must start beside the real one. The real server may hold all huge pages and, if the kernel does not
+# overcommit, most of the memory.
 NO_HUGE_PAGES, LITTLE_MEMORY = "-c huge_pages=try", "-c shared_buffers=16MB"
 
 
 def read_parameters(paths: Iterable[str]) -> dict[str, str]:
-    """Return the merged parameters of the files."""
+    """Return the PostgreSQL parameters in Patroni's JSON configuration files, merged in order."""
     return dict(read_config_files(paths)["postgresql"]["parameters"])
 
 

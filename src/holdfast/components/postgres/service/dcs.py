@@ -23,7 +23,7 @@ class Dcs:
 
     def __init__(self, facts: MemberFacts) -> None:
         self.facts, self.context = facts, client_tls_context(f"{facts.tls}/dcs")
-        # Shared by all requests, so that a member that did not answer is tried last from then on.
+        # All requests share one gateway client. It remembers a dcs member that did not answer, and tries it last.
         self._gateway = DcsGateway(
             facts.dcs_endpoints, facts.dcs_gateway, lambda: self.context, timeout_s=REQUEST_TIMEOUT_S
         )
@@ -78,8 +78,8 @@ class Dcs:
     def leader(self) -> str:
         """Return the leader; "" while there is none, or while it is still being promoted. Raises DcsError.
 
-        A replica that starts before the promotion has ended is not rewound. It may wait forever for WAL of an
-        abandoned timeline.
+        A replica must not start before the promotion has ended. It would not be rewound, and might wait forever for
+        WAL of an abandoned timeline.
         """
         name = self.read_keys(LEADER).get(LEADER, "")
         member_status = json.loads(self.read_keys(f"members/{name}").get(f"members/{name}", "{}")) if name else {}

@@ -29,8 +29,8 @@ PG_DATABASE_OID, PG_CLASS_OID, PG_TYPE_OID = 1262, 1259, 1247
 PAGE_BYTES, PD_LOWER_OFFSET, LINE_POINTERS_OFFSET, LP_NORMAL = 8192, 12, 24, 1
 # The offset of t_hoff in a row's header, and the offset of pg_class.relkind in the row's column data.
 T_HOFF_OFFSET, RELKIND_OFFSET = 22, 115
-# The values of relkind for relations that hold data. b"" stands for a catalogue row that cannot be recovered, and may
-# have described such a relation.
+# The values of relkind for relations that hold data. b"" is the relkind of a catalogue row that cannot be recovered.
+# It is included because that row may have described such a relation.
 TABLE_KINDS = (b"r", b"m", b"p", b"")
 # The name of a database while a partial restore loads it. Dropping it is not a loss.
 LOADING_DATABASE = "holdfast_loading"
@@ -104,7 +104,11 @@ def stream_output_lines(argv: tuple[str, ...]) -> Iterator[str]:
 
 
 def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names: TableNameLookup) -> str:
-    """Describe what a transaction dropped or truncated; "" if it removed no permanent data."""
+    """Describe what a transaction dropped or truncated; "" if it removed no permanent data.
+
+    ``commit`` is the match of `COMMIT` on the transaction's commit record. In that record, "rels" lists the files
+    that were removed, and "dropped stats" lists the objects that were dropped.
+    """
     top_xid, details = commit[1], commit[5]
     subxacts = re.search(r"; subxacts: ([\d ]+)", details)
     xids = (top_xid, *(subxacts[1].split() if subxacts else ()))
@@ -125,14 +129,15 @@ def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names:
     if "; rels:" not in details:
         # No permanent file was removed, so only views or temporary tables were dropped.
         return ""
-    # Every table has a row in pg_type; an index has none.
+    # Every table has a row in pg_type, and an index has none. So a row deleted from pg_type indicates a table.
     if any(row.catalogue(data) == PG_TYPE_OID for row in deleted_rows):
         tables = [
             parse_row_name(columns)
             for columns in read_rows_deleted_from(PG_CLASS_OID)
             if columns[RELKIND_OFFSET : RELKIND_OFFSET + 1] in TABLE_KINDS
         ]
-        # A table rewrite creates a copy (pg_temp_NUMBER) and drops it. A table without a name may be that copy.
+        # A table rewrite, such as VACUUM FULL, creates a copy named pg_temp_NUMBER and drops it, which is no loss.
+        # If the transaction also created a table, a dropped table whose name is lost is taken to be such a copy.
         is_rewrite = any(row.catalogue(data) == PG_TYPE_OID for row in inserted_rows)
         user_tables = [name for name in tables if not name.startswith("pg_") and (name or not is_rewrite)]
         return describe_tables(user_tables, "dropped")
@@ -164,7 +169,10 @@ def describe_tables(names: list[str], action: str) -> str:
 
 @dataclass(frozen=True)
 class RowLocation:
-    """The physical location of a catalogue row. ``database`` is 0 for the shared catalogues."""
+    """The physical location of a catalogue row.
+
+    ``offset`` is the number of the row's line pointer in its page. ``database`` is 0 for the shared catalogues.
+    """
 
     offset: int
     tablespace: int
@@ -206,7 +214,8 @@ class RowLocation:
 def read_deleted_rows(rows: list[RowLocation], oids: set[int], data: Path, dump: WalDump) -> list[bytes]:
     """Return the column data of deleted rows of one catalogue; b"" for a row that cannot be recovered.
 
-    Row locations are reused, so the right version is the one whose OID is among the dropped ``oids``.
+    The same location may hold different rows in different versions of its page, because locations are reused. The
+    deleted row is the one whose OID is among ``oids``, the OIDs of the dropped objects.
     """
     if not rows:
         return []

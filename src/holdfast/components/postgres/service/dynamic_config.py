@@ -1,7 +1,7 @@
 """Patroni's dynamic configuration, which all members share through the dcs: postgres-tool dynamic_config FACTS VERB …
 
 configure FILES  merges FILES and stores the result in the dcs; a pause that an operator has set is kept
-restart FILE     restarts PostgreSQL if a changed parameter requires it; FILE has all parameters of that kind
+restart FILE     restarts PostgreSQL if a changed parameter requires it; FILE has the parameters that need a restart
 """
 
 import json
@@ -21,8 +21,8 @@ from .facts import MemberFacts, read_facts
 from .patroni_api import PatroniApi, describe_error, is_running, is_up, list_members
 from .postmaster import extract_fatal_errors
 
-# Two keys are in the dcs but not in the files. One is set when an operator pauses failover. The other holds the
-# previous configuration for a rollback; Patroni ignores it.
+# The configuration in the dcs has keys that are not in the files. PAUSE_KEY is set when an operator pauses failover.
+# FORMER_KEY holds the previous configuration for a rollback; Patroni ignores it.
 PAUSE_KEY, FORMER_KEY = "pause", "former"
 # A third such key names the server that a standby site follows. `site.py` sets it. If it were removed, Patroni would
 # promote the standby site.
@@ -68,7 +68,8 @@ def omit_keys(config: Config, *keys: str) -> Config:
 def configure(facts: MemberFacts, api: PatroniApi, *paths: str) -> None:
     """Store the configuration in the dcs, and wait until this member runs with it.
 
-    Storing does not need a running server, because a wrong configuration may keep every server from starting.
+    The configuration is stored without waiting for PostgreSQL to run, because the configuration that it replaces may
+    be keeping every server from starting.
     """
     config, started_at = read_config_files(paths), time.time()
     deadline = time.monotonic() + CONFIGURE_TIMEOUT_S
@@ -95,7 +96,10 @@ def configure(facts: MemberFacts, api: PatroniApi, *paths: str) -> None:
 
 
 def defer_if_bootstrapping(facts: MemberFacts, api: PatroniApi, started_at: float) -> bool:
-    """Exit with EX_TEMPFAIL while data is cloned or restored, which may take hours; otherwise return False."""
+    """Exit with EX_TEMPFAIL while data is cloned or restored, which may take hours; otherwise return False.
+
+    Exits with an error if the bootstrap has waited too long for a backup repository.
+    """
     waited_s, wait_reason = time.time() - started_at, read_bootstrap_state(facts, WAITS_KEY)
     if wait_reason and waited_s > REPOSITORY_TIMEOUT_S:
         sys.exit(f"the database has no data yet: {wait_reason}")
@@ -160,7 +164,7 @@ def restart(facts: MemberFacts, api: PatroniApi, path: str) -> None:
 
 
 def list_changed_parameters(new_config: Config, former_config: Config) -> list[str]:
-    """Return the parameters that differ from the previous configuration."""
+    """Return "name = value" for each parameter that differs from the previous configuration."""
     old_parameters = former_config["postgresql"]["parameters"]
     return [
         f"{name} = {value}"

@@ -29,8 +29,8 @@ SERVER_STATE_SQL = f"""SELECT json_build_object('replica', pg_is_in_recovery(),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database
         WHERE {CONNECTABLE} AND {NO_TEMPLATE}));"""  # noqa: S608
 # Returns an `ExtensionStatus` for each extension. The missing privileges are those that a database's owner needs to
-# use a superuser's extension, and to dump its configuration tables. Write access to those tables is safe only if no
-# code reads them as the superuser, so it is granted only for PostGIS.
+# use an extension that the superuser has created, and to dump the extension's configuration tables. Write access to
+# those tables is safe only if no code reads them as the superuser. It is granted only for the tables of PostGIS.
 EXTENSION_STATUS_SQL = """
 WITH member AS (SELECT extname, extnamespace, classid, objid, objid = ANY (extconfig) AS is_config FROM pg_extension
     JOIN pg_depend ON refclassid = 'pg_extension'::regclass AND refobjid = pg_extension.oid AND deptype = 'e'),
@@ -128,7 +128,10 @@ def parse_version_numbers(version: str) -> list[int]:
 
 
 def build_script_change(extension: RequiredExtension, description: str, role: str, statement: str) -> Change:
-    """Return the change for a statement that runs an extension's script; the superuser runs it in a clean schema."""
+    """Return the change for a statement that runs an extension's script.
+
+    If ``role`` is the superuser, the statement runs in an empty schema. `clean_schema.py` explains why.
+    """
     return Change(description, role, in_clean_schema(extension.name, statement) if role == SUPERUSER else statement)
 
 
@@ -153,7 +156,8 @@ def plan_changes(
     facts: MemberFacts, server: ServerState, extensions: Sequence[RequiredExtension]
 ) -> Iterator[tuple[str, Change]]:
     """Yield (database, next change) for each extension that needs a change. Raises HostError."""
-    # With a restart pending, this step runs again after `apply` has restarted the members.
+    # A preloaded extension cannot be created until a restart has loaded its library. `holdfast apply` runs this
+    # program again after it has restarted the members.
     if server.is_replica or (server.is_restart_pending and any(extension.is_preloaded for extension in extensions)):
         return
     for database in dict.fromkeys(database for extension in extensions for database in extension.databases):
@@ -217,5 +221,5 @@ if __name__ == "__main__":
         main(*sys.argv[1:])
     except (HostError, OSError) as error:
         print(error, file=sys.stderr)
-        # The caller must be able to distinguish a timeout from a negative result.
+        # Exit code 1 of `check` means that changes are pending, so a timeout needs another exit code.
         sys.exit(commands.TIMED_OUT if isinstance(error, TimedOutError) else 1)

@@ -45,9 +45,10 @@ class MemberFacts:
     - ``roles_file``: the file with the roles and their passwords.
     - ``member_urls``: the URL of Patroni's API for each member at this site.
     - ``sized_parameters``: the parameters that this member derives from its disk and memory.
-    - ``socket``: the socket on which `guard.py` checks that the postmaster answers; "" if the watcher checks that.
+    - ``socket``: the socket on which `guard.py` checks that the postmaster answers. It is "" with early failover,
+      because the component `watcher` then makes that check.
     - ``patroni_file``: Patroni's configuration file.
-    - ``layer``: the name of the database's layer, which identifies its share of the host's memory.
+    - ``layer``: the name of the database's layer. The layer's share of the host's memory is looked up by this name.
     """
 
     name: str

@@ -1,7 +1,7 @@
 """When a restore runs on the leader's host, keep the old data until the cluster has accepted the restored data.
 
-The folder with the old data is named after the restore, and the dcs records which restores were accepted. So after
-any crash the member can determine which data to start with.
+The name of the folder with the old data identifies the restore, and the dcs records which restores were accepted. So
+after any crash the member can determine which data to start with.
 """
 
 from pathlib import Path
@@ -33,7 +33,7 @@ def set_aside(data: Path, restore: RestoreRecord) -> None:
 
 
 def settle_former_data(data: Path, dcs: Dcs) -> None:
-    """Delete the old data if the cluster has accepted the restore, and otherwise move it back into place.
+    """Delete the old data if the cluster has accepted the restore, and otherwise move the old data back.
 
     Raises DcsError, OSError.
     """

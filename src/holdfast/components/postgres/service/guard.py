@@ -1,8 +1,9 @@
 """Make the leader step down if its disk is full or stalled, or its postmaster hangs: postgres-tool guard FACTS
 
-Patroni renews the leader key as long as the postmaster runs, whether or not anything commits. So the guard stops
-Patroni, which releases the key. systemd then starts Patroni again, and `start.py` waits for free space. A replica is
-left alone: commits wait for a stuck replica only if fewer than `sync_replicas` others are healthy.
+Patroni renews the leader key as long as the postmaster runs, whether or not anything commits. So this program, the
+guard, stops Patroni, which releases the key. systemd then starts Patroni again, and `start.py` delays that start
+until the disk has free space. A replica is never stopped, because commits wait for a stuck replica only if fewer than
+`sync_replicas` others are healthy.
 
 Before temporary files fill the disk, the guard terminates the session that uses the most space for them.
 """
@@ -32,16 +33,18 @@ from .patroni_api import Json, PatroniApi, find_leader_name
 from .postmaster import PID_LINE, open_pidfd, read_pid_file_number
 
 POLL_S, RETRY_S = 0.5, 1.0
-# A clean shutdown avoids a rewind. A shutdown that takes longer than this is waiting for the disk.
+# The time that the server gets for a clean shutdown, which avoids a rewind later. A server that takes longer is
+# waiting for the disk, and is killed.
 SHUTDOWN_S = 2.0
-# The dcs key with the Unix time at which a leader last stepped down for a stalled disk.
+# The dcs key with the Unix time at which a leader last stepped down for a stall (of its disk or its postmaster).
 STEPPED_DOWN_KEY = "stepped-down"
-# No leader steps down for a stall within this time of the previous one. If the next leader stalls as well, the load
-# is the cause, and another failover would not help.
+# No leader steps down for a stall within this time of the previous step-down. If the next leader stalls as well, the
+# load is the cause, and another failover would not help.
 STEP_DOWN_INTERVAL_S = 300.0
-# The prefix of the per-member key with the time of its last disk fault, and how long such a report is valid.
+# A replica reports a disk fault by writing the time to the dcs key DISK_FAULT_PREFIX + its name. The report is valid
+# for DISK_FAULT_VALID_S.
 DISK_FAULT_PREFIX, DISK_FAULT_VALID_S = "sick-disk/", 8.0
-# Temporary files are checked when the disk is this close to being full, because a sort can write this much between
+# Temporary files are checked when the disk has less free space than this, because a sort can write this much between
 # two polls.
 TEMP_RESERVE_MIB = 256
 # A postmaster answers this request before it checks accounts, locks, limits or disks.
@@ -87,8 +90,9 @@ def list_faulty_members(dcs: Dcs, names: Iterable[str]) -> list[str]:
 
 
 def try_record_step_down(dcs: Dcs) -> str:
-    """Record in the dcs that the leader steps down because of a stall; return why it must not do so, or "".
+    """Record in the dcs that the leader steps down because of a stall, and return "".
 
+    If a leader has done so too recently, nothing is recorded, and that reason is returned instead.
     If the write succeeds, a majority of the dcs members have working disks, so the stall is not cluster-wide.
     Raises DcsError.
     """
@@ -108,10 +112,11 @@ def step_down(facts: MemberFacts, dcs: Dcs) -> None:
             os.kill(int(patroni_pid), signal.SIGTERM)
     if not holds_within(lambda: not (data / "postmaster.pid").exists(), SHUTDOWN_S, 0.1):
         with suppress(FileNotFoundError, ValueError, IndexError):
-            # Killed processes acknowledge no more commits, even if they wait for the disk before they exit.
+            # There is no need to wait for the killed processes to exit. They acknowledge no more commits, even
+            # while they are still blocked on the disk.
             killing.kill_with_children(read_pid_file_number(data, PID_LINE), data / "postmaster.pid", wait_s=0)
-    # Release the key here too. Patroni may be blocked on the disk, or its dcs member may be, and the key would then
-    # stay until its lease expires after 20 s.
+    # Release the key here too. Patroni or the dcs member on this host may be blocked on the disk, and the key would
+    # then stay until its lease expires after 20 s.
     dcs.remove_if(LEADER, facts.name)
 
 
@@ -138,10 +143,11 @@ def handle_fault(facts: MemberFacts, fault: str) -> str:
     return f"the leader has stepped down: {fault}"
 
 
-def end_largest_temp_user(data: Path) -> None:
+def end_largest_temp_file_session(data: Path) -> None:
     """Terminate the session with the largest temporary files if the disk is nearly full. Raises OSError, HostError.
 
-    ``temp_file_limit`` is not enough: it applies per process, and follows the free space only twice a minute.
+    ``temp_file_limit`` is not enough: it applies to each process separately, and `maintenance.py` adjusts it to the
+    free space only twice a minute.
     """
     if not describe_full_disk(data, TEMP_RESERVE_MIB):
         return
@@ -168,7 +174,8 @@ def is_unresponsive(socket_path: str) -> bool:
             connection.sendall(SSL_REQUEST)
             connection.recv(1)
         except BlockingIOError:
-            # The listen queue is full, which may be only a burst of logins.
+            # The listen queue is full, perhaps only because of a burst of logins. Wait as long as a timeout would
+            # take, so that the queue can drain before the next attempt.
             time.sleep(PROBE_TIMEOUT_S)
             return True
         except OSError as error:
@@ -187,7 +194,10 @@ def watch_postmaster(facts_path: str, hang_event: threading.Event) -> None:
 
 
 def main(facts_path: str) -> None:
-    """Watch the disk until systemd stops this daemon. The facts are reread because they change with the hosts."""
+    """Watch the disk and the postmaster until systemd stops this daemon.
+
+    The facts file is read again for each fault, because it changes when hosts are added or removed.
+    """
     data, hang_event = Path(read_facts(facts_path).data), threading.Event()
     disk, last_message, retry_at_s = DiskMonitor(data), "", 0.0
     run_in_background(watch_postmaster, facts_path, hang_event)
@@ -195,7 +205,7 @@ def main(facts_path: str) -> None:
     for _ in polls(FOREVER, POLL_S):
         disk.tick(time.monotonic())
         with suppress(OSError, HostError):
-            end_largest_temp_user(data)
+            end_largest_temp_file_session(data)
         if not (fault := disk.describe_fault() or ("its postmaster hangs" if hang_event.is_set() else "")):
             last_message = ""
         elif time.monotonic() >= retry_at_s:

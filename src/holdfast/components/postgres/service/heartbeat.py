@@ -13,12 +13,14 @@ from .sessions import psql
 from .standby import History
 from .wal import SEGMENT, segment_start_lsn
 
+# The replication slot from which the other site streams.
 SLOT = "other_site"
 # A report describes the history of at most this many timelines, the newest ones.
 MAX_TIMELINES = 64
 # The statements have their own timeout; this one covers a server that hangs.
 TIMEOUT_S = 30.0
-# Only a replication connection can ask for the timeline that a standby replays.
+# Writes a heartbeat on a leader, and returns the member's state as JSON. The script needs a replication connection,
+# because only IDENTIFY_SYSTEM reports the timeline that a standby replays.
 HEARTBEAT_SQL = r"""
 SET statement_timeout = '2s'; SET synchronous_commit = local; SET search_path = '';
 IDENTIFY_SYSTEM \gset
@@ -50,7 +52,8 @@ FROM (SELECT * FROM public.holdfast_heartbeat ORDER BY timeline DESC LIMIT :time
 def save_heartbeats(path: Path, heartbeats: list[object]) -> None:
     """Save the heartbeats to a file if a timeline has ended since they were last saved.
 
-    Errors are ignored, because a full disk must not keep this member from reporting.
+    ``heartbeats`` has the last heartbeat of each timeline, the current timeline last. A restore reads the file if the
+    server is down. Errors are ignored, because a full disk must not keep this member from reporting.
     """
     with suppress(OSError):
         if records.read_or(list[object], path, [])[:-1] != heartbeats[:-1]:
@@ -71,8 +74,8 @@ def beat_and_report(facts: MemberFacts, term: int) -> Report:
     # An empty history file only reserves its timeline number (`recovery.py`).
     all_histories = [name for name in names if name.endswith(".history") and (wal_dir / name).stat().st_size]
     histories = all_histories[-MAX_TIMELINES:]
-    # The last line of a history file has the parent timeline, and the LSN at which this one forked off.
-    # After a restore, the file ends with an empty line.
+    # The last line of a timeline's history file has the parent timeline, and the LSN of the fork from that parent.
+    # The text is stripped because after a restore the file ends with an empty line.
     fork_lines = {name: (wal_dir / name).read_text().strip().splitlines()[-1] for name in histories}
     forks = {str(int(name[:8], 16)): line.split()[:2] for name, line in fork_lines.items()}
     oldest_lsn = min(segment_start_lsn(name, facts) for name in names if SEGMENT.fullmatch(name))

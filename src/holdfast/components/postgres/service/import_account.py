@@ -1,6 +1,6 @@
 """Manage the temporary role that test-loads a dump: postgres-tool import_account FACTS create|drop NAME
 
-The role owns a database of the same name, and cannot connect to any other. `create` reads its password from stdin.
+The role owns a database of the same name, and cannot connect to any other. `create` reads the password from stdin.
 """
 
 import secrets

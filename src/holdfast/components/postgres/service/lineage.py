@@ -18,8 +18,8 @@ Heartbeat = tuple[int, str, float]
 HEARTBEATS_SQL = (
     "SELECT json_agg(json_build_array(timeline, host, extract(epoch FROM at))) FROM public.holdfast_heartbeat"
 )
-# The name of a file in the data directory. It holds the heartbeats as they were when the current timeline began, for
-# a restore that starts while the server is down.
+# The name of a file in the data directory. It holds the heartbeats as they were when the current timeline began. A
+# restore reads it if the server is down and the heartbeat table cannot be queried.
 SAVED_HEARTBEATS = "holdfast_heartbeats.json"
 
 

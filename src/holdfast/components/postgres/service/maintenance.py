@@ -27,7 +27,7 @@ from .sizing import memory_parameters_mb, slot_limit_mb, temp_limit_mb, wal_size
 from .switchover import choose_candidate
 
 # Before it rebuilds itself, each member waits this much longer than the member with the previous index. That is long
-# enough to notice that the other member is already being rebuilt.
+# enough to notice that the previous member is already being rebuilt, so only one member is rebuilt at a time.
 TURN_S = 4.0
 TIMEOUT_S = 30.0
 # A restore that is still running switches strict mode off by itself within this time.
@@ -60,7 +60,10 @@ def main(facts_path: str, turn: str) -> None:
 
 @contextmanager
 def log_and_continue() -> Iterator[None]:
-    """Print a block's error and continue: the next run retries, and a failover must not make this unit fail."""
+    """Print the error of a ``with`` block, and continue.
+
+    Errors are expected during a failover, and must not mark the systemd unit as failed. The next run tries again.
+    """
     try:
         yield
     except (HostError, OSError, ValueError) as error:
@@ -103,5 +106,5 @@ def switch_to_healthy_replica(facts: MemberFacts, api: PatroniApi) -> None:
 
 
 if __name__ == "__main__":
-    # During an update, the unit of version 1.0 passes one more argument.
+    # During an update, the systemd unit of Holdfast 1.0 may still be installed. Its extra argument is ignored.
     main(*sys.argv[1:3])

@@ -23,7 +23,8 @@ from holdfast.host.waiting import FOREVER
 PSQL = ("/usr/lib/postgresql/17/bin/psql", "-XqAt", "-vON_ERROR_STOP=1", "-f", "-")
 # Connections and statements have their own, shorter timeouts.
 QUERY_TIMEOUT_S = 120.0
-# All later sessions queue behind one that waits for a table lock, so a migration is cancelled after this wait.
+# A migration's statement is cancelled when it has waited this long for a table lock, because all later sessions that
+# need the table queue behind it.
 LOCK_WAIT_S = 2.0
 POLL_S = 0.5
 # The exit codes of `watch`.
@@ -108,7 +109,7 @@ def build_login_env(environment: str) -> dict[str, str]:
     }
     query_variables = {f"PG{name.upper()}": value for name, value in parse_qsl(url.query)}
     variables = {name: unquote(value) for name, value in url_variables.items() if value}
-    # Otherwise psql looks for certificates in the user's home, and fails if that belongs to a container.
+    # Otherwise psql looks for certificates in the user's home, and fails if that directory belongs to a container.
     variables["HOME"] = "/nonexistent"
     variables |= query_variables
     return variables | {"PGPASSWORD": unquote(url.password or ""), "PGOPTIONS": SESSION, "PGCONNECT_TIMEOUT": "5"}
@@ -155,17 +156,18 @@ def watch(session: Session, started_at: str, longest_lock_s: float) -> int:
 
     Returns `NO_CONFLICT`, `CANCELLED_FOR_LOCK` or `BLOCKED_TOO_LONG`.
 
-    - `CANCELLED_FOR_LOCK`: the migration waited for a table lock, which blocks all later clients. Its statement
+    - `CANCELLED_FOR_LOCK`: the migration waited for a table lock, and later clients queued behind it. Its statement
       was cancelled after `LOCK_WAIT_S`, and the blocking sessions were printed.
-    - `BLOCKED_TOO_LONG`: clients waited ``longest_lock_s`` for a lock that the migration held, so it was
-      cancelled too.
+    - `BLOCKED_TOO_LONG`: clients waited ``longest_lock_s`` for a lock that the migration held, so the migration's
+      statement was cancelled.
 
-    `lock_timeout` would cover the first case only if the migration's driver takes settings from its environment. It
-    also cancels harmless waits, such as that of CREATE INDEX CONCURRENTLY, which then leaves an invalid index.
+    Setting `lock_timeout` is no alternative. It would cover only the first case, and only if the migration's driver
+    takes settings from its environment. It would also cancel harmless waits, such as that of CREATE INDEX
+    CONCURRENTLY, which then leaves an invalid index.
     """
     outcome, locks_sql = NO_CONFLICT, LOCKS_SQL.replace(":'since'", f"'{started_at}'")
     while not select.select([sys.stdin], [], [], POLL_S)[0]:
-        # No answer means that the leader is moving, which the migration detects itself.
+        # No answer means that the leader is changing. That is ignored here, because the migration notices it too.
         locks = json.loads(session.ask(locks_sql) or "{}")
         for lock in locks.get("waits") or ():
             if lock["seconds"] >= LOCK_WAIT_S and cancel_statement(session, lock):
@@ -181,7 +183,7 @@ def watch(session: Session, started_at: str, longest_lock_s: float) -> int:
 
 
 def cancel_statement(session: Session, lock: JsonObject) -> bool:
-    """Cancel the current statement of the backend behind ``lock``; return whether that succeeded."""
+    """Cancel the current statement of the backend that holds or awaits ``lock``; return whether that succeeded."""
     return session.ask(f"SELECT pg_cancel_backend({int(lock['pid'])});\n") == "t"
 
 

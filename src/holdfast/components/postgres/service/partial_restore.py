@@ -1,5 +1,6 @@
-"""Partial restore: load one table or database of a restored copy into production, with its owner's privileges.
+"""Partial restore: load one table or database of a restored copy into production.
 
+The data is loaded with the privileges of the database's owner, not of the superuser.
 ``copy_data`` and ``production_data`` are the data directories of the two servers, which both run on this host.
 """
 
@@ -30,7 +31,8 @@ from .sessions import (
     sql,
 )
 
-# If the name is taken in production, a table goes into this schema, and a database gets this suffix.
+# A restored table goes into this schema if its name is taken in production. A restored database whose name is taken
+# gets this suffix.
 RESTORED = "restored"
 QUOTED_NAME = r'"(?:[^"]|"")+"'
 # The objects that a table depends on. Columns: the catalogue's OID, the object's OID, its kind, its qualified name.
@@ -72,7 +74,8 @@ FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
 WHERE relkind IN ('r', 'p') AND nspname <> 'information_schema' AND nspname !~ '^pg_'
 ORDER BY nspname <> 'public', nspname;
 """
-# The superuser's extensions in dependency order. Columns: name, schema, and whether it has a schema of its own.
+# The extensions that a superuser has created, and those that they require, in dependency order.
+# Columns: the extension's name, its schema, and whether that schema is neither public nor pg_catalog.
 EXTENSIONS_SQL = """
 WITH superusers AS (SELECT oid FROM pg_roles WHERE rolsuper)
 SELECT extname, nspname, nspname NOT IN ('public', 'pg_catalog') FROM pg_extension AS candidate
@@ -88,7 +91,7 @@ SQL_ASCII_OPTIONS_SQL = """
 SELECT format('ENCODING SQL_ASCII LOCALE_PROVIDER libc LC_COLLATE %L LC_CTYPE %L', datcollate, datctype)
 FROM pg_database WHERE datname = :'name' AND pg_encoding_to_char(encoding) = 'SQL_ASCII';
 """
-# The tables that may hold user rows, and that the given pg_dump options exclude.
+# The non-empty tables that the given pg_dump options exclude. They belong to extensions, but may hold a user's rows.
 EXCLUDED_TABLES_SQL = """
 SELECT string_agg(format('%I.%I', nspname, relname), ', ' ORDER BY nspname, relname)
 FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace, string_to_array(:'options', ' ') AS exclusions
@@ -131,7 +134,10 @@ def restore_database(copy_data: Path, production_data: Path, name: str) -> str:
 
 
 def create_extensions(copy_data: Path, production_data: Path, database: str, owner: str) -> list[str]:
-    """Create the superuser's extensions in the new database; return the pg_dump options that exclude them."""
+    """Create the extensions that `EXTENSIONS_SQL` lists in the database that is being loaded.
+
+    Returns the pg_dump options that exclude those extensions from the dump.
+    """
     options = []
     for extension, schema, has_own_schema in query_rows(copy_data, database, EXTENSIONS_SQL):
         create_sql = 'CREATE EXTENSION IF NOT EXISTS :"extension" SCHEMA :"schema" CASCADE;'
@@ -236,7 +242,7 @@ def query_rows(data: Path, database: str, query: str, **values: str) -> list[lis
 def dump_missing_dependencies(
     copy_data: Path, production_data: Path, database: str, table: str, folder: Path
 ) -> Iterator[tuple[str, ...]]:
-    """Yield commands that dump a table's dependencies that production lacks: types, functions, sequences."""
+    """Yield commands that dump the types, functions and sequences that a table needs and production lacks."""
     existing_objects = {tuple(row) for row in query_rows(production_data, database, USER_OBJECTS_SQL)}
     missing_objects = [
         row

@@ -10,7 +10,8 @@ from holdfast.host import peers
 
 # A response of Patroni's API, or its dynamic configuration.
 Json = Mapping[str, Any]
-# Any PATCH of the configuration wakes Patroni's loop; removing an absent key changes nothing.
+# The body of a PATCH request that only wakes Patroni's loop. Any PATCH of the configuration wakes the loop, and this
+# one changes nothing, because it removes a key that does not exist.
 WAKE_UP = {"holdfast": None}
 # After a wake-up, Patroni's loop finishes within this time. It then sleeps for its loop_wait of 1 s.
 LOOP_RUN_S = 0.25

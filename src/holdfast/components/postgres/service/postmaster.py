@@ -41,7 +41,8 @@ def open_pidfd(pid: int, data: Path) -> int:
     Raises FileNotFoundError or ProcessLookupError if the process has exited, HostError if it is not this server's.
     """
     descriptor = os.pidfd_open(pid)
-    # The PID may date from before a reboot and have been reused; a pidfd always refers to the same process.
+    # The PID may date from before a reboot, and now belong to another process. The pidfd is opened before this check,
+    # because a pidfd keeps referring to the same process even if the PID is reused later.
     if not Path(f"/proc/{pid}/cwd").samefile(data):
         raise HostError(f"process {pid} does not belong to the database in {data}")
     return descriptor

@@ -12,20 +12,21 @@ from holdfast.host.collectors import Data, read_json, read_mtimes, read_stdout, 
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER
 
-# The details are optional, and a server that hangs must not hide what Patroni reports.
+# The query for the details has short timeouts. The details are optional, and a server that hangs must not keep the
+# probe from returning what Patroni reports.
 _PSQL_ENVIRONMENT = {"PGCONNECT_TIMEOUT": "1", "PGOPTIONS": "-c statement_timeout=1s -c search_path= -c jit=off"}
 
 
 def collect(url: str, paths: Mapping[str, str], psql_argv: Sequence[str], query: str) -> Data:
     """Return Patroni's ``status`` of this member and of the ``cluster``, and further ``details``.
 
-    While a restore holds the member, Patroni does not run, and the result is the record of that restore.
+    While a restore keeps the member stopped, Patroni does not run, and the result is the record of that restore.
     """
     if held := read_json(paths["hold"]):
         return dict(held)
     request = partial(request_http, ca_file=f"{paths['tls']}/ca.crt", identity=f"{paths['tls']}/api/host")
     status, cluster = json.loads(request(f"{url}/patroni")["body"]), Data()
-    # Without the dcs, Patroni would wait for it, and the whole probe would time out.
+    # Skip /cluster if the dcs may be unreachable. Patroni would wait for the dcs, and the whole probe would time out.
     if not status.get("failsafe_mode_is_active") and not status.get("cluster_unlocked"):
         with suppress(OSError, HostError, ValueError):
             cluster = json.loads(request(f"{url}/cluster")["body"])
@@ -43,6 +44,7 @@ def _read_details(paths: Mapping[str, str]) -> Data:
     for path in (paths["skipped_patches"], f"{paths['maintenance']}/extensions", paths["bootstrap"]):
         with suppress(OSError, ValueError):
             details |= read_json(path)
+    # `bootstrap.py` leaves this value empty while it is still restoring a backup.
     if details.get("restored_to") == "":
         details["restored_kb"] = _measure_size_kb(data_folder)
     with suppress(OSError):
@@ -53,7 +55,7 @@ def _read_details(paths: Mapping[str, str]) -> Data:
     with suppress(OSError):
         if read_mtimes(f"{data_folder}.damaged/[!.]*"):
             details["quarantine"] = f"{data_folder}.damaged"
-        # Unlogged relations have an init fork, so no database needs to be opened.
+        # Only unlogged relations have an init fork, so they can be detected without connecting to any database.
         details["has_unlogged"] = any(Path(data_folder).glob("base/*/*_init"))
     return details
 

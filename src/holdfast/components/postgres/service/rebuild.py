@@ -1,8 +1,8 @@
 """Give a member a new copy of the data: postgres-tool rebuild FACTS requested | after-rewind CONNINFO
 
 The old data directory is moved into quarantine, which makes Patroni clone the leader. `maintenance.py` does the same
-automatically for a member that can no longer follow the leader. That decision never relies on the journal, because
-clients can make PostgreSQL log any text.
+automatically for a member that can no longer follow the leader. Whether a member can follow is never judged from
+the journal, because clients can make PostgreSQL log any text.
 """
 
 import os
@@ -49,7 +49,7 @@ def find_rebuild_obstacle(cluster: Json, name: str) -> str:
 
 
 def identify_donor(facts: MemberFacts, address: str) -> Donor:
-    """Identify a server over a replication connection, as a clone would open it. Raises HostError."""
+    """Identify a server over the same kind of replication connection that cloning uses. Raises HostError."""
     conninfo, env = build_login(facts, address, "replicator")
     row = psql(facts.bin_dir, ("-d", f"{conninfo} replication=true"), "IDENTIFY_SYSTEM;", TIMEOUT_S, env)
     system_id, timeline, lsn, _ = row.split("|")
@@ -61,8 +61,8 @@ def find_donor(facts: MemberFacts, api: PatroniApi) -> Donor:
     cluster = api.request("/cluster")
     if not (obstacle := find_rebuild_obstacle(cluster, facts.name)):
         return identify_donor(facts, next(filter(is_running_leader, cluster["members"]))["host"])
-    # A standby site has no leader if the data of all its members is unusable. Such a member is copied from the other
-    # site instead.
+    # A standby site has no leader if the data of all its members is unusable. A member without a valid control file
+    # is then copied from the other site instead.
     other_site = api.request("/config").get(STANDBY_KEY, {}).get("host")
     if other_site and not cluster.get("pause") and not wal.read_control(facts):
         return identify_donor(facts, other_site)
@@ -80,7 +80,8 @@ def is_rebuild_candidate(facts: MemberFacts, status: Json) -> bool:
 def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, turn_s: float) -> str:
     """Observe this member, and return why it can never follow the donor; "" if it still might.
 
-    ``turn_s``: extra observation time, to detect that another member is being rebuilt. Raises HostError, OSError.
+    ``turn_s`` prolongs the observation. It differs between members, so that the caller can afterwards notice that
+    another member has begun its rebuild first. Raises HostError, OSError.
     """
     control = wal.read_control(facts)
     replayed_lsns, segments = set(), []
@@ -92,6 +93,7 @@ def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, turn_
             replayed_lsns.add(status["xlog"]["replayed_location"])
         segments.append(wal.find_awaited_segment(Path(facts.data)))
     if wal.read_control(facts) != control or len(replayed_lsns) > 1:
+        # The member has made progress while it was observed.
         return ""
     if not control:
         return "its control file is damaged, or was disabled"
@@ -126,8 +128,8 @@ def rebuild_if_stuck(facts: MemberFacts, api: PatroniApi, turn_s: float) -> None
 def quarantine_data(facts: MemberFacts, reason: str, *, may_delete: bool = False) -> None:
     """Move the data to the quarantine and stop its server. Raises OSError.
 
-    If a new copy would not fit beside the old data, this raises NoSpaceError, or with ``may_delete`` deletes the
-    old data.
+    If a new copy would not fit beside the old data, this raises NoSpaceError. With ``may_delete``, it deletes the old
+    data instead.
     """
     data = Path(facts.data)
     folder, is_kept = quarantine.default_path(data), True
@@ -143,8 +145,8 @@ def quarantine_data(facts: MemberFacts, reason: str, *, may_delete: bool = False
         postmaster = open_pidfd(read_pid_file_number(old_data, PID_LINE), old_data)
         signal.pidfd_send_signal(postmaster, signal.SIGQUIT)
         os.close(postmaster)
-    # The reason is only shown by `status`, so errors are ignored. Its folder is missing until maintenance has run
-    # once.
+    # The reason is only shown by `status`, so errors are ignored. The folder of the file does not exist until
+    # `maintenance.py` has run once.
     with suppress(OSError):
         facts.rebuild_reason_file.write_text(reason)
     if not is_kept:

@@ -30,7 +30,7 @@ from .replay import (
 from .restore_note import RestoreRecord
 from .sessions import CONNECTABLE, SUPERUSER, as_postgres, psql, run, session_env
 
-# A replay is judged by its log, so the logging parameters in the backup are overridden.
+# The outcome of a replay is parsed from the server's log, so these settings override the backup's logging parameters.
 PLAIN_LOG = {
     "logging_collector": "off",
     "log_destination": "stderr",
@@ -39,8 +39,8 @@ PLAIN_LOG = {
     "log_timezone": "UTC",
     "lc_messages": "C",
 }
-# The settings of a server that recovers without clients. hot_standby is off, because the replay would pause if the
-# WAL was written with a higher value of a parameter such as max_connections.
+# The settings of a server that recovers without clients. hot_standby is off, because a hot standby pauses its replay
+# if the WAL was written with a higher value of a parameter such as max_connections.
 ISOLATED_SETTINGS = {"listen_addresses": "", "synchronous_standby_names": "", "hot_standby": "off", **PLAIN_LOG}
 # Nothing is archived until the recovery is verified. Otherwise a later recovery could find the new timeline in the
 # archive, and follow it.
@@ -73,8 +73,8 @@ def refuse_used_timeline(new_timeline: int, last_segment: str) -> None:
 def recovery_limits(parameters: Mapping[str, object]) -> dict[str, str]:
     """Return the cluster's current values of the `STANDBY_LIMITS`, which override the values in a backup.
 
-    If the recovery ran with higher values, all members would need a restart afterwards. A max_prepared_transactions
-    of 0 is left out, because older WAL may still contain prepared transactions.
+    If the recovery ran with values above the current ones, all members would need a restart afterwards. A
+    max_prepared_transactions of 0 is left out, because older WAL may still contain prepared transactions.
     """
     limits = {name: str(parameters.get(name, default)) for name, default in STANDBY_LIMITS.items()}
     return {name: limit for name, limit in limits.items() if limit != "0"}
@@ -121,6 +121,8 @@ class Recovery:
         if (gap_message := describe_missing_wal(log, archive_end)) and not up_to_gap:
             raise HostError(gap_message)
         if not is_recovered:
+            # The WAL ended before the recovery target, and PostgreSQL exits in that case. Replay again, with the last
+            # WAL record as the target.
             print("nothing was written after the recovery target: replaying all WAL")
             if not self._replay(archive_end.lineage, **stop_at_last_record(log)):
                 raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(self._read_log())}")
@@ -136,7 +138,10 @@ class Recovery:
         return end_description + (", where the archive has a gap" if gap_message else "")
 
     def promote(self, timelines: tuple[str, ...]) -> None:
-        """Replay the first of ``timelines`` that the data can follow, and begin a new timeline. Raises HostError."""
+        """Replay WAL along the first of ``timelines`` that the data can follow, and begin a new timeline.
+
+        Each element is a value for recovery_target_timeline. Raises HostError.
+        """
         if not any(self._replay("", recovery_target_timeline=timeline) for timeline in timelines):
             raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(self._read_log())}")
         self._fetch_histories()
@@ -158,9 +163,9 @@ class Recovery:
     def _reserve_timeline_numbers(self, record: RestoreRecord) -> None:
         """Ensure that no timeline number is reused in this cluster. Raises HostError.
 
-        PostgreSQL takes the first number after the target's that has no history file, in the archive or in pg_wal.
-        The archive lacks the other site's history files, so empty files are created in their place. They are kept
-        after the recovery, because replicas request them.
+        For the new timeline, PostgreSQL takes the first number after the target timeline that has no history file in
+        the archive or in pg_wal. The archive lacks the other site's history files, so empty files are created in
+        their place. They are kept after the recovery, because replicas request them.
         """
         numbers = range(record.timeline, max(record.timeline, record.former_timeline or 0) + 1)
         target_file, *later_files = (self.data / "pg_wal" / f"{number:08X}.history" for number in numbers)
@@ -219,7 +224,7 @@ class Recovery:
             name = f"{number:08X}.history"
             if not (folder / name).exists():
                 self._fetch(name, folder / name)
-                # See `_reserve_timeline_numbers`.
+                # If the archive lacks the file, an empty one takes its place, as in `_reserve_timeline_numbers`.
                 run("touch", folder / name).stdout_or_raise()
 
     def _fetch(self, name: str, path: Path) -> None:

@@ -1,10 +1,11 @@
 """Find the recovery target: postgres-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601) HOST…
 
 The HOST arguments are the members at this site. The targets latest@FOLDER and TIME@FOLDER lie in the backups that
-another site keeps in FOLDER.
+another site keeps in FOLDER. The target undo cancels an unfinished restore; if there is none, it stands for the time
+at which the last restore was accepted.
 
-The program prints a JSON list of `RestoreRecord`. If a restore was already begun with the same argument, it comes
-first, so that it can be resumed. The record of a new restore may follow.
+The program prints a JSON list of `RestoreRecord`. If a restore was already begun with the same target, its record
+comes first, so that it can be resumed. The record of a new restore may follow.
 """
 
 import json
@@ -76,8 +77,8 @@ def list_restore_choices(
     resumable_restores = [restore for restore in past_restores[-1:] if restore.requested_target == target]
     try:
         new_restore = plan_restore(facts, target, past_restores, hosts)
-        # While a restore is pending, only the member that it names has the right data. So if the new restore fails,
-        # the members must not simply elect a leader.
+        # If a restore is still pending here, only its ``next_leader`` has the right data. So if the new restore
+        # fails, the members must not simply elect a leader.
         return [*resumable_restores, replace(new_restore, is_irreversible=True if pending_restore else None)]
     except HostError:
         if not resumable_restores:
@@ -103,7 +104,7 @@ def plan_restore(
             "recognised: put the other site in charge. Without it, run holdfast restore --latest first"
         )
     if target == "before-drop":
-        # The dead catalogue rows that hold the names must be on disk.
+        # The names of dropped tables are read from dead rows in the catalogue's files, so those rows must be on disk.
         try_sql(facts, "postgres", "CHECKPOINT")
         drop = find_last_drop(Path(facts.data), f"{facts.bin_dir}/pg_waldump", partial(query_table_names, facts))
         if drop is None:
@@ -128,8 +129,8 @@ def plan_restore(
     # A time before a restore lies on the timeline that the restore has abandoned.
     timeline = next((timeline for abandoned_at, timeline in abandoned_timelines if abandoned_at >= target_time), 0)
     if hosts and not timeline:
-        # The timeline must be named: PostgreSQL's search for the latest one ends at the first number that is missing
-        # from this site's archive, because the other site has used it.
+        # The timeline must be named. PostgreSQL's search for the latest timeline ends at the first number that is
+        # missing from this site's archive, and every number that the other site has used is missing there.
         local_ends_s = {number: until_s for number, host, until_s in live_beats if host in hosts}
         timeline = find_timeline_at(target_time.timestamp(), local_ends_s)
     record = with_time_target(record, target_time)
@@ -189,8 +190,8 @@ def find_other_site_timelines(
     """Return the Unix time of the last heartbeat on each timeline that the other site wrote.
 
     Such a timeline was written by none of this site's ``hosts``, and is in ``archived_timelines``, the timelines in
-    the other site's archive. The first test alone is not enough: the host may have been removed from this site, or
-    may belong to a third site.
+    the other site's archive. The first test alone is not enough: the host that wrote the timeline may have been
+    removed from this site since, or may belong to a third site.
     """
     return {
         number: until_s
@@ -200,7 +201,10 @@ def find_other_site_timelines(
 
 
 def query_heartbeats(facts: MemberFacts) -> list[Heartbeat]:
-    """Return the last heartbeat of each timeline that led to the current data; [] without two sites."""
+    """Return the last heartbeat of each timeline that led to the current data; [] without two sites.
+
+    A heartbeat is a row in which the leader regularly records its timeline, its host and the time (`heartbeat.py`).
+    """
     return parse_heartbeats(try_sql(facts, "postgres", HEARTBEATS_SQL))
 
 
@@ -213,7 +217,8 @@ def read_saved_heartbeats(facts: MemberFacts) -> list[Heartbeat]:
 def find_timeline_at(target_s: float, ends_s: Mapping[int, float]) -> int:
     """Return the first timeline whose archived WAL reaches a Unix time; 0 if all timelines ended before it.
 
-    ``ends_s`` maps each timeline to the Unix time of its last heartbeat.
+    ``ends_s`` maps each timeline to the Unix time of its last heartbeat. If every timeline that reaches the time ends
+    less than `LAST_SEGMENT_S` after it, the newest of them is returned.
     """
     candidates = sorted(number for number, end_s in ends_s.items() if end_s >= target_s)
     archived_candidates = (timeline for timeline in candidates if ends_s[timeline] >= target_s + LAST_SEGMENT_S)

@@ -30,7 +30,8 @@ async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> re
         message_type, size_bytes = struct.unpack("!cI", await tls_stream.reader.readexactly(5))
         body = await tls_stream.reader.readexactly(size_bytes - 4)
         if message_type == b"R" and body.startswith(SASL):
-            # Channel binding needs the client's own TLS, and libpq fails if it is offered without TLS.
+            # Remove the mechanism with channel binding. It works only if the client itself uses TLS, and libpq fails
+            # if a server offers it on a connection without TLS.
             body = body.replace(b"SCRAM-SHA-256-PLUS\0", b"")
         client.writer.write(struct.pack("!cI", message_type, len(body) + 4) + body)
         # A NegotiateProtocolVersion message may come first.

@@ -48,7 +48,10 @@ def install_segment_function(facts: MemberFacts, restore_command: str) -> None:
 
 
 def has_complete_segment(facts: MemberFacts, name: str) -> bool:
-    """Return whether this member has a whole segment, because it has begun the next one of the same timeline."""
+    """Return whether this member has the whole segment ``name``.
+
+    A segment counts as whole once the member has begun to write the next segment of the same timeline.
+    """
     start_lsn = segment_start_lsn(name, facts)
     next_start_lsn = start_lsn + facts.segment_mb * 2**20
     return all(find_segments(facts, lsn, timeline_pattern=name[:8]) for lsn in (start_lsn, next_start_lsn))
@@ -57,7 +60,7 @@ def has_complete_segment(facts: MemberFacts, name: str) -> bool:
 def fetch(facts: MemberFacts, address: str, name: str, path: Path) -> None:
     """Fetch a segment from the archive of the leader at ``address`` into ``path``.
 
-    Raises HostError if it has none.
+    Raises HostError if that archive does not have the segment.
     """
     conninfo, env = build_login(facts, address, "rewinder")
     query = "SELECT public.holdfast_segment(:'name');"

@@ -1,4 +1,7 @@
-"""Check in the server's log whether a WAL replay was complete. PostgreSQL treats a missing segment as the end."""
+"""Check in the server's log whether a WAL replay was complete.
+
+The check is needed because PostgreSQL treats a missing segment as the end of the WAL.
+"""
 
 import re
 from dataclasses import dataclass
@@ -11,7 +14,7 @@ from holdfast.host.errors import HostError
 from .postmaster import describe_exit
 from .sessions import run
 
-# The archive program writes an `ArchiveEnd` to this file in a data directory that it has restored.
+# The program that restores a backup writes an `ArchiveEnd` to this file in the restored data directory.
 ARCHIVE_END = "archive_end.json"
 ENDED_TOO_EARLY = "recovery ended before configured recovery target was reached"
 LAST_COMMIT = re.compile(r"last completed transaction was at log time (.+)")
@@ -74,7 +77,9 @@ def stop_at_last_record(log: str) -> dict[str, str]:
     """
     if not (match := LAST_RECORD.search(log)):
         raise HostError(f"no WAL was replayed: {describe_exit(log)}")
-    # The server rejects even an empty target after a non-empty one, and Patroni sets all of them on a replica.
+    # Once one recovery target is set, the server rejects any other recovery_target parameter, even an empty one.
+    # Patroni writes all these parameters into a replica's configuration. So they are overridden here, before the
+    # LSN is set.
     empty_targets = dict.fromkeys((f"recovery_target{kind}" for kind in ("", "_name", "_time", "_xid")), "")
     return empty_targets | {"recovery_target_lsn": match[1]}
 

@@ -79,7 +79,8 @@ def hold(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
     # Patroni leaves the server running while failover is paused.
     stop_server(facts)
     try:
-        # Data that was set aside has been archived already, and the directory in its place is half restored.
+        # Archive the last WAL, which --undo needs. Skip that if an earlier attempt has set the data aside: its WAL
+        # has been archived already, and the directory in its place is half restored.
         if not former_data.list_former_data(Path(facts.data)):
             prepare_recovery(facts).archive_wal()
     except HostError as error:
@@ -151,7 +152,10 @@ def refuse_running_leader(dcs: Dcs) -> None:
 
 
 def is_accepted(dcs: Dcs, record: RestoreRecord) -> bool:
-    """Return whether the cluster has already accepted this restore; if so, later writes must not be lost."""
+    """Return whether the cluster has already accepted the data of this restore.
+
+    An accepted restore must not be repeated, because the writes since then would be lost.
+    """
     candidates = [past_record for past_record in dcs.past_restores() if past_record.target_args == record.target_args]
     if record.former_timeline:
         return any(past_record.former_timeline == record.former_timeline for past_record in candidates)
@@ -167,7 +171,7 @@ def keep_former_data(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> Res
     if record.former_leader not in (facts.name, ""):
         return record
     stop_server(facts)
-    # An interrupted restore begins again.
+    # If an interrupted attempt has already set the data aside, move it back first.
     former_data.settle_former_data(Path(facts.data), dcs)
     try:
         if Path(facts.data).exists():
@@ -184,7 +188,7 @@ def keep_former_data(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> Res
 
 
 def read_current_limits(dcs: Dcs) -> dict[str, str]:
-    """Return the `recovery_limits` in the cluster's current configuration. Raises DcsError."""
+    """Return the cluster's current limits, such as max_connections; see `recovery_limits`. Raises DcsError."""
     config = json.loads(dcs.read_keys(CONFIG)[CONFIG])
     return recovery_limits(config.get("postgresql", {}).get("parameters", {}))
 
@@ -200,7 +204,10 @@ def recover(facts: MemberFacts, record: RestoreRecord, limits: Mapping[str, str]
 
 
 def read_timeline_on_disk(data: Path) -> int:
-    """Return the newest timeline in the old data's history files, for when no server was running; 0 if none."""
+    """Return the newest timeline in the old data's history files; 0 if there are none.
+
+    It stands in for the former timeline if no server was running to report that timeline.
+    """
     folders = (data, *former_data.list_former_data(data))
     histories = (path for folder in folders for path in folder.glob("pg_wal/????????.history"))
     return max((int(path.stem, 16) for path in histories), default=0)
@@ -213,8 +220,9 @@ def prepare_acceptance(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> d
     """Flush the restored data; return the dcs keys that make this member the leader."""
     config = json.loads(dcs.read_keys(CONFIG)[CONFIG])
     if config.get("synchronous_mode") and not record.is_only_member:
-        # In strict mode, commits wait until a replica has the restored data too. The marker is written as the owner
-        # of its folder, not as root, because the owner could have put a symbolic link there.
+        # In strict mode, commits wait until a replica has the restored data too. The marker file keeps the earlier
+        # value of that setting. It is written as the owner of its folder, not as root, because the owner could have
+        # put a symbolic link there.
         run("tee", facts.strict_marker, stdin_text=json.dumps({STRICT_KEY: config.get(STRICT_KEY)})).stdout_or_raise()
         config[STRICT_KEY] = True
     # The dcs must not refer to data or a marker that a power cut could still lose.
@@ -263,7 +271,10 @@ def undo(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
 
 
 def try_roll_back(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> str:
-    """Roll back after a failure, without letting a second error hide it; return the outcome as a sentence."""
+    """Roll back after a failure, and return the outcome as a sentence.
+
+    An error of the rollback is returned instead of raised, so that it does not hide the original failure.
+    """
     try:
         return roll_back(facts, dcs, record)
     except (HostError, DcsError, OSError) as error:

@@ -29,12 +29,12 @@ class RestoreRecord:
     `recovery_target.py` creates the record with these fields:
 
     - ``requested_target``: the recovery target as the operator gave it.
-    - ``target_args``, ``timeline``: the recovery target, as arguments for the archive program.
+    - ``target_args``, ``timeline``: the recovery target, as arguments for the program that restores backups.
     - ``target_time``: the time of the recovery target, if it has one.
     - ``drop_description``: what was dropped, if the target is the moment before a drop.
     - ``planned_at``: when the target was determined.
     - ``fork_line``: for a restore from another site's backups, the last line of this site's history file of
-      ``timeline``.
+      ``timeline``. That line records where the timeline began.
     - ``is_cancelled``: the operator has asked to cancel this unfinished restore.
 
     `operations.py` adds:
@@ -77,7 +77,10 @@ class RestoreRecord:
         return json.dumps(self.as_data())
 
     def must_wait(self, name: str, leader: str) -> bool:
-        """Return whether a member must not start yet, because it might lead with the data that is being replaced."""
+        """Return whether the member ``name`` must not start yet; ``leader`` is the current leader, or "".
+
+        A member that started before ``next_leader`` leads might become the leader with the wrong data.
+        """
         if not self.next_leader:
             return True
         return self.next_leader not in (name, leader)

@@ -1,8 +1,8 @@
 """postgres-copy: runs a backup that was restored into a folder of its own, beside production.
 
 postgres-copy check FOLDER [DATABASE QUERY]...   the restore test: reads everything, and prints a summary as JSON
-postgres-copy start FOLDER                       starts it for users on this host, and prints its URL
-postgres-copy stop FOLDER                        stops it
+postgres-copy start FOLDER                       starts the copy for users on this host, and prints its URL
+postgres-copy stop FOLDER                        stops the copy
 postgres-copy dump FOLDER DATABASE               prints a database as SQL, for a staging copy
 postgres-copy give FOLDER DATABASE [TABLE]       restores a database or table into this host's production server,
                                                  which must be the leader
@@ -79,7 +79,7 @@ HBA_PRIVATE, IDENT = "local all all peer map=anybody\n", "anybody postgres all\n
 STOP_TIMEOUT_S = 300
 # A user's query fails the restore test if its first line of output is one of these.
 FALSE_OUTPUTS = ("", "0", "f")
-# The role that runs the user's queries if the owner cannot log in or is a superuser.
+# The role that runs the user's queries if the database's owner cannot log in or is a superuser.
 READER_ROLE = "holdfast_reader"
 # A staging copy runs no scheduled jobs, and pg_cron could not be created there.
 EXCLUDE_CRON = "--exclude-extension=pg_cron"
@@ -162,7 +162,8 @@ def start(data: Path, hba: str = HBA_INTERACTIVE) -> None:
     if gap_message := describe_missing_wal(log_text, archive_end):
         stop(data)
         raise HostError(gap_message)
-    # If the server has exited, nothing was written after the recovery target. Replay again, up to the last record.
+    # If the server is down at this point, it ran out of WAL before it reached the recovery target, although no WAL is
+    # missing. So nothing was written after the target. Replay again, with the last record as the target.
     if not is_up and not try_start(data, settings | stop_at_last_record(log_text), log):
         reason = describe_replay_failure(log.read_text(errors="replace"))
         raise HostError(f"the restored copy does not start: {reason}")
@@ -174,7 +175,10 @@ def start(data: Path, hba: str = HBA_INTERACTIVE) -> None:
 
 
 def try_start(data: Path, settings: dict[str, str], log: Path) -> bool:
-    """Start the server with these settings; return True once it accepts connections, False if it exits."""
+    """Start the server with these settings; return True once it accepts connections, False if it exits.
+
+    If the server exits because max_prepared_transactions is too low, it is started again with a higher value.
+    """
     # pg_ctl passes the options through a shell, so an empty value needs quotes.
     options = " ".join(f"-c {name}=" + (value or "''") for name, value in settings.items())
     log.unlink(missing_ok=True)
@@ -192,7 +196,7 @@ def try_start(data: Path, settings: dict[str, str], log: Path) -> bool:
 
 def stop(data: Path) -> None:
     """Stop the copy cleanly, if it runs. Raises HostError."""
-    # After a power cut, the PID in that file may belong to a production process.
+    # After a power cut, the PID in postmaster.pid may belong to a production process.
     remove_stale_pid_file(data)
     if (data / "postmaster.pid").exists():
         run_pg_tool(data, "pg_ctl", "stop", "-s", "-m", "fast", "-t", str(STOP_TIMEOUT_S), "-D", str(data))
@@ -246,7 +250,7 @@ def print_dump(data: Path, database: str) -> None:
 
 
 def restore_into_production(copy_data: Path, database: str, table: str = "") -> str:
-    """Restore a table or a database into production; return a message with its location. Raises HostError."""
+    """Restore a table or a database into production; return a message that says where it is. Raises HostError."""
     production = copy_data.with_name(copy_data.name.rpartition("-")[0])
     is_running = (production / "postmaster.pid").exists()
     if not is_running or sql(production, "postgres", "SELECT pg_is_in_recovery()") == "t":

@@ -3,7 +3,8 @@
 The leader creates them, and replicas receive them. Passwords leave this process only as SCRAM verifiers, so they
 never reach the server, its log or the process list.
 
-A role has only one password. During a rotation, its clients log in as a stand-in role whose sessions act as the role.
+A role can have only one password. So while its password is being rotated, its clients log in as a second role, the
+*stand-in*. The sessions of a stand-in act as the original role, which is called its *owner*.
 """
 
 import base64
@@ -103,8 +104,8 @@ def read_roles(path: str) -> list[Role]:
 def build_login(facts: MemberFacts, address: str, role: str) -> tuple[str, dict[str, str]]:
     """Return the connection string and the environment with which a role connects to another member."""
     passwords = {account.name: account.password for account in read_roles(facts.roles_file)}
-    # If the stand-in has the same password in the file, a rotation is switching to it. The role itself may then still
-    # have the old password on the server, so log in as the stand-in.
+    # If the roles file gives the role and its stand-in the same password, a rotation is switching to that password.
+    # The role itself may then still have the old password on the server, so log in as the stand-in.
     user = role + STAND_IN_SUFFIX if passwords.get(role + STAND_IN_SUFFIX) == passwords[role] else role
     server = f"host={address} port={facts.port} dbname=postgres user={user} connect_timeout=10"
     tls = f"sslmode=verify-full sslrootcert={facts.tls}/ca.crt keepalives_idle=10 keepalives_interval=5"
@@ -155,7 +156,10 @@ def has_password(role: Role, catalogue: Catalogue) -> bool:
 
 
 def has_database(role: Role, catalogue: Catalogue) -> bool:
-    """Return whether a role owns its database, and that database allows connections, but not from every role."""
+    """Return whether a role's database is in the desired state; True for a role that needs no database.
+
+    The role must own the database, the database must allow connections, and PUBLIC must have no right to connect.
+    """
     if role.database in catalogue.closed_databases:
         return False
     return not role.database or (
@@ -176,7 +180,7 @@ def list_obsolete_stand_in_owners(roles: Sequence[Role], catalogue: Catalogue) -
 
 
 def is_up_to_date(roles: Sequence[Role], catalogue: Catalogue) -> bool:
-    """Return whether this member needs no changes; a replica never does."""
+    """Return whether this member needs no changes. For a replica the result is always True."""
     return catalogue.is_replica or not plan_changes(roles, catalogue)
 
 
@@ -229,7 +233,7 @@ def plan_role_statements(role: Role, catalogue: Catalogue) -> list[str]:
             owner_sql = f"CREATE DATABASE {database} OWNER {quote_identifier(role.name)};"
         statements.append(f"{owner_sql} REVOKE ALL ON DATABASE {database} FROM PUBLIC;")
     if role.database in catalogue.closed_databases:
-        # The owner can disallow connections, which locks out the superuser too.
+        # A database's owner can disallow connections, which locks out the superuser too.
         statements.append(f"ALTER DATABASE {quote_identifier(role.database)} ALLOW_CONNECTIONS true;")
     return statements
 
@@ -240,10 +244,10 @@ def plan_changes(roles: Sequence[Role], catalogue: Catalogue) -> list[tuple[str,
     Replicas log in as the roles that have no database. If such a role is missing or has another password, as after a
     restore, a commit that waited for the replicas would never complete.
     """
-    owners = {role.name for role in roles if role.database}
+    database_owners = {role.name for role in roles if role.database}
     changes = []
     for role in roles:
-        is_used_by_replicas = not role.database and role.acts_as not in owners
+        is_used_by_replicas = not role.database and role.acts_as not in database_owners
         changes += [(statement, is_used_by_replicas) for statement in plan_role_statements(role, catalogue)]
     for owner in list_obsolete_stand_in_owners(roles, catalogue):
         changes.append((build_stand_in_removal_sql(owner, catalogue), False))

@@ -1,8 +1,8 @@
 """Run psql and PostgreSQL's other programs on this host, as the server's system user.
 
-A database's owner controls the code in its tables, views, defaults and checks, so that code never runs as the
-superuser: a user's query and a data load log in as the owner, and cannot switch to another role. The superuser calls
-only PostgreSQL's own functions and operators.
+A database's owner controls the code in its tables, views, defaults and checks. Such code must never run as the
+superuser. So the sessions that run a user's query or load data log in as the owner, and cannot switch to another
+role. The superuser calls only PostgreSQL's own functions and operators.
 """
 
 import os
@@ -17,7 +17,7 @@ from .pinned import OWNER_SESSION, SAFE_SESSION
 
 SUPERUSER = "postgres"
 PSQL_OPTIONS = ("-XqAt", "-vON_ERROR_STOP=1")
-# The rows of pg_database that accept connections; an interrupted DROP DATABASE leaves a limit of -2.
+# The rows of pg_database that accept connections. An interrupted DROP DATABASE leaves a connection limit of -2.
 CONNECTABLE = "datallowconn AND datconnlimit <> -2"
 # Templates are recognised by name, because the owner of any database can set datistemplate.
 NO_TEMPLATE = "datname NOT IN ('template0', 'template1')"

@@ -1,7 +1,8 @@
 """A member of a database with two sites: postgres-tool site FACTS SETTINGS VERB
 
 run              reconciles Patroni's ``standby_cluster`` with the term, and reports to the other site
-prepare          before Patroni starts: waits until the site in charge is known, and fences this site if it is not
+prepare          before Patroni starts: waits until the site in charge is known; if that is the other site, fences
+                 this one
 clone            for Patroni: takes a base backup from the other site
 fetch NAME PATH  for PostgreSQL: gets a WAL segment that the other site has only in its archive
 """
@@ -81,7 +82,10 @@ class SiteMember:
 
 
 def set_standby_cluster(member: SiteMember, old_text: str, standby_config: Config | None) -> None:
-    """Set ``standby_cluster``, or remove it for None, provided that the dcs still holds ``old_text``."""
+    """Set ``standby_cluster`` in Patroni's dynamic configuration, or remove it if ``standby_config`` is None.
+
+    ``old_text`` is the configuration as it was read from the dcs. Nothing is written if it has changed since.
+    """
     config = json.loads(old_text) if old_text else read_config_files(member.config_files)
     new_config = omit_keys(config, STANDBY_KEY) | ({STANDBY_KEY: standby_config} if standby_config else {})
     if new_config != config and Dcs(member.facts).swap(CONFIG, old_text, json.dumps(new_config)):
@@ -126,12 +130,13 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
             # behind that position to be elected.
             Dcs(facts).change({}, delete=["status"])
         return True
-    # The holder of the leader key may be in the middle of a promotion until Patroni has seen the fence.
+    # If this member holds the leader key, it may be in the middle of a promotion. It counts as fenced only once
+    # Patroni has seen the fence, and reports the role standby_leader.
     return leader != facts.name or PatroniApi(facts.url, facts.tls).request("/patroni")["role"] == "standby_leader"
 
 
 def take_over(member: SiteMember, view: SiteView, own_report: Report, config: str) -> None:
-    """Have Patroni promote this site, or first stream the missing WAL from the other one."""
+    """Have Patroni promote this site, or first stream the missing WAL from the other site."""
     reports = view.reports(member.layer, (*member.local_hosts, *member.remote_addresses))
     reports = {**reports, member.facts.name: own_report}
     if standby.may_write(view.term, member.local_hosts, member.remote_addresses, reports):
@@ -163,7 +168,8 @@ def stop_server(facts: MemberFacts, wait_option: str) -> None:
 def can_follow(member: SiteMember, own_report: Report, writer: Report) -> bool:
     """Return whether this member can follow the other site's writer, if necessary through the archive or a rewind.
 
-    If it cannot, its data is moved into quarantine, which starts a rebuild.
+    ``writer`` is the report of the member that accepts writes. If this member cannot follow it, this member's data is
+    moved into quarantine, which starts a rebuild.
     """
     facts = member.facts
     if standby.parse_history(own_report).system_id != standby.parse_history(writer).system_id:
@@ -196,7 +202,8 @@ def reconcile(member: SiteMember, view: SiteView, waited_s: float) -> bool:
     try:
         is_fenced = reconcile_step(member, view, own_report, waited_s)
         if is_fenced and not standby.find_writer(view.term, view.reports(member.layer, member.remote_addresses)):
-            # The other site waits for this position, which is final only if it was read after the fencing.
+            # The other site waits until it has reached the WAL position in this report. That position is final only
+            # if it was read after the fencing, so read it again.
             own_report = beat_and_report(member.facts, view.term.number)
             own_report = replace(own_report, fenced=not own_report.accepts_writes)
     finally:
@@ -232,8 +239,8 @@ def reconcile_forever(member: SiteMember) -> None:
 def is_prepared(member: SiteMember) -> bool:
     """Return whether Patroni may start, because this site is either in charge or a standby cluster.
 
-    If neither holds and the other site is in charge, this fences the site. Without the fence, a new site would
-    bootstrap a database of its own.
+    If neither holds and the other site is in charge, this function fences this site. Without the fence, a new site
+    would bootstrap a database of its own.
     """
     if Path(site_state.IN_CHARGE).exists():
         return True
@@ -265,7 +272,7 @@ def clone(member: SiteMember) -> None:
 def fetch(member: SiteMember, name: str, path: Path) -> bool:
     """Fetch a segment that the other site's writer can no longer stream; return False for any other file.
 
-    A site switch waits for this command, so other files are refused without a request.
+    A site switch waits for this command, so other files are refused without asking the other site.
     Raises one of `RECONCILE_ERRORS`.
     """
     view = sites.read_view()

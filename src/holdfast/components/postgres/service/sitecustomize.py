@@ -1,9 +1,11 @@
 """Patches to Patroni. Python loads this module before Patroni, but not in the processes that Patroni starts.
 
 The patches rely on Patroni's private names, which an update may change, so each first checks the names it uses.
-A patch that does not fit is skipped: Patroni starts without it, and `holdfast status` shows the consequence. Without
-one of `SAFETY_PATCHES` the member is degraded, which stops host patching, and the operation that the patch guards is
-refused: the script postgres-leads refuses a promotion in an empty dcs, and the routers send the member no reads.
+A patch that does not fit is skipped: Patroni starts without it, and `holdfast status` shows the consequence.
+
+If one of `SAFETY_PATCHES` is skipped, the member is degraded, which stops `holdfast host patch`. The operation that
+the patch makes safe is refused, too. Without `restrict_first_election`, the script postgres-leads refuses a promotion
+in an empty dcs. Without `tag_member`, the routers send the member no reads.
 """
 
 import inspect
@@ -71,8 +73,9 @@ def skip_dcs_version() -> None:
 def reload_certificates() -> None:
     """Make a reload of the API detect a new CA for clients.
 
-    Unpatched, Patroni checks only for a new certificate, and not even that if its configuration has changed too. It
-    would notice a new file name in its configuration, but a Design does not know when a file's CA changes.
+    Unpatched, Patroni checks only whether its own certificate is new, and it skips even that check if its
+    configuration has changed too. Patroni would notice a new name of the CA file. But the file cannot be renamed for
+    each new CA, because a Design does not know when the CA changes.
     """
     server = import_module("patroni.api").RestApiServer
     require_method(server, "get_certificate_serial_number", uses=("_RestApiServer__ssl_options",))
@@ -97,9 +100,10 @@ def accept_new_dcs() -> None:
     """Let Patroni use a dcs that has lost all its data, and restarts its Raft terms under the same cluster id.
 
     Patroni still rejects a response with a lower term than it has seen, because the dcs member that sent it may be
-    cut off. But it now checks in the background whether a quorum has that lower term too. A new cluster id would also
-    solve the problem, but dcs members that start empty have no way to agree on one. Patroni has no setting or
-    callback for this check, and it forgets the old term only when it is restarted.
+    cut off. But with this patch it then checks in the background whether a quorum has that lower term too, and if so
+    adopts the term. Unpatched, Patroni forgets the old term only when it is restarted, and it has no setting or
+    callback for such a check. A new cluster id would also solve the problem, but dcs members that start empty have no
+    way to agree on one.
     """
     client = find_dcs_client_class()
     require_method(client, "_check_cluster_raft_term", "cluster_id", "value", uses=("_raft_term",))
@@ -139,9 +143,10 @@ def adopt_quorum_term(client: Any) -> None:
 def restrict_first_election() -> None:
     """Keep a replica from taking the leader key of an empty dcs, unless it is known to have all commits.
 
-    Without the sync key, Patroni promotes any replica that knows of no better one. And after a restart, a replica
-    knows of no other members at all. The hook ``pre_promote`` comes too late: it runs when the replica has already
-    taken the leader key, and each refusal keeps that member out of all elections for a whole lease.
+    An empty dcs lacks the key ``sync``, which names the synchronous replicas. Patroni then promotes any replica that
+    knows of no better one, and after a restart a replica knows of no other members at all. The hook ``pre_promote``
+    comes too late: it runs when the replica has already taken the leader key, and each refusal keeps that member out
+    of all elections for a whole lease.
     """
     ha, facts_file = import_module("patroni.ha").Ha, Path(os.environ["FACTS_FILE"])
     require_method(ha, "is_healthiest_node", uses=("cluster", "failover", "state_handler", "is_primary"))
@@ -170,8 +175,8 @@ def find_reason_not_to_lead(client: Any, facts: dict[str, Any]) -> str:
     It may lead if all members that have data answer as replicas, and none of them is ahead of it.
     """
     positions: dict[str, tuple[int, int]] = {}
-    # Query this member last, and only if another has data. After an interrupted bootstrap it cannot report its
-    # timeline: Patroni queries that as the replication role, which does not exist yet.
+    # Query this member last, and only if another member has data. After an interrupted bootstrap this member cannot
+    # report its timeline, because Patroni asks for the timeline as the replication role, which does not exist yet.
     for name, url in sorted(facts["members"].items(), key=lambda member: member[0] == facts["name"]):
         if name == facts["name"] and not positions:
             break
@@ -204,7 +209,8 @@ def tag_member() -> None:
     )
     corrupt_marker = Path(json.loads(Path(os.environ["FACTS_FILE"]).read_text())["data"] + ".corrupt")
     original_get_status = handler.get_postgresql_status
-    # The start time of the last server that has caught up with the leader. Initially it equals no start time.
+    # The postmaster's start time when this member was last seen to have caught up with the leader. The initial value
+    # is unequal to every start time, and to None.
     caught_up_start = object()
 
     def get_postgresql_status(self: Any, retry: bool = False) -> Any:

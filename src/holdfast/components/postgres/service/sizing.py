@@ -57,13 +57,14 @@ def memory_parameters_mb(buffers_mb: int, total_mb: int, max_connections: int) -
 
 
 def write_local_config(facts: MemberFacts) -> None:
-    """Write Patroni's configuration folder: a link to its file, and this host's ``shared_buffers``. Raises OSError.
+    """Write the folder from which Patroni reads its configuration. Raises OSError.
 
+    The folder holds a link to Patroni's configuration file, and a second file with this host's ``shared_buffers``.
     Unlike the other parameters, ``shared_buffers`` is not set by ALTER SYSTEM, because a clone or a restore could
     then carry the value to a host with less memory.
     """
-    # The facts that Holdfast 1.0.0 wrote name no configuration file, and that version's unit does not read the
-    # folder.
+    # A facts file from Holdfast 1.0.0 does not name Patroni's configuration file. That version's unit does not read
+    # the folder either.
     if not facts.patroni_file:
         return
     folder = Path(facts.runtime_dir, "config")

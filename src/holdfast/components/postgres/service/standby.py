@@ -21,7 +21,7 @@ class History:
     """The history of a member's WAL, which is sent as the ``details`` of its report.
 
     - ``system_id``: the database's system identifier.
-    - ``authors``: for each timeline, the host that wrote its heartbeats.
+    - ``authors``: for each timeline, the host that led on it, according to the heartbeats (`heartbeat.py`).
     - ``forks``: for each timeline, its parent timeline and the LSN at which it forked off.
     - ``oldest_lsn``: the first LSN that the member can still stream.
     """
@@ -41,8 +41,8 @@ def may_write(term: Term, local_hosts: Collection[str], remote_hosts: Collection
     """Return whether the site in charge, whose members are ``local_hosts``, may be promoted from a standby cluster.
 
     In a planned switch, every member of the other site must be fenced, because any of them may have been the last
-    leader. And every local member must have all their WAL, because any local member may become the next leader. If
-    the other site was declared lost, it is enough that none of its members is known to accept writes.
+    leader. And every local member must have all WAL of the other site, because any local member may become the next
+    leader. If the other site was declared lost, it is enough that none of its members is known to accept writes.
     """
     if term.lost:
         return not any(reports[host].accepts_writes for host in remote_hosts if host in reports)
@@ -75,7 +75,8 @@ def find_timeline_collision(own_report: Report, other_report: Report) -> str:
     """Return a timeline number that stands for different histories on two members; "" if there is none.
 
     Patroni and pg_rewind assume that equal numbers mean equal histories, but during a partition each site numbers its
-    own timelines. A colliding timeline began at another LSN, or at least another host wrote its heartbeats.
+    own timelines. Two timelines with the same number collide if they began at different LSNs, or if different hosts
+    wrote their heartbeats.
     """
     own_history, other_history = parse_history(own_report), parse_history(other_report)
     pairs = ((own_history.forks, other_history.forks), (own_history.authors, other_history.authors))
@@ -119,7 +120,7 @@ class CatchUp:
         """Record the current gap; return whether the member needs the archive and can still catch up from it.
 
         Returns False if the member needs a rewind. A rewound server cannot start without the WAL before the fork,
-        which is not in that archive.
+        which is not in the other site's archive.
         """
         gap_bytes = parse_history(writer).oldest_lsn - own_report.position[1]
         if gap_bytes <= 0 or has_diverged(own_report, writer):

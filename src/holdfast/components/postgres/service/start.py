@@ -5,11 +5,12 @@ The program does the following, in this order:
 - It removes a stale postmaster.pid. After a power cut another process may have that PID, and PostgreSQL would refuse
   to start.
 - It waits while the disk is full, because a rewind would fail.
-- It disables a data directory whose rewind was interrupted, and which may have wrong pages. The member is then
+- It disables a data directory whose rewind was interrupted, because it may have wrong pages. The member is then
   rebuilt.
 - It waits during a restore, so that no member starts with the data that is being replaced. It then deletes the data
   that the restore has set aside, or puts it back.
-- It removes the remains of an interrupted bootstrap, which the other members would wait for forever.
+- It removes the remains of an interrupted bootstrap. The other members would otherwise wait forever for that
+  bootstrap to end.
 - It holds back a former leader whose disk was reverted to an earlier state, until another member leads. The former
   leader is then rebuilt.
 - It writes this host's ``shared_buffers``.
@@ -76,6 +77,9 @@ def disable_interrupted_rewind(data: Path) -> None:
 
     pg_rewind flushes pg_control before all other files, so the data can look complete although it is not. A second
     rewind would not repair it.
+
+    The wrapper of pg_rewind creates the marker file and deletes postmaster.opts. So if postmaster.opts exists, a
+    server has run since, and the marker is outdated.
     """
     marker, control = Path(f"{data}.rewinding"), data / "global" / "pg_control"
     if marker.exists() and control.exists() and not (data / "postmaster.opts").exists():
@@ -106,8 +110,8 @@ def disable_reverted_leader(facts: MemberFacts, dcs: Dcs) -> None:
     """Disable the data of a former leader that has lost WAL that it once wrote. Raises DcsError, HostError.
 
     Crash recovery would write different WAL in place of the lost part. The member could then win an election with
-    that WAL, or follow the next leader without the rows in between. While no other member leads, the program exits
-    instead.
+    that WAL, or follow the next leader although it lacks the rows of the lost part. The data is disabled only once
+    another member leads. Until then the program exits, so that Patroni does not start.
     """
     data = Path(facts.data)
     if len(facts.member_urls) < 2 or (data / "postmaster.pid").exists() or not (control := wal.read_control(facts)):
@@ -138,7 +142,7 @@ def may_start(facts: MemberFacts, dcs: Dcs) -> bool:
     try:
         restore = dcs.pending_restore()
         if restore and restore.must_wait(facts.name, dcs.leader()):
-            # For the probe, which reports why this member waits.
+            # Write the hold file, from which the probe reports why this member waits.
             has_tried_archiving = facts.archived_marker.exists()
             archive_error = facts.archived_marker.read_text() if has_tried_archiving else ""
             hold_state = {"held": restore.as_data(), "archived": has_tried_archiving, "unarchived": archive_error}

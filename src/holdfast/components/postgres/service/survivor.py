@@ -49,7 +49,7 @@ def read_archive_end(facts: MemberFacts) -> ArchiveEnd:
 
 
 def list_written_segments(facts: MemberFacts) -> list[Path]:
-    """Return the WAL segments, newest first, without those that are only recycled.
+    """Return the WAL segments, newest first, without recycled files that have not been written to yet.
 
     Raises HostError if there is none.
     """
@@ -110,8 +110,9 @@ def detach(facts: MemberFacts) -> None:
     data, archive = Path(facts.data), read_archive_end(facts)
     remove_stale_pid_file(data)
     own_timeline = str(int(list_written_segments(facts)[0].name[:8], 16))
-    # Only a former replica may try the latest timeline. Its control file records how far its pages have advanced, so
-    # it rejects a timeline that forked before that point. A former primary has no such protection.
+    # Only a former replica may try the latest timeline. Its control file records the LSN up to which changes have
+    # reached its data files, so the server rejects a timeline that forked before that LSN. A former primary has no
+    # such protection.
     timelines = (own_timeline,) if require_complete_copy(facts).was_primary else ("latest", own_timeline)
     files.replace(data / "recovery.signal", "", 0o600)
     files.remove(data / "standby.signal")

@@ -34,10 +34,11 @@ MAX_LAG_BYTES = 16 * 2**20
 # A fast stop that hangs becomes an immediate stop, as with Patroni's primary_stop_timeout. That is safe, because
 # every acknowledged commit is on a replica.
 FAST_STOP_TIMEOUT_S, IMMEDIATE_STOP_TIMEOUT_S = 10.0, 5.0
+# How long to wait for systemd to reap the postmaster after it has exited.
 REAP_TIMEOUT_S = 0.5
-# The second checkpoint flushes the pages that changed during the first, which may take long. Pages that are flushed
-# now need not be flushed while clients wait.
-CHECKPOINT = "SET statement_timeout = '30s'; CHECKPOINT; CHECKPOINT;"
+# Pages that are flushed before the stop need not be flushed during it, while clients wait. The first checkpoint may
+# take long, so a second one flushes the pages that have changed meanwhile.
+CHECKPOINTS_SQL = "SET statement_timeout = '30s'; CHECKPOINT; CHECKPOINT;"
 SQL_TIMEOUT_S = 75.0
 # The WAL senders of all replicas but the candidate. They are ended early, so that only the candidate receives the
 # last WAL record, and therefore wins the election.
@@ -67,7 +68,7 @@ def switchover(facts: MemberFacts, api: PatroniApi, candidate: str | None = None
     if leader != own_name or leader == candidate:
         print(f"{leader} leads already")
         return
-    try_sql(facts, CHECKPOINT)
+    try_sql(facts, CHECKPOINTS_SQL)
     stop_archiver(facts)
     reason = find_election_obstacle(api.request("/cluster"), api.request("/config"), own_name, candidate)
     if reason:
@@ -191,7 +192,7 @@ def apply_nft_rules(text: str) -> None:
 
 
 def end_senders(data: Path, senders: Sequence[int]) -> None:
-    """End WAL senders, once the postmaster accepts no new connections: replicas reconnect at once."""
+    """End WAL senders, but only once the postmaster refuses new connections, so that replicas cannot reconnect."""
     holds_within(lambda: not senders or is_stopping(data), FAST_STOP_TIMEOUT_S, 0.002)
     for pid in senders:
         with suppress(FileNotFoundError, ProcessLookupError):

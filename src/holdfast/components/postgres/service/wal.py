@@ -1,4 +1,7 @@
-"""Inspect the WAL of a data directory and its startup process. Clients cannot influence the results."""
+"""Inspect a server's WAL, control file and startup process.
+
+No SQL session is used, so the database's clients cannot influence the results.
+"""
 
 import re
 import sys
@@ -47,7 +50,7 @@ def format_lsn(lsn: int) -> str:
 
 
 def read_control(facts: MemberFacts) -> ControlData | None:
-    """Return the control file; None if it is missing or damaged. Raises HostError or OSError if that is unknown."""
+    """Return the control file; None if it is missing or damaged. Raises HostError or OSError if reading fails."""
     path = Path(facts.data, "global/pg_control")
     if not path.exists() or path.stat().st_size < CONTROL_BYTES:
         return None

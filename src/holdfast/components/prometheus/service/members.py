@@ -74,5 +74,6 @@ def main(probes_path: str, textfile_path: str) -> None:
 
 
 if __name__ == "__main__":
-    # Until systemd has reloaded it, the unit of version 1.0 passes another argument first.
+    # TEXTFILE is taken from the end, because the unit of Holdfast 1.0 passes another argument before it. That unit
+    # stays in use until systemd has loaded the new one.
     main(PROBES_FILE, sys.argv[-1])

@@ -4,16 +4,18 @@ restic-files run [--shared] back up each application here to every repository; f
                             --shared: include the shared folders that another host usually backs up
 restic-files upkeep         back up to each repository whose hourly backup is due; fails if any repository fails.
                             Applies the retention to the repositories that this host maintains
-restic-files check          verify those repositories, once a week
+restic-files check          verify the repositories that this host maintains, once a week
 restic-files mend FOLDER    repair a repository on this host after a killed process or a power cut
 restic-files serve FOLDER -- COMMAND…   run the REST server, and tell its clients when the disk is nearly full
 restic-files list           the backups in every repository, as JSON
-restic-files state          upload the cluster's sealed state to the storages that this host maintains, if it is new
-restic-files first APP [--empty]   restore the folders of an application that are empty; --empty: ignore
-                            repositories that do not answer
-restic-files restore APP TARGET [--missing]   restore its files; TARGET is a time in ISO 8601, or latest, or undo
+restic-files state          upload the cluster's encrypted state, if it has changed, to the off-site storages that
+                            this host maintains
+restic-files first APP [--empty]   on a new server, restore those folders of an application that are empty.
+                            --empty: ignore repositories that do not answer
+restic-files restore APP TARGET [--missing]   restore the files of an application. TARGET is a time in ISO 8601,
+                            or latest, or undo. --missing: leave existing files untouched
 
-For databases that make their own backups:
+For databases that make their own backups (OWNER is the name of the database):
 restic-files keep REPOSITORY OWNER full|log NAME [KEY=VALUE…] -- COMMAND…   store a command's output, unless it fails
 restic-files keep REPOSITORY OWNER test ID passed=yes|no -- echo   record the restore test of a full backup
 restic-files kept OWNER     list the stored outputs (streams) of a database in every repository, as JSON

@@ -36,8 +36,8 @@ from .settings import Application, LocalCopy, Repository, read_settings, reposit
 
 UNIT = "restic-upkeep.service"
 STOP_TIMEOUT_S = 600.0
-# The last verification of each repository. A verification may take hours and does not hold the host's lock, so it
-# cannot write to the main state file.
+# The last verification of each repository. A verification may take hours and does not hold `host_lock`, so it
+# must not write to the state file of `progress.py`.
 CHECKS = ROOT / "checks.json"
 # The tag that holds a backup's `inode_fingerprint`.
 INODES = "inodes"
@@ -50,9 +50,9 @@ NO_SYMLINKS_SCRIPT = (
 
 
 def back_up(name: str, repositories: Sequence[Repository], *tags: str, lock_wait: str) -> dict[str, str]:
-    """Back up an application's files; return the failures by repository.
+    """Back up the files of the application ``name``; return the failures by repository.
 
-    ``lock_wait`` is a ``--retry-lock`` option.
+    ``lock_wait`` is restic's ``--retry-lock`` option, which says how long to wait for a locked repository.
     """
     failures = prepare_all(repositories)
     ready_repositories = [repository for repository in repositories if repository.label not in failures]
@@ -104,15 +104,15 @@ def back_up_one(
     excludes = [f"--exclude={folder}/{name}" for folder in folders for name in STAGING]
     arguments = (lock_wait, "backup", "--json", "--quiet", *options, *excludes, *folders)
     parent_id_file = parent_file(repository, tags[0], host)
-    # Shared folders are read from their copy on the local disk, which is faster. One backup a day reads through the
-    # mount instead, so that backups do not depend on a single disk.
+    # Shared folders are network mounts. If this host stores a copy of them on its own disk, the backup reads that
+    # copy, which is faster. One backup a day reads the mount instead, so that backups do not depend on a single disk.
     may_read_copy = application.shared_folders and not local_copy.is_mount_due(parent_id_file)
     if may_read_copy and (copy := current_copy(application)):
         # The local copy has other inodes and times than the mount, so its snapshots need their own parent snapshot.
         started_at, local_parent_id_file = time.time(), parent_file(repository, tags[0], f"{host} local")
         wrapper = local_copy.bind_mount_wrapper(copy, no_symlinks_wrapper(application))
         result, snapshot_id = make_snapshot(repository, arguments, wrapper, local_parent_id_file)
-        # An unreliable snapshot gets no receipt, so it does not count as a backup.
+        # Only a snapshot with a signed receipt (see `receipts.py`) counts as a backup. An unreliable one gets none.
         if is_complete_read(repository, result) and local_copy.is_reliable(copy, repository, snapshot_id, started_at):
             sign_snapshot(repository, lock_wait, tags[0], result, snapshot_id)
             return
@@ -139,17 +139,20 @@ def current_copy(application: Application) -> LocalCopy | None:
 def make_snapshot(
     repository: Repository, arguments: Sequence[str], wrapper: tuple[str, ...], parent_id_file: Path
 ) -> tuple[commands.Result, str]:
-    """Run a backup; return its result and snapshot id (or ""). Updates ``parent_id_file``. Raises HostError."""
+    """Run a backup; return its result and the id of the new snapshot, or "" if none was made. Raises HostError.
+
+    ``parent_id_file`` holds the id of the previous snapshot, and receives the id of the new one.
+    """
     run_backup = partial(run, repository, *arguments, wrapper=wrapper)
     # restic takes unchanged files from a parent snapshot. Name the parent, or restic might choose a forged one.
     parent = records.read_or(str, parent_id_file, "")
-    # Drop the id's last digit. restic looks up a prefix in the repository, which reveals a lost snapshot, whereas it
-    # would take a full id from its cache.
+    # Drop the last digit of the id. Given a full id, restic would load the snapshot from its cache. Given a prefix,
+    # it searches the repository, and so notices if the repository has lost the snapshot.
     result = run_backup(f"--parent={parent[:-1]}" if parent else "--force")
     if parent and not result.stdout and parent[:8] in result.stderr:
         # The repository has lost that snapshot.
         result = run_backup("--force")
-    # restic also saves a snapshot of which it could not read all files.
+    # restic saves a snapshot even if it could not read all files.
     if result.exit_code not in (0, INCOMPLETE):
         return result, ""
     snapshot_id = json.loads(result.stdout.splitlines()[-1])["snapshot_id"]
@@ -171,16 +174,20 @@ def sign_snapshot(
 
 
 def add_receipt(repository: Repository, lock_wait: str, tags: Mapping[str, str]) -> None:
-    """Store a receipt. Its fixed time keeps it from being restic's "latest" snapshot. Raises HostError."""
+    """Store a receipt, which is a snapshot without data that carries these tags. Raises HostError.
+
+    The receipt is dated in the year 2000, so that restic never selects it as the "latest" snapshot.
+    """
     tag_list = ",".join(f"{name}={value}" for name, value in tags.items())
     options = ("--quiet", "--force", "--host=receipts", "--time=2000-01-01 00:00:00", f"--tag={tag_list}")
     restic(repository, lock_wait, "backup", *options, "--stdin-from-command", "--", "echo")
 
 
 def largest_disk_bytes(folders: Sequence[str]) -> int:
-    """Return the size of the largest disk that holds one of the folders.
+    """Return the size of the largest disk that holds one of the folders. Raises HostError.
 
-    A file that is larger than its disk must be sparse, and may take days to read. Raises HostError.
+    Backups exclude files above this size. A file that is larger than the whole disk must be sparse, and reading it
+    may take days.
     """
     try:
         return max(shutil.disk_usage(folder).total for folder in folders)
@@ -215,23 +222,23 @@ def no_symlinks_wrapper(application: Application) -> tuple[str, ...]:
 def back_up_as_standby(name: str, repository: Repository, lock_wait: str, overdue_after_s: float) -> None:
     """Back up an application's shared folders if their usual host has not done so for ``overdue_after_s``.
 
-    The usual host must have backed up these same folders at least once. Until then they may be newly created, and
-    still empty or half restored. Raises HostError.
+    The usual host is the application's first host. It must have backed up these same folders at least once. Until
+    then they may be newly created, and still empty or half restored. Raises HostError.
     """
     application = read_settings().applications[name]
-    shared_part = Application(application.standby_folders, application.user, application.standby_folders)
+    shared_folders_only = Application(application.standby_folders, application.user, application.standby_folders)
     end_times = [
         backup.ended_at
         for backup in select_file_backups(list_snapshots(repository))
         if backup.application == name and not backup.is_undo and not backup.is_standby_backup
-        if backup.tags.get(INODES) == inode_fingerprint(shared_part)
+        if backup.tags.get(INODES) == inode_fingerprint(shared_folders_only)
     ]
     if not end_times and not overdue_after_s:
         raise HostError(
             f"{repository.label}: only the first host of {name} can make the first backup of its shared files"
         )
     if end_times and max(end_times) <= time.time() - overdue_after_s:
-        back_up_one(shared_part, read_settings().host + STANDBY_SUFFIX, repository, lock_wait, (name,))
+        back_up_one(shared_folders_only, read_settings().host + STANDBY_SUFFIX, repository, lock_wait, (name,))
 
 
 def inode_fingerprint(application: Application) -> str:
@@ -272,8 +279,8 @@ def verify_if_due() -> None:
     for repository in (*read_settings().file_repositories, *read_settings().database_repositories):
         previous = read_checks().get(repository.name, RestoreTest())
         period_s = DAY_S if previous.failure_reason else WEEK_S
-        # The week of the last success selects which sample of the data is read. A sample that has failed is therefore
-        # read again until it passes. Moving on to another sample would hide the damage.
+        # Only a sample of an off-site repository is read, and the week of the last success selects that sample. A
+        # sample that has failed is therefore read again until it passes. Moving on to another would hide the damage.
         check = partial(verify, repository, int(previous.last_passed_at // WEEK_S))
         if not repository.is_maintained_here or not is_due(time.time(), previous.started_at, period_s):
             continue
@@ -290,7 +297,10 @@ def verify_if_due() -> None:
 
 
 def verify(repository: Repository, sample: int) -> str:
-    """Check the data of a repository and return "verified". Raises HostError if it is damaged."""
+    """Check the data of a repository and return "verified". Raises HostError if it is damaged.
+
+    ``sample`` selects the part of an off-site repository that is read.
+    """
     try:
         check_data(repository, sample)
     except HostError as error:

@@ -1,7 +1,7 @@
-"""Upload the cluster's sealed state to every off-site storage, so that it survives the loss of all servers.
+"""Upload the cluster's encrypted state to every off-site storage, so that it survives the loss of all servers.
 
-The state contains the key of the backups, so it must be readable without that key. It is already encrypted with the
-recovery key, and goes into a separate repository without a password.
+The state contains the key of the backups, so it must be readable without that key. It therefore goes into a separate
+repository without a password. That is safe, because the state is already encrypted with the recovery key.
 """
 
 import json
@@ -40,18 +40,18 @@ class Upload:
 
 
 def upload_state() -> None:
-    """Update the copy in every storage that this host maintains, and record the outcome."""
+    """Upload the state, if it has changed, to every off-site storage that this host maintains. Record the outcome."""
     if not (STATE / "current").exists():
         return
-    # Every change to the folder is a rename or a removal, so its mtime serves as the version.
+    # Every change of the state renames or removes an entry in `STATE`, so that folder's mtime serves as the version.
     version, uploads = STATE.stat().st_mtime, records.read_or(dict[str, Upload], UPLOADS_FILE, {})
     for storage in read_settings().file_repositories:
         last_upload, new_upload = uploads.get(storage.label, Upload()), Upload(version, storage.state_location)
         if not storage.state_location or last_upload == new_upload:
             continue
         try:
-            # `exists` raises if our key does not open the storage's backups. The state there must not be replaced
-            # then, because it may hold the only key that does.
+            # `exists` raises if our key does not open the storage's backups. The state in that storage must not
+            # be replaced then, because it may hold the only key that opens them.
             if not exists(storage):
                 with host_lock():
                     prepare(storage)

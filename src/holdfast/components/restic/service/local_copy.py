@@ -1,4 +1,8 @@
-"""Back up shared folders from their copy on this host's disk, to save the network round trips for each file."""
+"""Back up shared folders from their copy on this host's disk.
+
+Applications reach a shared folder through a network mount, where every file costs round trips. A host that stores the
+shared folder also has the same files on its own disk. A backup reads this local copy instead, when that is safe.
+"""
 
 import json
 import os
@@ -39,21 +43,22 @@ def bind_mount_wrapper(copy: LocalCopy, wrapper: tuple[str, ...]) -> tuple[str, 
     return (*bind_mount, *wrapper, *WITHOUT_TRUSTED_ATTRIBUTES)
 
 
-def is_mount_due(parent_file: Path) -> bool:
-    """Return whether the daily backup through the mount is due, judging by the age of ``parent_file``.
+def is_mount_due(parent_id_file: Path) -> bool:
+    """Return whether the next backup must read the network mount instead of the local copy, as one a day does.
 
-    A missing file is created, so the first such backup is due in a day.
+    Every backup that reads the mount writes its snapshot's id to ``parent_id_file``, so that file's age is the time
+    since the last such backup. If the file is missing, it is created, and the first such backup is due in a day.
     """
-    if not parent_file.exists():
-        records.write(parent_file, "")
-    return is_due(time.time(), parent_file.stat().st_mtime, DAY_S)
+    if not parent_id_file.exists():
+        records.write(parent_id_file, "")
+    return is_due(time.time(), parent_id_file.stat().st_mtime, DAY_S)
 
 
 def is_reliable(copy: LocalCopy, repository: Repository, snapshot_id: str, started_at: float) -> bool:
     """Return whether a snapshot of the local copy can count as a backup. Raises HostError.
 
-    It can if no file has reused an inode during the backup, and the copy is still current. ``started_at`` is the
-    start of the backup in Unix time.
+    It can if no file has reused an inode during the backup (see `has_reused_inode`), and the copy is still current.
+    ``started_at`` is the start of the backup in Unix time.
     """
     read_fd, write_fd = os.pipe()
     with ThreadPoolExecutor(1) as pool, os.fdopen(read_fd, "rb") as listing:
@@ -72,9 +77,9 @@ def has_reused_inode(listing: Iterable[bytes], folder: str, started_at: float) -
     """Return whether a file that changed after ``started_at`` (Unix time) has the same inode as another file.
 
     ``listing`` is the output of `restic ls --json`. The shared folder's engine keeps a second hard link to each file
-    of the local copy, so restic treats files with the same inode as hard links of each other. A file that is created
-    during the backup may get the inode of a file that was saved and then deleted. A restore would then give it the
-    deleted file's contents.
+    of the local copy, so every file has a link count above one. restic treats such files as hard links of each other
+    if they have the same inode. A file that is created during the backup may get the inode of a file that was saved
+    and then deleted. A restore would then give the new file the deleted file's contents.
     """
     older_inodes, newer_inodes = array("Q"), list[int]()
     for node in map(json.loads, listing):

@@ -23,13 +23,17 @@ from .settings import Repository
 
 # Prefix of the staging folder, where files wait until they are moved into place.
 STAGING_PREFIX = "restoring-"
-# The folder inside a shared folder to which a bulk load copies the files.
+# A bulk load copies a whole directory into a shared folder, which is faster than copying its files one by one. It
+# puts the files into this subfolder, from which they are moved into place.
 BULK_LOAD_FOLDER = ".import-restored"
 NOGROUP = 65534
 
 
 class Difference(NamedTuple):
-    """What restic would do to one file. This is a tuple to save memory, as a restore may list millions of files."""
+    """The ``action`` that a restore would take on the file at the path ``item``.
+
+    This is a tuple to save memory, as a restore may list millions of files.
+    """
 
     action: str
     item: str
@@ -62,8 +66,8 @@ def restore_via_staging(
     # Only one restore runs at a time, so any existing staging folder was left by a restore that was killed.
     for leftover in ROOT.glob(f"{STAGING_PREFIX}*"):
         remove_path(leftover)
-    # An empty folder gets the whole snapshot without a slow comparison. If the whole snapshot is too large for the
-    # disk, the comparison runs anyway, because this folder's part of it may still fit.
+    # An empty folder needs all its files, so the slow comparison with the snapshot is skipped. But the snapshot may
+    # hold other folders too. If it is too large for the disk, the comparison runs to find the size of this folder.
     restores_everything = snapshot_bytes > 0 and is_empty(folder) and not space_shortage(snapshot_bytes, ROOT, folder)
     changes = (
         [] if restores_everything else list_differences(repository, *restore_args, "--target", str(folder), *options)
@@ -73,7 +77,7 @@ def restore_via_staging(
     if shortage := space_shortage(size_bytes, ROOT, folder):
         raise NoSpaceError(shortage)
     patterns = include_patterns(changes)
-    # The list can be large, and restic needs the memory.
+    # Free this list, which can be large, so that restic has more memory.
     del changes
     with TemporaryDirectory(dir=ROOT, prefix=STAGING_PREFIX) as temp_dir:
         (staging := Path(temp_dir, "files")).mkdir()
@@ -92,7 +96,8 @@ def restore_via_staging(
 
         def publish() -> None:
             if is_loaded:
-                # Root must not enter this folder: the application could have replaced it with a symlink.
+                # Enter this folder only now, as the owner. Root must not enter it, because the application could have
+                # replaced it with a symlink.
                 os.chdir(folder / BULK_LOAD_FOLDER)
             move_into_folder(folder, deleted_paths, only_missing="--overwrite=never" in options)
             if is_loaded:
@@ -115,7 +120,10 @@ def is_empty(folder: Path) -> bool:
 
 
 def space_shortage(size_bytes: int, *folders: Path) -> str:
-    """Return why files of this size do not fit on each folder's disk, with a reserve for databases; else ""."""
+    """Return why files of this size do not fit on the disk of one of the folders, or "" if they fit on all.
+
+    Each disk must also retain the free space that a database needs to start.
+    """
     needed_mib = size_bytes // disks.MIB + disks.START_FREE_MIB
     for folder in folders:
         if size_bytes and (reason := disks.describe_full_disk(folder, needed_mib)):
@@ -155,7 +163,8 @@ def parse_differences(lines: Iterable[str]) -> list[Difference]:
 def include_patterns(entries: list[Difference]) -> list[str]:
     """Return restic's include patterns for the files to restore.
 
-    restic tries every pattern on every file, so a directory without unchanged files gets a single pattern.
+    restic tries every pattern on every file, so there should be few patterns. A directory that has no unchanged files
+    therefore gets a single pattern for all its contents.
     """
     unchanged_paths = (PurePath(entry.item) for entry in entries if entry.action == "unchanged")
     folders_with_unchanged = {PurePath("/"), *(parent for path in unchanged_paths for parent in path.parents)}

@@ -6,7 +6,13 @@ from holdfast.host.collectors import Data, read_host_state
 
 
 def collect(folder: str, state_folder: str) -> Data:
-    """Return the state files in ``folder``, its number of ``damaged`` files, and when ``state_folder`` ``changed``.
+    """Return the state files in ``folder``, and other facts about this host's backups, under these keys:
+
+    - "note": the `BackupProgress` of `progress.py`, under its stored keys.
+    - "checks": the last verification of each repository.
+    - "sent": the last upload of the cluster's state to each off-site storage; see `Upload` in `cluster_state.py`.
+    - "damaged": the number of damaged files that were moved out of the local repositories.
+    - "changed": when the cluster's state in ``state_folder`` last changed (Unix time); 0 if there is no state.
 
     Raises OSError if ``folder`` is missing.
     """

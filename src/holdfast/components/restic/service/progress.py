@@ -13,6 +13,7 @@ ROOT = Path("/var/lib/restic")
 PROGRESS, LOCK = ROOT / "note.json", ROOT / "lock"
 # Holds one file per application, which records whether its files are known to be on this host.
 RESTORE_STATUS_FOLDER = ROOT / "known"
+# The first line of such a file while a new server restores the files. The other lines name the folders.
 BEGUN = "begun"
 
 
@@ -34,7 +35,7 @@ class BackupProgress:
 
     - ``round_started_at``: the start of the last round of backups.
     - ``interrupted_restore``: the application whose restore has begun but not ended, or "".
-    - ``folders``: the folders of the last round that tried every repository.
+    - ``folders``: the folders that were backed up by the last round that tried every repository.
 
     By repository:
 
@@ -46,9 +47,9 @@ class BackupProgress:
 
     - ``undo_saved_at``: when the backup was made that `--undo` returns to.
     - ``restored_at``: when its files were last restored.
-    - ``file_counts``: see `backups.count_backed_up_files`.
+    - ``file_counts``: the number of files in its newest backup, and the highest such number within a week.
     - ``running_since``: the start of a slow backup that has not ended yet.
-    - ``excluded_files``: one oversized file that its last backup left out.
+    - ``excluded_files``: one of the files that its last backup left out because they are larger than the whole disk.
     """
 
     round_started_at: float = 0
@@ -82,7 +83,7 @@ def set_restore_status(name: str, *restoring_folders: str) -> None:
 
 
 def interrupted_folders(name: str) -> list[str]:
-    """Return the folders whose first restore was interrupted."""
+    """Return those folders of an application whose restore to this new server was interrupted."""
     path = RESTORE_STATUS_FOLDER / name
     status, *folders = path.read_text().split("\n") if path.exists() else [""]
     return folders if status == BEGUN else []
@@ -97,7 +98,10 @@ def has_complete_files(name: str) -> bool:
 
 
 def application_lock(name: str) -> Path:
-    """Return the lock file of an application. A slow backup keeps it after its round has released `host_lock`."""
+    """Return the lock file that serialises the backups and restores of one application.
+
+    `host_lock` is not enough, because a slow backup continues after its round has released that lock.
+    """
     return LOCK.with_name(f"lock-{name}")
 
 

@@ -2,8 +2,8 @@
 
 A client may only add files. But it can add pack files full of garbage, with an index that claims they hold blobs
 which already exist. When restic prunes, it keeps any one of such duplicates without reading it, and deletes the
-others. So each pack of a repository on this host gets a second hard link before a prune. The links are removed only
-when it is certain that no deleted pack was needed.
+others. It may thus keep the garbage and delete the real data. So each pack of a repository on this host gets a second
+hard link before a prune. The links are removed only when it is certain that no deleted pack was needed.
 """
 
 import shutil
@@ -32,7 +32,7 @@ def prune(repository: Repository, *options: str) -> None:
     try:
         stdout = restic(repository, *arguments)
     except LockedError:
-        # Nothing was deleted, so the next prune need not verify all data.
+        # Nothing was deleted. Remove the links, or the next prune would assume an interruption and verify all data.
         if not was_interrupted:
             shutil.rmtree(held_packs)
         raise

@@ -1,8 +1,9 @@
 """Receipts prove that a snapshot was made by a host of its application, and record whether it is complete.
 
-All hosts with files share the repository's key, so any of them can add a snapshot under any name. Only the hosts of
-an application and those of the repositories have its signing key. A snapshot's id is the hash of all its contents,
-and is known only afterwards. So the signature is in the tags of a second, empty snapshot: the receipt.
+All hosts with files share the repository's key, so any of them can add a snapshot under any name. Each application
+therefore has a signing key, which only its own hosts and the repository hosts have. The key signs the snapshot's id,
+which is the hash of all its contents. That id is known only once the snapshot is stored, so the signature goes into
+the tags of a second, empty snapshot: the receipt.
 """
 
 import hmac
@@ -28,7 +29,7 @@ def is_genuine(application: str, tags: Mapping[str, str], *, trust_without_key: 
 
     If this host lacks the application's signing key, the result is ``trust_without_key``.
     """
-    # The name comes from the snapshot, so it must be validated before it is used as a path.
+    # The application's name comes from the snapshot, so it must be validated before it is used as a path.
     if application not in (path.name for path in KEYS.glob("*")):
         return trust_without_key
     expected = sign(application, tags["receipt"], is_complete=tags.get("complete") == "yes")

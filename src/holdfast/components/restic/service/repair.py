@@ -22,8 +22,8 @@ QUARANTINE = ROOT / "damaged"
 REINDEX_MARKER = ROOT / "index-owed"
 # A spare copy of the repository's config and keys, without which none of its data can be read.
 SPARE_KEYS = ROOT / "spare"
-# Every file but the config is named by the SHA-256 of its content. Small files are verified here. Data files are
-# only checked for being empty; the weekly verification finds other damage.
+# Every file but the config is named by the SHA-256 of its content. The files in the metadata folders are small,
+# so they are verified here. Data files are only checked for being empty; the weekly verification finds other damage.
 METADATA_FOLDERS, DATA_FOLDER = ("keys", "locks", "snapshots", "index"), "data"
 INDEXED_FOLDERS = ("index", DATA_FOLDER)
 SHA256_NAME = re.compile("[0-9a-f]{64}")
@@ -72,14 +72,17 @@ def repair_one(repository: Repository, root: Path) -> None:
     if any((root / "locks").glob("*")):
         remove_stale_locks(repository)
     if rebuild_marker.exists():
-        # Otherwise new backups would refer to lost data, and old backups could not be removed.
+        # Without this repair, new backups would refer to lost data, and old backups could not be removed.
         restic(repository, SHORT_LOCK_WAIT, "repair", "index")
         restic(repository, SHORT_LOCK_WAIT, "repair", "snapshots", "--forget")
         rebuild_marker.unlink(missing_ok=True)
 
 
 def sync_spare_keys(root: Path, spare: Path) -> bool:
-    """Create the spare copy of the config and keys, or restore from it; return whether the repository has them."""
+    """Copy the repository's config and keys to ``spare``, or restore them from there if they are damaged.
+
+    Returns whether the repository has its config and keys afterwards.
+    """
     config, keys = root / "config", root / "keys"
     is_intact = config.exists() and config.stat().st_size > 0 and any(keys.glob("*"))
     if is_intact and not spare.exists():

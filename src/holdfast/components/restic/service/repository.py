@@ -30,7 +30,7 @@ KEY, DATABASE_KEY = "/etc/restic/key", "/etc/restic/databases.key"
 CONNECT_TIMEOUT_S, QUERY_TIMEOUT_S = 3, 15
 # How long to wait for a new repository, which the host that maintains it initialises soon after its first start.
 INIT_TIMEOUT_S = 60
-# restic's exit codes: there is no repository, it is locked, some files could not be read.
+# restic's exit codes for a missing repository, a locked repository, and a backup that could not read some files.
 NO_REPOSITORY, LOCKED, INCOMPLETE = 10, 11, 3
 # The tag of a backup that saves the current files just before a restore replaces them.
 UNDO = "undo"
@@ -47,7 +47,7 @@ STALE_HANDLE_ERROR = re.compile(
 STACK_FRAME = re.compile(r"^.+\n\t\S+:\d+$", re.MULTILINE)
 # How long restic waits for a locked repository. A backup waits long enough for a prune to end; a restore does not.
 LONG_LOCK_WAIT, SHORT_LOCK_WAIT = "--retry-lock=15m", "--retry-lock=5s"
-# The wait of `forget` and `prune` is short, because it delays this host's backups. Their unit retries later.
+# The wait of `forget` and `prune` is short, because it delays this host's backups. A later run retries them.
 RETENTION_LOCK_WAIT = "--retry-lock=30s"
 # An off-site repository is divided into this many samples, and each verification reads one of them.
 SAMPLES = 20
@@ -80,7 +80,8 @@ class Snapshot:
     - ``tags``: the other KEY=VALUE tags.
     - ``fault``: why the snapshot is unreliable, or "".
     - ``tested_at``: the end of its last restore test, or 0.
-    - ``attachments``: the ids of the snapshots that hold its receipt and test results. They expire with it.
+    - ``attachments``: the ids of the snapshots that hold its receipt (see `receipts.py`) and the results of its
+      restore tests. They expire with it.
     """
 
     id: str
@@ -103,7 +104,7 @@ class Snapshot:
 
     @property
     def is_standby_backup(self) -> bool:
-        """Whether it has shared folders that another host usually backs up."""
+        """Whether a host made this backup of shared folders on behalf of the host that usually backs them up."""
         return self.host.endswith(STANDBY_SUFFIX)
 
 
@@ -209,7 +210,10 @@ def is_harmless(error: str) -> bool:
 
 
 def parent_file(repository: Repository, application: str, host: str) -> Path:
-    """Return the file with the id of the last snapshot that was made here with this application and host name."""
+    """Return the file that holds the id of the last snapshot that this host made with this application and host name.
+
+    The next backup uses that snapshot as its parent, from which restic takes the unchanged files.
+    """
     return Path(CACHE, repository.label, f"parent {application} {host}")
 
 
@@ -245,9 +249,9 @@ def check_data(repository: Repository, sample: int = 0) -> None:
 
 
 def lock_option(repository: Repository) -> str:
-    """Return the lock option for reading a repository: ``--no-lock`` if another process, maybe dead, has locked it.
+    """Return the lock option for reading a repository: ``--no-lock`` if another process has locked it.
 
-    This is safe: a live lock holder prunes old backups, never the one that is being read.
+    That process may be dead. If it is alive, it prunes only old backups, never the one that is being read.
     """
     try:
         restic(repository, SHORT_LOCK_WAIT, "cat", "config")
@@ -260,7 +264,8 @@ def remove_stale_locks(repository: Repository) -> None:
     """Remove the locks of this host's dead processes, and other locks that are half an hour old. Raises HostError.
 
     restic tests a local lock by signalling its PID, which could kill an unrelated process that has reused the PID.
-    So it runs in a new PID namespace, unless another restic is running on this host.
+    So restic runs in a new PID namespace, where every lock of this host seems to belong to a dead process. The
+    namespace is not used while another restic is running on this host, because that one's lock must stay.
     """
     wrapper = (
         () if ENGINE in map(read_process_name, Path("/proc").glob("[0-9]*/comm")) else ("unshare", "--pid", "--fork")
@@ -333,10 +338,11 @@ def with_tests(backup: Snapshot, tests: Sequence[Snapshot]) -> Snapshot:
 
 
 def fetch_snapshots_json(repository: Repository) -> str:
-    """Return restic's JSON list of snapshots, retrying after a timeout while the cache grows. Raises HostError.
+    """Return restic's JSON list of snapshots. Raises HostError.
 
-    Every uncached snapshot takes several round trips, and archiving a binlog adds two snapshots a minute. A longer
-    timeout would let one hung repository delay the archiving to all others.
+    The query may time out although it makes progress: every uncached snapshot takes several round trips, and
+    archiving a binlog adds two snapshots a minute. So it is repeated as long as each attempt adds snapshots to the
+    cache. A longer timeout would instead let one hung repository delay the archiving to all others.
     """
     while True:
         cached_before = cached_snapshots()

@@ -44,6 +44,7 @@ RestoreSource = tuple[Repository, Snapshot, Application]
 def restore_initial_files(name: str, may_be_empty: bool = False) -> None:
     """On a new server, restore the empty folders of an application.
 
+    With ``may_be_empty``, repositories that do not answer are ignored, so the folders may stay empty.
     Raises HostError while it is unknown whether backups exist: an empty folder must not be served or backed up then.
     """
     application = read_settings().applications[name]
@@ -72,8 +73,8 @@ def find_newest_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snaps
         errors = [listing.error for listing in repository_listings if listing.error]
         if not errors or may_be_empty:
             # Also consider backups that seem to lie in the future, because the clock of a new server may be behind.
-            # Such a backup is chosen only if it is more trustworthy, so the comparison leaves out the time in the
-            # rank.
+            # Such a backup must be more trustworthy than the best one of the past; being newer is not enough. So the
+            # comparison drops the last element of the rank, which is the time.
             choices = filter(
                 None, (find_best_backup(name, repository_listings, before) for before in (time.time(), math.inf))
             )
@@ -142,7 +143,7 @@ def find_best_backup(
     """Return the best backup (see `backup_rank`) of an application that began before a time, and its repository.
 
     ``undo`` selects the backups made before restores instead of the regular ones. Unless ``only_this_host`` is set,
-    backups of the shared folders count too, which another host may have made before the hosts changed.
+    other hosts' backups of the shared folders count too, because the application's hosts may have changed since.
     """
     host, application = read_settings().host, read_settings().applications.get(name)
     shared = set(application.shared_folders if application else ())
@@ -159,7 +160,11 @@ def find_best_backup(
 def split_by_source(
     name: str, choice: tuple[Repository, Snapshot], application: Application, latest_time: float
 ) -> Iterator[RestoreSource]:
-    """Yield the backups to restore from, with their folders. Another host's backup supplies only shared folders."""
+    """Yield the backups to restore from, each with the folders that it supplies.
+
+    ``choice`` is the selected backup. If another host made it, it supplies only the shared folders. The other folders
+    then come from the best backup that this host made.
+    """
     if choice[1].host == read_settings().host:
         yield (*choice, application)
         return
@@ -176,17 +181,21 @@ def split_by_source(
 
 
 def restore(name: str, target: str, only_missing: bool) -> None:
-    """Back up an application's current files, then restore those of ``target``. Raises HostError."""
+    """Back up an application's current files, then restore the files of an earlier backup. Raises HostError.
+
+    ``target`` is a time in ISO 8601, "latest" or "undo". The suffix @FOLDER selects the backups of the site that uses
+    this folder in the off-site storages.
+    """
     application = read_settings().applications.get(name)
     if application is None:
         raise HostError(f"no files of {name} on this host")
     undo_times = read_progress().undo_saved_at
-    target, _, folder = target.partition("@")
+    target, _, site_folder = target.partition("@")
     if target == UNDO and name not in undo_times:
         raise HostError(f"the files of {name} were never restored here")
     keyword_times = {"latest": time.time(), UNDO: undo_times.get(name)}
     latest_time = keyword_times.get(target) or datetime.fromisoformat(target).timestamp()
-    repository, backup = choice = resolve_target(name, target, latest_time, folder)
+    repository, backup = choice = resolve_target(name, target, latest_time, site_folder)
     sources = list(split_by_source(name, choice, application, latest_time))
     refuse_unverified(sources)
     # Save the current files even when resuming a restore, because the application may have received uploads since.
@@ -194,13 +203,13 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     saved_at, backup_time = time.time(), format_utc_second(backup.started_at)
     is_recent = saved_at - undo_times.get(name, 0) < REPEATED_WITHIN_S
     is_resumed = read_progress().interrupted_restore == name
-    if undo_backup and not folder and not is_resumed and not snapshots_differ(repository, undo_backup, backup):
+    if undo_backup and not site_folder and not is_resumed and not snapshots_differ(repository, undo_backup, backup):
         update_progress(undo_saved_at=undo_times if is_recent else undo_times | {name: saved_at})
         finish_restore(name, f"nothing was restored: the files of {name} are those of {backup_time} already")
         return
     # For another site's backup, a dry run shows whether the files are in place: `restic diff` cannot compare
     # snapshots of different repositories.
-    is_repeated = is_recent and (is_resumed or (folder and all(is_in_place(*source) for source in sources)))
+    is_repeated = is_recent and (is_resumed or (site_folder and all(is_in_place(*source) for source in sources)))
     # Keep the backup that --undo returns to in two cases. An undo that is interrupted must find the same backup when
     # it is repeated. And a repeated restore must not make --undo return to half-restored files.
     keeps_undo = target == UNDO or is_repeated
@@ -220,9 +229,9 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     finish_restore(name, "; ".join((message, *notes)))
 
 
-def resolve_target(name: str, target: str, latest_time: float, folder: str) -> tuple[Repository, Snapshot]:
+def resolve_target(name: str, target: str, latest_time: float, site_folder: str) -> tuple[Repository, Snapshot]:
     """Return the backup for a target. A time may also select a backup made before a restore. Raises HostError."""
-    repository_listings = list_repositories(repositories_in_folder(read_settings().file_repositories, folder))
+    repository_listings = list_repositories(repositories_in_folder(read_settings().file_repositories, site_folder))
     undo_flags = {"latest": (False,), UNDO: (True,)}.get(target, (False, True))
     if choices := [
         choice for undo in undo_flags if (choice := find_best_backup(name, repository_listings, latest_time, undo))
@@ -267,7 +276,10 @@ def finish_restore(name: str, message: str) -> None:
 
 
 def path_before_sharing(folder: str, application: Application, paths: Iterable[str]) -> str:
-    """Return the local path that a shared folder had before it was shared, or "". See `model/folders.py`."""
+    """Return the path that a shared folder had before it was shared, if a backup's ``paths`` include it; else "".
+
+    `shared_folder_paths` in `model/folders.py` explains how a shared folder is named.
+    """
     if folder not in application.shared_folders:
         return ""
     state_dir = f"/var/lib/{application.user}/"
@@ -303,7 +315,8 @@ def restore_folders(
         if delete and not only_missing:
             options += ("--delete",)
         if source != folder:
-            # Delete nothing: files that this backup lacks may belong to other hosts.
+            # The backup dates from before the folder was shared, so it has the files of one host only. Delete
+            # nothing, because the files that it lacks may come from other hosts.
             options = ("--overwrite=always" if was_empty else "--overwrite=never",)
             notes.append(f"but {source} was not shared then: only missing files that {backup.host} had are back")
         # Holes in sparse files took no space when they were backed up, and must not fill the disk now.
@@ -316,7 +329,8 @@ def restore_folders(
         if state_dir.exists() and (owner := state_dir.lstat()).st_uid:
             restore_via_staging(repository, restore_args, Path(folder), options, owner, bulk_load, backup.data_bytes)
             continue
-        # The application has never run on this host, but its other hosts may be writing to a shared folder.
+        # From here on, the application has never run on this host. But its other hosts may be writing to a shared
+        # folder, so such a folder is still restored through a staging folder, if there is space for that.
         if bulk_load:
             with suppress(NoSpaceError):
                 restore_via_staging(

@@ -2,7 +2,8 @@
 
 A snapshot expires only when newer ones supersede it. Clients write the times of their snapshots, and a client may be
 an intruder. So a snapshot whose time differs from the time of its arrival never supersedes another. Neither does a
-snapshot with a fault: one that is unsigned, incomplete or repaired, or has failed a restore test.
+snapshot with a fault: one that is unsigned, incomplete or repaired, or has failed a restore test. A snapshot without
+a fault is called clean.
 """
 
 import time
@@ -39,11 +40,11 @@ def expire(repository: Repository) -> None:
     expired_ids += [
         attachment for snapshot in all_snapshots for attachment in snapshot.attachments if snapshot.id in expired_ids
     ]
-    # In a damaged repository an old backup may be the only intact one.
+    # Forget nothing in a damaged repository, where an old backup may be the only intact one.
     if expired_ids and not read_checks().get(repository.name, RestoreTest()).failure_reason:
         restic(repository, RETENTION_LOCK_WAIT, "forget", "--quiet", *expired_ids)
     if refusal_reason(repository):
-        # Repacking would need free space first.
+        # The disk is nearly full. Delete only wholly unused packs, because repacking would need free space first.
         prune(repository, "--max-repack-size=0")
     elif is_due(now, prune_times.get(repository.name, 0), DAY_S):
         prune(repository)
@@ -109,8 +110,9 @@ def series_key(snapshot: Snapshot) -> tuple[str, ...]:
 def expired_files(all_snapshots: Iterable[Snapshot], keep_s: float) -> list[str]:
     """Return the ids of expired file backups.
 
-    A backup's age is measured from the newest backup of its series, which therefore never expires. For the backups of
-    a standby host, it is measured from the newest backup of the same folders, whichever host made it.
+    A backup's age is measured from the newest backup of its series, which therefore never expires. The exception is a
+    backup of shared folders that a host made on behalf of their usual host. Its age is measured from the newest
+    backup of the same folders, whichever host made that.
     """
     backups = sorted((backup for backup in all_snapshots if backup.application), key=lambda backup: backup.ended_at)
     newest_by_series = {series_key(backup): backup.ended_at for backup in backups}

@@ -15,7 +15,8 @@ from holdfast.host.waiting import FOREVER, polls
 
 from .settings import Repository
 
-# The REST server treats this as the config of a repository named "full", and returns 200 while it exists.
+# The marker's path in the served folder. The REST server takes it for the config file of a repository named "full",
+# and so answers a request for it with status 200 while it exists.
 FULL_MARKER = "full/config"
 MAINTENANCE_UNIT = "restic-upkeep.service"
 REQUEST_TIMEOUT_S = 2.0
@@ -60,5 +61,5 @@ def set_full_marker(marker: Path, *, is_full: bool) -> None:
         else:
             files.remove(marker)
     except OSError as error:
-        # Restores must keep working on a completely full disk.
+        # Creating the marker fails on a completely full disk. The server must keep running, so that restores work.
         print(error, flush=True)

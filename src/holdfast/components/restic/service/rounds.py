@@ -30,13 +30,18 @@ OVERDUE_AFTER_S = 1.5 * HOUR_S
 # The length of a turn. It exceeds `LONG_LOCK_WAIT`, so that a backup reports a locked repository within its turn, and
 # the remaining applications can skip that repository.
 TURN_S = 20 * 60.0
-# The pause between rounds while a backup is running: the timer does not start a unit that is still active.
+# The pause between rounds while a slow backup is running. This program must start those rounds itself, because the
+# timer does not start a unit that is still active.
 PAUSE_S = 5 * 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class BackupOutcome:
-    """The failures of an application's backup by repository, and one oversized file that it has left out, or ""."""
+    """The outcome of an application's backup.
+
+    - ``failures``: the error for each repository that failed.
+    - ``excluded_file``: one of the files that were left out because they are larger than the whole disk, or "".
+    """
 
     failures: dict[str, HostError]
     excluded_file: str
@@ -155,7 +160,7 @@ def due_repositories() -> list[Repository]:
     return [
         repository
         for repository in repositories
-        # A repository whose last backup failed is due at once; otherwise that failure would be forgotten.
+        # A repository whose last backup failed is due at once. Otherwise a retry would skip it, and report success.
         if repository.label in state.errors
         or is_due(time.time(), state.newest_backup_at.get(repository.label, 0), HOUR_S)
     ]
@@ -179,10 +184,10 @@ def run_due_work(running_backups: dict[str, RunningBackup]) -> bool:
     is_ok = not failures
     # Expire the backups of databases first, because a long backup on any host keeps a repository of files locked.
     for repository in (*read_settings().database_repositories, *read_settings().file_repositories):
-        is_unlocked = repository.holds_databases or not (running_backups or repository.label in failures)
+        seems_unlocked = repository.holds_databases or not (running_backups or repository.label in failures)
         try:
             # Retention always runs on a full repository, to free space.
-            if repository.is_maintained_here and (is_unlocked or refusal_reason(repository)):
+            if repository.is_maintained_here and (seems_unlocked or refusal_reason(repository)):
                 expire(repository)
         except HostError as error:
             print(error)

@@ -26,7 +26,7 @@ class Repository:
     - ``location``: its path or URL for restic.
     - ``is_maintained_here``: this host creates, prunes and verifies it.
     - ``is_local``: it is on this host's disk.
-    - ``certificates``: the files of its CA and of this host's identity, if it is on another host.
+    - ``certificates``: for a repository on another host, the paths of the CA's certificate and of this host's own.
     - ``secrets``: maps environment variables to the files with their values.
     - ``state_location``: the location of the repository for the cluster's state in the same storage, or "".
     - ``is_sealed``: it holds the cluster's state, which is already encrypted, and so it has no password.
@@ -64,7 +64,8 @@ class Application:
 
     - ``shared_folders``: those of the folders that all its hosts share.
     - ``standby_folders``: shared folders that this host backs up only while their usual host does not.
-    - ``has_untrusted_writers``: hosts that are not trusted with these files can write to the repositories.
+    - ``has_untrusted_writers``: some host that lacks the application's signing key can write to the repositories, and
+      so could forge a backup of these files.
     - ``bulk_load_command``: copies a whole directory into a shared folder; see `SharedFolderTerms`.
     """
 
@@ -103,7 +104,10 @@ class ResticSettings:
 
 
 def repositories_in_folder(repositories: tuple[Repository, ...], folder: str) -> tuple[Repository, ...]:
-    """Return the off-site repositories of the site that uses ``folder``; without a folder, ``repositories``."""
+    """Return the off-site repositories of the site that uses ``folder`` in the off-site storages.
+
+    Each site has its own folder there. If ``folder`` is empty, ``repositories`` is returned unchanged.
+    """
 
     def relocate(repository: Repository) -> Repository:
         storage, _, name = repository.location.rsplit("/", 2)

@@ -24,7 +24,11 @@ FULL = "full"
 
 
 def upload(label: str, owner: str, kind: str, name: str, extra_tags: Iterable[str], command: Iterable[str]) -> None:
-    """Store a command's output, unless the command fails. ``extra_tags`` are KEY=VALUE pairs. Raises HostError."""
+    """Store a command's output in the repository ``label``, unless the command fails. Raises HostError.
+
+    ``owner`` is the name of the database, and ``name`` is the stream's file name. ``kind`` is "full", "log" or
+    "test". ``extra_tags`` are KEY=VALUE pairs.
+    """
     repository = find_database_repository(label)
     tags = ",".join((f"of={owner}", f"what={kind}", *extra_tags))
     source = ("--stdin-filename", name, "--stdin-from-command", "--", *command)
@@ -34,7 +38,7 @@ def upload(label: str, owner: str, kind: str, name: str, extra_tags: Iterable[st
     try:
         restic(repository, lock_wait, *backup_args)
     except NoRepositoryError:
-        # Two concurrent initialisations would leave the repository with a mismatched key.
+        # Take the lock, because two concurrent initialisations would leave the repository with a mismatched key.
         with host_lock():
             prepare(repository)
         restic(repository, lock_wait, *backup_args)
@@ -47,7 +51,10 @@ def download(label: str, snapshot_id: str, name: str, folder: str = "") -> None:
 
 
 def list_streams(owner: str, folder: str = "") -> list[dict[str, object]]:
-    """Return the streams of the database ``owner`` in every repository."""
+    """Return the streams of the database ``owner`` in every repository.
+
+    With ``folder``, list the streams of the site that uses this folder in the off-site storages.
+    """
     listings = list[dict[str, object]]()
     for listing in list_repositories(repositories_in_folder(read_settings().database_repositories, folder)):
         streams = [snapshot for snapshot in listing.snapshots if snapshot.database == owner]

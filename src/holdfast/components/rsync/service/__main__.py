@@ -64,10 +64,11 @@ def take_step(
 ) -> FolderState:
     """Perform a step and return the new state. Raises HostError, OSError.
 
-    ``sources`` has the reports of the hosts to copy from. ``passes`` is each folder's history, and is updated in
-    place.
+    ``sources`` has the reports of the hosts to copy from. ``passes`` has the history of rsync's earlier passes over
+    each application's folder, and is updated in place.
     """
-    # Clearing the history forces a full pass. That matters most for the last pass before this site takes over.
+    # Clearing the history forces a full pass, which examines every file through the mounts. That matters most for
+    # the last pass before this site takes over.
     if step is not Step.COPY or not state.is_following:
         passes.clear()
 
@@ -107,7 +108,8 @@ def find_due_step(
 ) -> tuple[Step, Mapping[str, Report], FolderState, Term] | None:
     """Return the step that is due, with its sources, the folder's state and the term; None if no step is due.
 
-    Also reports the folder's state, and updates its mode and generation. Raises HostError, OSError.
+    Also reports the folder's state, and opens or closes the folder to match that state. Once the other site has
+    copied the folder's current `FolderState.generation`, increments it. Raises HostError, OSError.
     """
     state, view = report_and_read_view(settings)
     remote_reports = view.reports(settings.layer, settings.remote_hosts)
@@ -155,7 +157,8 @@ def reconcile(settings: MirrorSettings) -> None:
                 save_state(FolderState(origin=uuid4().hex))
             run_steps(settings)
     except locks.LockBusyError:
-        # The lock holder may be replacing the state file right now. A missing report is noticed anyway.
+        # Ignore errors, because the lock holder may be replacing the state file right now. If they persist, the
+        # site's probe notices that this host's report is missing.
         with suppress(HostError, OSError):
             report_and_read_view(settings)
         Path(settings.report_folder, "failure").unlink(missing_ok=True)

@@ -34,7 +34,10 @@ def parse_changes(lines: Iterable[bytes]) -> Changes | None:
 
 
 def file_list(paths: Collection[bytes]) -> bytes:
-    """Return the input of ``--files-from`` with ``--from0``. The slash keeps a name from being read as a comment."""
+    """Return the input of ``--files-from`` with ``--from0``.
+
+    Each path gets a leading slash, so that rsync does not take a name that starts with "#" for a comment.
+    """
     return b"".join(b"/" + path + b"\0" for path in sorted(paths))
 
 
@@ -42,7 +45,7 @@ def include_rules(paths: Collection[bytes]) -> bytes:
     """Return the input of ``--include-from`` with ``--from0`` that matches these paths and their directories."""
     split_paths = [path.split(b"/") for path in paths]
     paths_and_parents = {b"/".join(names[: depth + 1]) for names in split_paths for depth in range(len(names))}
-    # A backslash escapes only in a pattern that has a wildcard.
+    # Escape only the paths that contain a wildcard. In any other pattern, rsync takes backslashes literally.
     return file_list(
         [re.sub(rb"[*?[\\]", rb"\\\g<0>", path) if re.search(rb"[*?[]", path) else path for path in paths_and_parents]
     )

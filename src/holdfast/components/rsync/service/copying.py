@@ -1,4 +1,9 @@
-"""One pass of rsync over the folders of all applications. The working directory is the shared folder."""
+"""One pass of rsync over the folders of all applications. The working directory is the shared folder.
+
+A host reaches the shared folder through a network mount, and also has a local copy of it on its own disk. A full pass
+examines every file through the mounts of both sites. A quick pass compares the local copies instead, and sends only
+the differences through the mounts.
+"""
 
 import os
 import shutil
@@ -19,8 +24,8 @@ from holdfast.model.stored_keys import stored_keys
 
 from .changes import OUT_FORMAT, Changes, file_list, include_rules, parse_changes
 
-# rsync writes files as a member of the group nogroup. This group may enter a closed folder, and no application
-# belongs to it.
+# rsync writes files as a member of the group nogroup. The standby site's shared folder is closed to the
+# applications, but this group may still enter it. No application belongs to the group.
 GROUP = 65534
 # Files that the mirror deletes or overwrites are kept in this folder for `RETENTION_S`, in a subfolder for each hour.
 REPLACED_FOLDER, RETENTION_S = Path(".replaced"), 7 * 86400
@@ -38,8 +43,8 @@ PARTIAL_FAILURE_CODES = (11, 23, DELETIONS_SKIPPED)
 LIST_TIMEOUT_S = 60.0
 TICK_S = 0.5
 FULL_PASS_OPTIONS = ("--recursive", "--delete-delay")
-# A quick pass compares the sites' local copies instead of their mounts. Quick passes are used only if a full pass
-# takes at least `SLOW_PASS_S`. Even then, a full pass runs every `FULL_EVERY_S` for safety.
+# Quick passes are used only if a full pass takes at least `SLOW_PASS_S`. Even then, a full pass runs every
+# `FULL_EVERY_S` for safety.
 SLOW_PASS_S, FULL_EVERY_S = 2.0, 6 * 3600.0
 
 
@@ -159,7 +164,8 @@ def mirror_folders(
         f"connect-timeout=3,commonname={source},{settings.tls_options}"
     )
     _prune_replaced(on_tick)
-    # A second attempt must not overwrite the files that the first one has saved.
+    # After this site was declared lost, each attempt to copy saves the replaced files in a subfolder of its own, so
+    # that it cannot overwrite those that an earlier attempt has saved.
     backup_root = REPLACED_FOLDER / (
         f"{LOST_PREFIX}{lost_term}/{time.time():.0f}" if lost_term else _format_hour(time.time())
     )
@@ -170,8 +176,8 @@ def mirror_folders(
             # Skip files that are larger than the disk. They are sparse, and their holes would be sent as zeros.
             # (--sparse would save only disk space, and writes each file in pieces too small for a shared folder.)
             f"--max-size={shutil.disk_usage('.').total}",
-            # rsync starts as root to read the TLS key. It writes as the owner, because the application can create
-            # symlinks.
+            # rsync starts as root to read the TLS key. It writes as the folder's owner, because the application
+            # could redirect root's writes with a symlink.
             f"--copy-as={owner}:{GROUP}",
         )
         transfer = Transfer(
@@ -200,9 +206,13 @@ def mirror_folders(
 
 
 def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory | None:
-    """Make a quick pass, or else a full one. Returns None if the next must be full. Raises HostError, OSError."""
+    """Make a quick pass if possible, or else a full one. Raises HostError, OSError.
+
+    Returns the folder's new history, or None if the next pass must be full.
+    """
     if history and history.allows_quick_pass() and (changes := _find_changes(transfer)):
-        # A list of files can fail where a full pass does not, such as for a name with a backslash and a wildcard.
+        # If the quick pass fails, make a full one. Copying a list of files can fail where a full pass succeeds, such
+        # as for a name that has both a backslash and a wildcard.
         with suppress(RsyncError):
             # Copy the files of the last pass again, because the comparison of the local copies misses a change that
             # came within two seconds of the previous one.
@@ -217,7 +227,8 @@ def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory 
 
 def _copy_all(transfer: Transfer) -> frozenset[bytes] | None:
     """Make a full pass through the mounts; return the updated paths, or None if there are too many."""
-    # Most passes delete nothing, and so need not ask whether the source is empty.
+    # The first run may not delete. Most passes have nothing to delete, and so need not ask whether the source is
+    # empty. Even the exit code `VANISHED` causes a second run, because it can hide that deletions were skipped.
     runs = [transfer.write(*FULL_PASS_OPTIONS, "--max-delete=0", tolerated=PARTIAL_FAILURE_CODES)]
     if runs[0].exit_code:
         transfer.refuse_empty_source()
@@ -228,7 +239,8 @@ def _copy_all(transfer: Transfer) -> frozenset[bytes] | None:
 
 def _find_changes(transfer: Transfer) -> Changes | None:
     """Compare the local copies of both sites; None if one cannot be used, or too much differs."""
-    # The times on disk are those of the local write, and differ slightly from those in the mounted folder.
+    # Tolerate small differences in modification times. A file in a local copy has the time at which it was written to
+    # that disk, which differs slightly from its time in the mounted folder.
     options = ("--dry-run", *FULL_PASS_OPTIONS, "--modify-window=1", "--omit-dir-times", "--omit-link-times")
     argv = (*transfer.command, *options, transfer.local_source, transfer.local_target)
     try:
@@ -273,10 +285,7 @@ def _run(
     on_tick: Callable[[], object],
     tolerated: Collection[int] = (),
 ) -> RsyncResult:
-    """Run rsync. Raises RsyncError unless the exit code is 0, `VANISHED` or in ``tolerated``.
-
-    If files vanished and deletions were skipped in the same run, rsync reports only `VANISHED`.
-    """
+    """Run rsync. Raises RsyncError unless the exit code is 0, `VANISHED` or in ``tolerated``."""
     # No timeout: the first copy of a large folder is slow, and rsync's own --timeout ends a stalled one.
     with (
         TemporaryFile(dir="/var/tmp") as items,
@@ -302,7 +311,10 @@ def _run(
 
 
 def _make_backup_folder(folder: Path, owner: int) -> Path:
-    """Make and return a folder for the files that a copy deletes or overwrites. Only root writes above it."""
+    """Make and return a folder for the files that a copy deletes or overwrites.
+
+    The folder belongs to ``owner``. Only root can write to its parent folders.
+    """
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     os.chown(folder, owner, GROUP, follow_symlinks=False)
     return folder
@@ -322,7 +334,7 @@ def _prune_replaced(on_tick: Callable[[], object]) -> None:
 
 
 def _trim_replaced(on_tick: Callable[[], object]) -> None:
-    """Delete the oldest hourly folders until the rest fit the size limit of a quarantine."""
+    """Delete the oldest hourly folders until the rest take no more of the disk than `quarantine.limit_bytes`."""
     sizes = {}
     for folder in sorted(REPLACED_FOLDER.glob("[0-9]*")):
         on_tick()

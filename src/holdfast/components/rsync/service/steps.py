@@ -1,4 +1,8 @@
-"""Decide a site's next step with its shared folder. Pure."""
+"""Decide what a site does next with its shared folder: wait, close it, copy the other site's, or open it. Pure.
+
+Applications can enter an open folder, but not a closed one. A folder is open at the site in charge, and closed at the
+standby site.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -9,7 +13,7 @@ from holdfast.model.site_state import Report, Term
 from holdfast.model.stored_keys import stored_keys
 
 Step = Enum("Step", "WAIT CLOSE COPY COPY_AND_OPEN OPEN")
-# The last term in which a site was declared lost, and the number of passes since.
+# The last term in which a site was declared lost, and a counter that has risen with the copies made since then.
 Generation = tuple[int, int]
 
 
@@ -22,9 +26,10 @@ class FolderState:
     - ``is_following``: the last copy from the other site in that term was complete.
     - ``copied_until``: when the last complete copy began (Unix time).
     - ``last_open_term``: the last term in which this site was in charge.
-    - ``origin``: identifies the folder from which these files descend. A copy inherits it.
-    - ``generation``: a copy inherits this too, and the source increments it only after it was copied. So a source
-      with a lower generation than its copy must have been rolled back.
+    - ``origin``: a random id that a newly created folder gets. A site that copies a folder adopts its origin.
+    - ``generation``: a version number, which a site that copies a folder adopts too. The site in charge increments it
+      only after the other site has adopted it. So a source with a lower generation than its copy must have been
+      rolled back.
     """
 
     term: int = 0
@@ -46,7 +51,11 @@ class FolderState:
         )
 
     def may_copy(self, source: Report) -> bool:
-        """Return whether ``source`` may replace these files. A lost and recreated folder has another origin."""
+        """Return whether the folder that ``source`` reports on may replace this folder's files.
+
+        It may if both have the same origin, or if this folder is new. A folder that was lost and created again has
+        another origin, so it cannot wipe out the only remaining copy.
+        """
         return origin_of(source) == self.origin or self.is_new()
 
     def is_new(self) -> bool:
@@ -60,12 +69,15 @@ class FolderState:
 
 
 def latest_generation(reports: Iterable[Report]) -> Generation:
-    """Return the `FolderState.generation` of a site, some of whose hosts may report late. Raises MalformedError."""
+    """Return the highest `FolderState.generation` in the reports of a site's hosts. Raises MalformedError.
+
+    The reports can differ, because some hosts may report late.
+    """
     return max(records.load(FolderState, report.details).generation for report in reports)
 
 
 def origin_of(report: Report) -> str:
-    """Return the `FolderState.origin` in a report; "" for a folder that is older than this field."""
+    """Return the `FolderState.origin` in a report; "" if the folder dates from a version without that field."""
     return str(report.details.get("origin", ""))
 
 
@@ -92,8 +104,8 @@ def next_step(
         return Step.WAIT, ()
     if not is_in_charge:
         return Step.COPY, sources
-    # The other site's position is its ``last_open_term``. If a switch was reverted halfway, that folder has not been
-    # open since this one was closed, so no copy is needed.
+    # This site is taking over. The position in the other site's report is that site's ``last_open_term``. If a switch
+    # was reverted halfway, the other folder has not been open since this one was closed, so no copy is needed.
     return (
         (Step.COPY_AND_OPEN, sources)
         if current_reports[sources[0]].position > [state.last_open_term]

@@ -57,7 +57,10 @@ def read_term(path: Path) -> Term | None:
 
 
 def set_flag(path: Path, opposite_flag: Path, term: Term) -> None:
-    """Atomically replace the flag file ``opposite_flag`` with ``path``. systemd path units watch both."""
+    """Create the flag file ``path``, and remove ``opposite_flag`` in the same atomic step.
+
+    The two flags are `IN_CHARGE` and `STANDBY`. systemd path units watch both.
+    """
     if not path.exists():
         with suppress(FileNotFoundError):
             files.move(opposite_flag, path)

@@ -20,8 +20,8 @@ def may_serve(
     - ``operator_term``: the term that an operator has given this host since it booted, if any.
 
     The term on the host's disk proves nothing, because the other site may have taken over while this one was down.
-    But a takeover needs a majority of the other site's hosts, so any majority of them includes a host that would know
-    the newer term.
+    But the other site takes over only once a majority of its hosts know the newer term, and any two majorities have a
+    host in common. So if a majority of the other site's hosts report ``term``, that site has not taken over.
     """
     hosts_in_term = {host for host, message in messages.items() if message.term == term}
 

@@ -1,9 +1,12 @@
-"""Manage a staging copy as root. Files of the copy or of production are accessed as their owner.
+"""Manage a staging copy. The program starts as root, but accesses an application's files as that application's user.
 
 tool SETTINGS fill [DUMP…]   replace code, files and database; DUMP is the command that prints the database dump
 tool SETTINGS list           print as JSON the digest and size of each code file, `before` and `now`
 tool SETTINGS send           print the files named on standard input (JSON) in base64, each followed by a line "."
 tool SETTINGS note           merge the digests on standard input (JSON) into `before`; null marks a deleted file
+
+`before` is the baseline: the digests of the code as it was copied or last promoted. To *promote* a file is to take
+it from the copy back to production.
 """
 
 import base64
@@ -30,6 +33,7 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.stored_keys import stored_keys
 
 START_TIMEOUT_S, STOP_TIMEOUT_S = 180.0, 300.0
+# `send` encodes this many bytes in each line of its output.
 LINE_BYTES = 3 * 2**16
 # Larger files are not hashed. They are never promoted, and a huge sparse file could be used to stall the hashing.
 MAX_HASHED_BYTES = 2**28
@@ -50,10 +54,13 @@ PACK_COMMAND = "{{ {} --create --hard-dereference --directory={} . || [ $? = 1 ]
 class StagingSettings:
     """The settings of one staging copy.
 
-    - ``user``, ``folder``, ``state_dir``, ``units``: the copy's user, folders and systemd units.
+    - ``user``, ``units``: the copy's user and systemd units.
+    - ``folder``: the parent of the copy's code and database.
+    - ``state_dir``: the data folder, to which the copy's application may write.
     - ``listen_addresses``: the addresses at which the copy accepts connections once it runs.
     - ``production_user``, ``release``: the user and the code folder of the production application.
-    - ``upload_folders``: maps the name of each upload folder to its path in production.
+    - ``upload_folders``: maps the name of each upload folder to its path in production. The name "." stands for the
+      whole data folder.
     - ``uploads_in_code``: whether the application expects those folders inside its code, as PHP sites do.
     - ``load_command``: the command that creates the copy's database from a dump.
     """
@@ -108,7 +115,7 @@ def copy_folder(settings: StagingSettings, source: Path, target: Path) -> None:
     run_shell(settings, f"{as_user(settings.user, 'mkdir', '--parents', target)}; {pack} | {unpack}")
 
 
-def copy_files(settings: StagingSettings) -> None:
+def copy_uploads(settings: StagingSettings) -> None:
     """Copy the uploads to where the application looks for them. Raises HostError."""
     for name, source in settings.upload_folders.items():
         print(f"copying {name}", flush=True)
@@ -118,6 +125,7 @@ def copy_files(settings: StagingSettings) -> None:
             run_shell(settings, as_user(settings.user, "rm", "-rf", "--", target, settings.state_dir / name))
         copy_folder(settings, source, target)
         if in_code:
+            # The copy sees its own code at the path ``release``, so this link does not lead to production.
             make_parent = as_user(settings.user, "mkdir", "--parents", (settings.state_dir / name).parent)
             make_link = as_user(settings.user, "ln", "-sfT", settings.release / name, settings.state_dir / name)
             run_shell(settings, f"{make_parent}; {make_link}")
@@ -146,14 +154,15 @@ def clear_copy(settings: StagingSettings) -> None:
         files.make_folder(folder, 0o700, user.pw_uid, user.pw_gid)
 
 
-def copy_code_and_files(settings: StagingSettings, settings_path: str) -> str:
+def copy_code_and_uploads(settings: StagingSettings, settings_path: str) -> str:
     """Empty the copy, then copy code and uploads into it. Return the code's digests as JSON. Raises HostError."""
     clear_copy(settings)
     # Resolve the link first, because a new release may change it meanwhile.
     copy_folder(settings, settings.release.resolve(), settings.code_dir)
+    # The verb `list` gives up root's privileges, so it must run in a process of its own.
     own_command = sys.orig_argv[: len(sys.orig_argv) - len(sys.argv[1:])]
     listing = json.loads(run_shell(settings, shlex.join((*own_command, settings_path, "list"))))
-    copy_files(settings)
+    copy_uploads(settings)
     return json.dumps(listing["now"])
 
 
@@ -161,7 +170,7 @@ def fill(settings: StagingSettings, settings_path: str, dump: Sequence[str]) -> 
     """Replace code, files and database. A failed copy is emptied to free its disk space. Raises HostError."""
     commands.systemctl("stop", *settings.units, timeout_s=STOP_TIMEOUT_S).stdout_or_raise()
     try:
-        baseline = retry_on_deleted_files(partial(copy_code_and_files, settings, settings_path), HostError)
+        baseline = retry_on_deleted_files(partial(copy_code_and_uploads, settings, settings_path), HostError)
         if settings.load_command:
             copy_database(settings, dump)
         files.flush(settings.folder, settings.state_dir)

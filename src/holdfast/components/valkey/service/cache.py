@@ -78,7 +78,7 @@ class Cache:
     def __init__(self, settings: CacheSettings) -> None:
         self.settings = settings
         data_folder = Path(settings.data_folder)
-        # The configuration files that the engines start with.
+        # The configuration files that the server and the sentinel start with.
         self.server_file, self.sentinel_file = data_folder / "valkey.conf", data_folder / "sentinel.conf"
         # This marker exists from the start of an empty replica until the replica has saved its first copy.
         self.no_data_marker = data_folder / "no-copy"
@@ -161,7 +161,8 @@ class Cache:
         replicaof_match = re.search(r"^replicaof (\S+) ", text, re.MULTILINE)
         if replicaof_match and replicaof_match.group(1) in settings.servers:
             return Leadership(0, replicaof_match.group(1)), "the last primary that this server followed"
-        # A cache that had a single server has no sentinel yet, and that server need not be the first in the list.
+        # When a cache grows from a single server, no sentinel knows the primary yet. That server has the data and
+        # must remain the primary, even if it is not the first of ``servers``.
         if primary := self.find_running_primary(settings.servers):
             return Leadership(0, primary), "it is already the primary"
         return Leadership(0, settings.servers[0]), "the first host, as no primary is known"

@@ -20,9 +20,9 @@ SAVED_STATE_LINE = re.compile(
 #   Once the primary is gone, sentinels poll replicas once a second, so five periods must be well over a second.
 # - info-period: the interval of role checks. Once the primary is gone, the next check comes one second after the
 #   previous one. With a shorter interval the previous check would be more recent, so a promotion would be seen later.
-# - min-link-reconnect-period: so long that the sentinel never replaces a silent connection. The kernel retries a new
-#   connection to a paused machine only after a second, which is too late for DOWN_AFTER_MS. On the old connection it
-#   retransmits the data until it arrives.
+# - min-link-reconnect-period: the value is so large that the sentinel never replaces a silent connection. If the
+#   primary's machine pauses briefly, the kernel retransmits the pings on the old connection until they arrive. It
+#   would retry a new connection only after a second, and the primary would count as down by then (DOWN_AFTER_MS).
 TIMING_OPTIONS = ("ping-period", "260", "info-period", "500", "min-link-reconnect-period", "2000000000")
 # The time (ms) without a reply after which the primary counts as down. So short a time is safe only with the
 # intervals above, so the configuration file has a longer one.
@@ -33,8 +33,9 @@ def start(cache: Cache) -> None:
     """Write the configuration file that the sentinel starts with."""
     settings, saved_leadership = cache.settings, cache.saved_leadership()
     if saved_leadership and saved_leadership.primary in settings.servers:
-        # Keep the whole saved state even if it is outdated: the other sentinels correct it within two seconds. The
-        # old list of replicas may include the new primary, which would then be made a replica of itself.
+        # Keep the whole saved state even if it is outdated: the other sentinels correct it within two seconds. A
+        # newer primary must not be combined with the saved list of replicas. That list may include the new primary,
+        # which would then be made a replica of itself.
         primary, reason = saved_leadership.primary, "from the saved state"
         lines = cache.sentinel_file.read_text(errors="replace").splitlines()
         state_lines = [line for line in lines if SAVED_STATE_LINE.match(line) and is_still_member(settings, line)]

@@ -70,7 +70,7 @@ def start(cache: Cache) -> None:
 
 
 def read_saved_maxmemory(cache: Cache) -> list[str]:
-    """Return the ``maxmemory`` line that `sizing.py` last saved; none if the cluster file sets the size."""
+    """Return the ``maxmemory`` line that `sizing.py` last saved, in a list; [] if the cluster file sets the size."""
     if not cache.settings.memory_claims or not files.is_file(cache.server_file):
         return []
     with files.open_for_reading(cache.server_file) as file:
@@ -107,8 +107,9 @@ def last_write_time(cache: Cache) -> int:
 def require_current_copy(cache: Cache) -> None:
     """Check that this server's data are recent enough for it to start as the primary.
 
-    Its disk may have been reverted while all servers were off, when no sentinel could elect another primary. Raises
-    HostError if a replica has later writes and no replica matches this server, or if no replica answers.
+    Its disk may have been reverted while all servers were off, when no sentinel could elect another primary. The
+    check passes if any replica made its last write at about the same time as this server. Otherwise it raises
+    HostError if a replica has later writes, or if there are several replicas and none answers.
     """
     written_at = last_write_time(cache)
     # Of two servers, one must be able to start while the other is dead.
@@ -132,7 +133,8 @@ def require_current_copy(cache: Cache) -> None:
 def _seconds_ahead(replica: Mapping[str, str], written_at: int) -> float:
     """Return how many seconds after ``written_at`` a replica last wrote, given its INFO fields.
 
-    Returns 0 if the replica has followed a primary since its start, and minus infinity if it started empty.
+    Returns 0 if the replica has been connected to a primary at any time since its start, because the time that it
+    published at its start is then outdated. Otherwise returns minus infinity if the replica started empty.
     """
     if replica.get("master_link_down_since_seconds") != "-1":
         return 0
@@ -156,7 +158,10 @@ def await_copy(cache: Cache) -> None:
 
 
 def await_successor(cache: Cache, reason: str) -> tuple[str, str]:
-    """Wait while the sentinels may be electing another primary. Return the primary to use, and the reason."""
+    """Wait while the sentinels may be electing another primary. Return the primary to use, and the reason.
+
+    ``reason`` says why this server was chosen as the primary. It is returned if no other server takes over.
+    """
     for _ in polls(ELECTION_TIMEOUT_S, interval_s=0.2):
         if primary := cache.find_running_primary(cache.other_servers):
             return primary, "it is already the primary"

@@ -1,7 +1,7 @@
 """Give all servers of a cache the memory that its smallest host can spare: cache-tool sizing SETTINGS
 
 A replica ignores its own limit and stores all of its primary's data, so no server may be sized on its own. This
-runs after each start of a server, which covers a host that joins or was resized.
+program runs after each start of a server, which covers a host that joins or was resized.
 """
 
 import re
@@ -23,7 +23,7 @@ TITLE_OPTION, TITLE = "proc-title-template", "{title} {listen-addr} {server-mode
 
 
 def common_size_mb(settings: CacheSettings, totals_mb: Mapping[str, int]) -> int:
-    """Return the smallest amount of memory that any of its hosts can give the cache.
+    """Return the smallest amount of memory that any of the cache's hosts can give it.
 
     ``totals_mb`` has the total memory of each host, by address.
     """

@@ -46,7 +46,7 @@ def sees_preference(cache: Cache, target: str, sentinel: str) -> bool:
 
 
 def switch_over(cache: Cache, target: str = "") -> None:
-    """Pause writes, let a replica catch up, have the sentinels promote it, and follow it. Raises HostError."""
+    """Have the sentinels promote a replica, and make this host's server follow it. Raises HostError."""
     own_address, port = cache.settings.local_address, cache.settings.port
     server_info = wait_until(
         "this host's server to answer", lambda: cache.info(own_address), ANSWER_TIMEOUT_S, POLL_S
@@ -94,7 +94,7 @@ def promote(cache: Cache, target: str) -> None:
     )
     ask_any_sentinel(cache, "SENTINEL", "FAILOVER", cache.settings.group)
     wait_until(f"{target} to be promoted", lambda: cache.info(target).get("role") == "master", 4, POLL_S)
-    # Demote before the pause ends, so that pending writes are refused here instead of accepted and lost.
+    # Demote this server before the pause ends, so that it refuses the pending writes instead of losing them.
     cache.ask(own_address, port, "operator", "REPLICAOF", target, str(port), timeout_s=ANSWER_TIMEOUT_S)
     print(f"{target} is the primary of the cache now")
 

@@ -1,7 +1,8 @@
 """Report the role of this host's cache server, for frequent polling: cache-tool watch SETTINGS
 
-Prints one line per line of standard input. "master 2" is a primary with two good replicas ("-" if it needs none),
-"slave 0" is a replica, and anything else means that the server did not answer.
+Prints one line per line of standard input. "master 2" is a primary with two replicas that are connected and
+do not lag too much. "master -" is a primary that needs no replica. A line that starts with "slave" is a replica.
+Anything else means that the server did not answer.
 """
 
 import socket

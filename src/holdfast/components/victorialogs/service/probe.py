@@ -6,7 +6,7 @@ from holdfast.host.collectors import Data, read_text, request_http
 
 
 def collect(url: str, folder: str) -> Data:
-    """Return the response. The login is the first quoted text in the file that configures curl for searches."""
+    """Return the HTTP response. USER:PASSWORD is the first quoted text in curl's configuration in ``folder``."""
     login = (read_text(f"{folder}/curl") or "").partition('"')[2].partition('"')[0]
     headers = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
     return request_http(url, headers, ca_file=f"{folder}/tls/ca.crt")

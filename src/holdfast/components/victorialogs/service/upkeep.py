@@ -25,7 +25,7 @@ from urllib.parse import urlencode
 from holdfast.host import files
 from holdfast.host.waiting import FOREVER, polls
 
-# Query results include the stream fields, which the receiving server derives again.
+# Query results include _stream and _stream_id. The receiving server must ignore both, as it computes them itself.
 IGNORE_STREAM_FIELDS = "ignore_fields=_stream,_stream_id"
 INSERT_PATH = (
     f"/insert/jsonline?_time_field=_time&_msg_field=_msg&_stream_fields=host,unit,file&{IGNORE_STREAM_FIELDS}"
@@ -33,10 +33,10 @@ INSERT_PATH = (
 FORM_CONTENT_TYPE = "application/x-www-form-urlencoded"
 # With any other content type, the server reports success but stores nothing.
 LINES_CONTENT_TYPE = "application/stream+json"
-# New lines become searchable after a short delay, and not in order.
+# New lines become searchable after a short delay, and not in order. After this time, all of them are searchable.
 SETTLED_S = 15.0
-# If this server has no line at all from a source, it fetches only that source's lines that are older than this. Newer
-# ones may still be on their way.
+# If this server has no line at all from a host's journal or log file, it fetches only those of its lines that are
+# older than this. Newer ones may still be on their way.
 SILENT_S = 86400.0
 # A host retries a server every ten seconds. So if no line has arrived for this long, the host has nothing to send.
 STALLED_S = 30.0
@@ -121,7 +121,11 @@ def _normalize_line(line: bytes) -> str:
 
 
 def copy_missing_lines(local: LogServerClient, remote: LogServerClient, end_times: dict[Source, float]) -> int:
-    """Copy missing lines from ``remote`` to ``local``, up to each source's end time. Return their number."""
+    """Copy missing lines from ``remote`` to ``local``, up to each source's end time. Return their number.
+
+    The servers' line counts are compared by hour, and then by minute. Single lines are compared only in the minutes
+    in which ``local`` has fewer.
+    """
     local_hours, copied_count = local.count_lines("*", HOUR_S), 0
     for (source, begin_s), count in sorted(remote.count_lines("*", HOUR_S).items()):
         end_s = min(begin_s + HOUR_S, end_times.get(source, time.time() - SILENT_S))
@@ -183,7 +187,7 @@ def archive_hours(server: LogServerClient, folder: Path, now_s: float) -> None:
 
 
 def prune(folder: Path, days: int, quota_bytes: int, now_s: float) -> None:
-    """Remove archived hours older than ``days``, and the oldest ones beyond ``quota_bytes``."""
+    """Remove archived hours older than ``days``, and then the oldest ones until the rest fit in ``quota_bytes``."""
     oldest = f"{datetime.fromtimestamp(now_s - days * DAY_S, UTC):%F}"
     for file in sorted(folder.glob("*/*.gz"), reverse=True):
         quota_bytes -= file.stat().st_size

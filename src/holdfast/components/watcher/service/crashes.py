@@ -79,12 +79,12 @@ def _wait_for_exit(local: LocalDatabase, pidfd: int) -> ApiConnection | None:
     connection: ApiConnection | None = None
     while True:
         connection = connection or _connect_to_manager(local)
-        if _has_exited(pidfd, connection):
+        if _exits_during_wait(pidfd, connection):
             return connection
         if connection and not _stays_open(connection):
             connection.close()
             connection = None
-            if _has_exited(pidfd, None):
+            if _exits_during_wait(pidfd, None):
                 return None
 
 
@@ -104,7 +104,7 @@ def _manager_pid(unit: str) -> int:
     return int(pid) if pid.isdigit() else 0
 
 
-def _has_exited(pidfd: int, connection: ApiConnection | None) -> bool:
+def _exits_during_wait(pidfd: int, connection: ApiConnection | None) -> bool:
     """Wait for the process to exit, and return whether it did.
 
     The wait also ends when the connection becomes readable or, without a connection, after `RECONNECT_S`.
@@ -117,7 +117,10 @@ def _has_exited(pidfd: int, connection: ApiConnection | None) -> bool:
 
 
 def _stays_open(connection: ApiConnection) -> bool:
-    """Read unsolicited data, and return whether it was only a TLS message and the connection is still usable."""
+    """Return whether an idle connection that has become readable is still usable.
+
+    It is usable if only a message of the TLS layer has arrived, such as a session ticket.
+    """
     connection.sock.settimeout(0)
     try:
         connection.sock.recv(1)

@@ -13,10 +13,10 @@ from .dcs_json import parse_snapshot, snapshot_request, txn_request, watch_reque
 from .settings import Certificates, WatcherSettings
 from .values import Snapshot, Txn
 
-# The dcs answers in milliseconds, so a slower request goes to another member.
+# The dcs normally answers in milliseconds. A request that takes longer than this is sent to another member.
 TIMEOUT_S = 0.7
-# The lifetime of a doubt, the key by which a host reports a silent leader. It must expire soon if that host goes
-# silent too.
+# The lifetime of a doubt, the key by which a host reports a silent leader. The key must expire soon if the
+# reporting host goes silent too.
 DOUBT_TTL_S = 5
 # A watch stream that is idle for this long is reopened.
 STREAM_TIMEOUT_S = 3600.0
@@ -55,7 +55,10 @@ class Dcs(DcsGateway):
             raise DcsError(f"unexpected response from the dcs: {error!r}") from error
 
     def run(self, txn: Txn) -> bool:
-        """Run a transaction and return whether its guards held. After a DcsError it may or may not have run."""
+        """Run a transaction and return whether it was applied, which it is only if its guards hold.
+
+        Raises DcsError, in which case the transaction may or may not have been applied.
+        """
         lease = ""
         if txn.uses_lease:
             lease = str(self.post("/lease/grant", {"TTL": DOUBT_TTL_S}, self.max_attempts)["ID"])

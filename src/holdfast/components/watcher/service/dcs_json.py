@@ -12,7 +12,10 @@ Json = dict[str, Any]
 
 
 def snapshot_request(prefix: str, watcher_prefix: str) -> Json:
-    """Return the request that reads all relevant keys at one revision."""
+    """Return the request that reads all relevant keys at one revision.
+
+    ``prefix`` begins the database's keys in the dcs, and ``watcher_prefix`` begins the watchers' keys.
+    """
     ranges = [{"key": encode_base64(prefix + name)} for name in ("leader", "sync", "config")]
     ranges += [_prefix_range(f"{prefix}members/"), _prefix_range(watcher_prefix)]
     return {"compare": [], "success": [{"request_range": key_range} for key_range in ranges]}
@@ -39,9 +42,9 @@ def parse_snapshot(txn_response: Json, watcher_prefix: str) -> Snapshot:
         leader=next((LeaderKey(decode_base64(pair["value"]), int(pair["mod_revision"])) for pair in leader), None),
         sync=next((_parse_sync(pair) for pair in sync), None),
         members={decode_base64(pair["key"]).rsplit("/", 1)[1]: _parse_member(pair) for pair in members},
-        doubts=_parse_records(pairs_by_name, DOUBTS),
-        answers=_parse_records(pairs_by_name, ANSWERS),
-        promises=_parse_records(pairs_by_name, PROMISES),
+        doubts=_parse_watcher_keys(pairs_by_name, DOUBTS),
+        answers=_parse_watcher_keys(pairs_by_name, ANSWERS),
+        promises=_parse_watcher_keys(pairs_by_name, PROMISES),
         is_paused=any(_parse_object(pair).get("pause") is True for pair in config),
     )
 
@@ -64,15 +67,15 @@ def _parse_member(pair: Json) -> MemberKey:
     return MemberKey(str(value.get("role")), str(value.get("state")), timeline, int(pair["mod_revision"]))
 
 
-def _parse_records(pairs_by_name: Mapping[str, Json], folder: str) -> dict[str, WatcherKey]:
+def _parse_watcher_keys(pairs_by_name: Mapping[str, Json], folder: str) -> dict[str, WatcherKey]:
     return {
-        name.removeprefix(folder): _parse_record(pair)
+        name.removeprefix(folder): _parse_watcher_key(pair)
         for name, pair in pairs_by_name.items()
         if name.startswith(folder)
     }
 
 
-def _parse_record(pair: Json) -> WatcherKey:
+def _parse_watcher_key(pair: Json) -> WatcherKey:
     value = _parse_object(pair)
     # In the dcs, "about" is the leader's name, and "under" is the revision of the leader key.
     return WatcherKey(str(value["about"]), int(value["under"]), int(pair["mod_revision"]))

@@ -1,9 +1,9 @@
 """The fence: kernel rules, a state file that survives a reboot, and stopping replication from the fenced host.
 
-An old leader gets acknowledgements only through connections from *this* host to its database port, so the fence cuts
-those connections. It also cuts the connections to the old leader's API, where a timeout would delay an election.
-Connections from the fenced host stay open, so that it can return as a replica: its dcs member, its API calls, its
-rewind and its streaming all connect from there.
+This host's replica acknowledges an old leader's commits only through connections that *this* host opens to the old
+leader's database port, so the fence cuts those connections. It also cuts the connections to the old leader's API,
+where a timeout would delay an election. The fenced host can still open connections to this host. It needs them to
+return as a replica: for its dcs member, its API calls, its rewind and its streaming.
 """
 
 import os
@@ -53,7 +53,7 @@ def save_fence(fence: Fence, raised_at: float) -> None:
 
 
 def enforce(address: str, database: DatabaseSettings) -> None:
-    """Load the rules, in one transaction. Raises HostError."""
+    """Load the rules that fence ``address``, in one transaction. Raises HostError."""
     load_rules(fence_rules(address, database.port, database.api_port))
 
 

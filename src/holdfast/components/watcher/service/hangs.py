@@ -2,10 +2,10 @@
 
 There are two checks. The *greeting* opens a connection and sends the protocol's first message. A server that
 accepts connections and starts sessions replies before it looks at accounts, locks, limits or disks, so a timeout
-points to the process alone. The *login* is a full login with a tiny write.
+can only mean that the process itself is stuck. The *login* is a full login with a tiny write.
 
-A hung database is killed with all its processes. Its manager treats that as a crash and fails over. Acknowledged
-commits are on its disk and on a replica's.
+A hung database is killed with all its processes. Its manager treats that as a crash and fails over. No
+acknowledged commit is lost, because each is already on the disks of the leader and of a replica.
 """
 
 import os
@@ -26,7 +26,8 @@ from .values import DatabaseRole
 # the stall of 2 s that an overloaded host may have. A second greeting, on a new connection, then confirms the hang if
 # it gets no answer within GREETING_RETRY_S.
 GREETING_EVERY_S, HUNG_S, GREETING_RETRY_S = 1.0, 5.0, 1.0
-# The timeout is counted in slices, so that a pause of this program (a paused machine) uses up only one slice.
+# A greeting's timeout is counted in waits of this length, not by the clock. If the machine is paused, the pause then
+# uses up only one such wait, however long it lasts.
 SLICE_S = 0.25
 # A login that is slow or refused is not a failure. Only one that times out is.
 LOGIN_EVERY_S, LOGIN_RETRY_S, LOGIN_TIMEOUT_S, MAX_LOGIN_FAILURES = 10.0, 0.5, 5.0, 3

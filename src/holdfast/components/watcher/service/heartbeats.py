@@ -15,9 +15,9 @@ from .settings import WatcherSettings
 # A host sends ten datagrams a second. Even with 30 % packet loss, the chance of losing ten in a row is 1 in 170,000.
 HEARTBEAT_S = 0.1
 # After SUSPECT_S of silence a peer is checked over TCP, after DOUBT_S it is reported in the dcs as doubted, and after
-# GONE_S it may be fenced. A pause of 0.8 s (a stalled disk, a snapshot) must not cause fencing. To its peers such a
-# pause looks longer, by one heartbeat and the time until the resumed host sends again: 1.05 to 1.15 s of silence were
-# measured.
+# GONE_S it may be fenced. A pause of 0.8 s (a stalled disk, a snapshot) must not cause fencing. The peers of a paused
+# host see a longer silence (measured: 1.05 to 1.15 s), because it includes one heartbeat interval and the time until
+# the resumed host sends again.
 SUSPECT_S, DOUBT_S, GONE_S = 0.3, 0.6, 1.2
 # If the heartbeat loop is late by more than this, this host was paused, and the peers' silence proves nothing.
 PAUSE_THRESHOLD_S = 0.3
@@ -35,7 +35,8 @@ class Heartbeats:
     - ``alive_at``: for each peer, the time of its last sign of life.
     - ``received_at``: for each peer, the time of its last datagram, whatever that said.
     - ``reached_at``: for each peer, the last time at which it was known to receive this host's messages too.
-    - ``is_isolated``: this host has blocked its clients, and asks its peers to treat it as dead.
+    - ``is_isolated``: this host has blocked its database's clients (see `self_fencing.py`), and asks its peers to
+      treat it as dead.
     - ``pause_count``: how often this host was paused.
     - ``resumed_at``: the end of this host's last pause that was long enough for its peers to doubt it.
     - ``fenced_peer``: the peer that this host has fenced; "" for none.
@@ -85,7 +86,11 @@ class Heartbeats:
         self.alive_at[name] = self.reached_at[name] = time.monotonic()
 
     def record_datagram(self, name: str, text: str, is_late: bool) -> None:
-        """Record a datagram. ``is_late``: it may have been queued while this host was paused, and be outdated."""
+        """Record a datagram from the peer ``name``.
+
+        ``is_late`` means that the datagram may be outdated, because it may have been queued during a pause of this
+        host.
+        """
         now = time.monotonic()
         self.received_at[name] = now
         prefix, _, body = text.partition(" ")
@@ -198,9 +203,10 @@ def _is_alive(address: str, port: int) -> bool:
 
 
 def check_silent_databases(heartbeats: Heartbeats, settings: WatcherSettings, context: ssl.SSLContext) -> None:
-    """Check the database API of silent peers forever, since a host may be alive while its watcher hangs.
+    """Check whether the database API of silent peers answers. Runs forever in its own thread.
 
-    The fenced host is skipped, because the local fence refuses these connections.
+    A host may be alive while its watcher hangs. The fenced host is skipped, because this host's fence refuses the
+    connections to its API.
     """
     database = settings.database
     while heartbeats.peer_trouble.wait():

@@ -22,6 +22,7 @@ class LocalDatabase:
     - ``pid``: the database's main process; 0 while none is known to run.
     - ``failing_checks``: for each check that fails, the Unix time of its first failure, and a message that says why
       the database has not been killed.
+    - ``death_count``, ``kill_count``, ``dcs_leader_moves``, ``manager_redirects``: counters for the metrics.
     """
 
     def __init__(self, settings: WatcherSettings, contexts: Mapping[str, ssl.SSLContext], log: LogFunction) -> None:
@@ -32,11 +33,11 @@ class LocalDatabase:
         self.death_count = self.kill_count = self.dcs_leader_moves = self.manager_redirects = 0
 
     def create_connection(self) -> ApiConnection:
-        """Return an unopened connection to the local database's API."""
+        """Return an unopened connection to the API of this host's manager."""
         url = f"https://{self.settings.hosts[self.settings.name]}:{self.settings.database.api_port}"
         return connect(url, self.contexts["database"], API_TIMEOUT_S)
 
     def request(self, method: str, path: str, body: dict[str, Any] | None = None) -> Any:
-        """Send a request to the local database's API. Raises one of `PEER_ERRORS`."""
+        """Send a request to the API of this host's manager. Raises one of `PEER_ERRORS`."""
         with closing(self.create_connection()) as connection:
             return request_json(connection, method, path, body)

@@ -1,9 +1,12 @@
-"""Keep the database's manager on this host's dcs member, and the dcs leader off the database leader's host.
+"""Two tasks that concern this host's dcs member. Both shorten a failover.
 
-When the local member times out, as during a dcs election, the manager switches to a remote member and stays there.
-If that host dies, the manager waits nearly 2 s for a reply. Meanwhile its replica does not follow the new leader,
-and commits wait for it. The manager's API has no request that makes it switch back. But when its connection is
-refused, it tries the members again, starting with the local one.
+`keep_dcs_leader_away` moves the dcs leader away from the host of the database's leader.
+
+`keep_manager_local` keeps the database's manager connected to the local dcs member. When that member times out, as
+during a dcs election, the manager switches to a remote member and stays there. If the remote member's host dies, the
+manager waits nearly 2 s for a reply. Meanwhile this host's replica does not follow the new leader, and commits wait
+for that replica. The manager's API has no request that makes it switch back. But when its connection is refused, it
+tries the members again, starting with the local one.
 """
 
 import socket
@@ -39,11 +42,11 @@ CHECK_EVERY_S, RECHECK_S, CONSECUTIVE_CHECKS = 10.0, 2.0, 2
 REFUSED_S = 2
 # The local member is healthy if it completes a quorum read within this time.
 HEALTH_TIMEOUT_S = 0.5
-# The pause after an attempt that had no effect.
+# The pause after a redirection that did not bring the manager back to the local member.
 BACKOFF_S = 30.0
 # How often to check whether this host has both the dcs leader and the database leader, and the pause after moving the
-# dcs leader. It is moved only after several consecutive checks, to let a failover settle first.
-LEADER_EVERY_S, MOVE_EVERY_S = 4.0, 60.0
+# dcs leader. The dcs leader is moved only after several consecutive checks, to let a failover settle first.
+LEADER_CHECK_EVERY_S, PAUSE_AFTER_MOVE_S = 4.0, 60.0
 
 
 def keep_manager_local(local: LocalDatabase) -> None:
@@ -75,7 +78,7 @@ def _database_uid(local: LocalDatabase) -> int:
 
 
 def _has_leader(local: LocalDatabase) -> bool:
-    """Return whether a recent snapshot shows a leader. No connections may be refused during an election."""
+    """Return whether a recent snapshot shows a leader. The manager must not be redirected during an election."""
     role = local.role
     return bool(role.leader) and time.monotonic() - role.observed_at <= ROLE_MAX_AGE_S
 
@@ -157,7 +160,7 @@ def keep_dcs_leader_away(local: LocalDatabase) -> None:
     """Keep the dcs leader off the database leader's host, as losing both costs an extra election. Runs forever."""
     consecutive_count = 0
     while True:
-        time.sleep(LEADER_EVERY_S)
+        time.sleep(LEADER_CHECK_EVERY_S)
         try:
             leader_id = _local_dcs_leader_id(local) if local.role.is_leader else ""
             consecutive_count = consecutive_count + 1 if leader_id else 0
@@ -167,7 +170,7 @@ def keep_dcs_leader_away(local: LocalDatabase) -> None:
             has_moved = False
         if has_moved:
             consecutive_count = 0
-            time.sleep(MOVE_EVERY_S)
+            time.sleep(PAUSE_AFTER_MOVE_S)
 
 
 def _local_dcs_leader_id(local: LocalDatabase) -> str:

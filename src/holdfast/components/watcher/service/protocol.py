@@ -6,9 +6,10 @@ functions. docs/explanation/early-failover.md explains why the protocol is safe.
 - A host that no longer hears the leader records a *doubt* in the dcs. A leader that is alive writes an *answer*.
 - A *voter* is a synchronous replica. If a majority of the hosts doubts the leader and it does not answer, each voter
   first cuts its own database off from the leader's host (*fence*), and then records a *promise* in the dcs.
+- The manager keeps two keys in the dcs: the *leader key* names the leader, and the *sync key* names the voters.
 - The leader is deposed only when so many voters have promised that the others are too few to acknowledge a commit.
-- Deposing is one transaction. It is guarded by the revisions of the leader key, of the sync key and of every promise
-  that it counts. It also removes the voters without such a promise from the sync key.
+- Deposing is one transaction, which deletes the leader key. It is guarded by the revisions of the leader key, of the
+  sync key and of every promise that it counts. It also removes the voters without such a promise from the sync key.
 - A fence is lifted only after its promise was retracted. A promise that helped to depose a leader is retracted only
   when the deposed host is known to be harmless.
 """
@@ -62,7 +63,7 @@ def _decide_as_leader(this_host: HostIdentity, snapshot: Snapshot, observations:
     doubts = _current_doubts(this_host, snapshot)
     if leader is None or not doubts:
         return Decision("rest", "this host leads and nobody doubts it")
-    if observations.is_isolated and _is_stuck(this_host, snapshot, doubts):
+    if observations.is_isolated and _is_leader_unable_to_commit(this_host, snapshot, doubts):
         return _resign(
             this_host, snapshot, f"reaches the dcs, but not {_join_names(doubts)}, without which no commit completes"
         )
@@ -70,7 +71,7 @@ def _decide_as_leader(this_host: HostIdentity, snapshot: Snapshot, observations:
         return Decision("rest", "this host leads and has answered all doubts")
     txn = Txn(
         (Compare("db:leader", leader.revision),),
-        ((f"our:{ANSWERS}{this_host.name}", _encode_record(this_host.name, leader.revision)),),
+        ((f"our:{ANSWERS}{this_host.name}", _encode_watcher_key(this_host.name, leader.revision)),),
     )
     return Decision(
         "answer", f"{_join_names(doubts)} cannot reach this host, but it is alive and reaches the dcs", txn
@@ -85,7 +86,7 @@ def _resign(this_host: HostIdentity, snapshot: Snapshot, reason: str) -> Decisio
     return Decision("resign", reason, _delete_key(f"our:{ANSWERS}{this_host.name}", answer.revision))
 
 
-def _is_stuck(this_host: HostIdentity, snapshot: Snapshot, doubts: dict[str, WatcherKey]) -> bool:
+def _is_leader_unable_to_commit(this_host: HostIdentity, snapshot: Snapshot, doubts: dict[str, WatcherKey]) -> bool:
     """Return whether a majority doubts the leader, and no commit can be acknowledged without the doubters."""
     sync = snapshot.sync
     if sync is None or _reason_to_await_lease(this_host, snapshot):
@@ -94,7 +95,7 @@ def _is_stuck(this_host: HostIdentity, snapshot: Snapshot, doubts: dict[str, Wat
     return doubting_voters >= fences_needed(sync) and len(doubts) > len(this_host.hosts) // 2
 
 
-# The other hosts, while they stream or follow
+# The other hosts, while they hold no fence
 
 
 def _decide_as_replica(this_host: HostIdentity, snapshot: Snapshot, observations: Observations) -> Decision:
@@ -112,7 +113,7 @@ def _decide_as_replica(this_host: HostIdentity, snapshot: Snapshot, observations
     if not has_doubted:
         txn = Txn(
             (Compare("db:leader", leader.revision),),
-            ((f"our:{DOUBTS}{this_host.name}", _encode_record(leader.name, leader.revision)),),
+            ((f"our:{DOUBTS}{this_host.name}", _encode_watcher_key(leader.name, leader.revision)),),
             uses_lease=True,
         )
         return Decision("doubt", f"{leader.name}, which leads, gives no sign of life here", txn)
@@ -210,7 +211,7 @@ def _decide_before_deposing(
         reason = f"the fence against {fence.target} is not verified yet"
         return Decision("fence", reason, None, fence.target, fence.leader_revision)
     key = f"our:{PROMISES}{this_host.name}"
-    promise_json = _encode_record(fence.target, fence.leader_revision)
+    promise_json = _encode_watcher_key(fence.target, fence.leader_revision)
     txn = Txn((leader_guard, Compare(key, promise.revision)), ((key, promise_json),))
     return Decision("promise", f"this host's database can no longer reach {fence.target}", txn)
 
@@ -235,7 +236,7 @@ def _depose(snapshot: Snapshot) -> Decision:
     # Writing the sync key makes any in-flight update of it by the old leader fail.
     puts = (
         ("db:sync", narrow_sync_key(sync, tuple(promises))),
-        (f"our:{VERDICT}", _encode_record(leader.name, leader.revision)),
+        (f"our:{VERDICT}", _encode_watcher_key(leader.name, leader.revision)),
     )
     reason = (
         f"{_join_names(promises)} have fenced {leader.name}, which can no longer acknowledge commits: deposing it"
@@ -268,11 +269,12 @@ def _reason_to_unfence(this_host: HostIdentity, snapshot: Snapshot, fence: Fence
     if target_state is None or own_state is None:
         return ""
     if leader.name == fence.target:
-        # The fenced host has retaken the leader key. If this host had followed another leader in between, it would
-        # be on a later timeline.
+        # The fenced host has retaken the leader key. That is harmless unless another host led in between. If this
+        # host had followed such a leader, it would now be on a later timeline than the fenced host.
         return f"{fence.target} leads again" if target_state.timeline >= own_state.timeline else ""
     leader_state = snapshot.members.get(leader.name)
-    # The member key must be newer than the new leader key, and so newer than any promise under the old one.
+    # The fenced host must have published its state after the new leader took over. That state is then also newer
+    # than any promise to fence the host.
     is_fresh = target_state.revision > leader.revision
     if (
         leader_state
@@ -288,12 +290,15 @@ def _reason_to_unfence(this_host: HostIdentity, snapshot: Snapshot, fence: Fence
 def _retract_or_unfence(
     this_host: HostIdentity, fence: Fence, promise: WatcherKey, reason: str, *guards: Compare
 ) -> Decision:
-    """Retract the promise, then lift the fence. Retracting also makes any in-flight promise request fail."""
+    """Decide to retract the promise or, once that is done, to lift the fence.
+
+    Retracting rewrites the promise key, which also makes any in-flight request to write a promise fail.
+    """
     # If the key still has the revision at which a promise was requested, that request may yet arrive. The test is for
     # equality: revisions only grow, so a lower one means that the dcs has since lost its data.
     if promise.leader_name or promise.revision == fence.promise_revision:
         key = f"our:{PROMISES}{this_host.name}"
-        txn = Txn((*guards, Compare(key, promise.revision)), ((key, _encode_record("", 0)),))
+        txn = Txn((*guards, Compare(key, promise.revision)), ((key, _encode_watcher_key("", 0)),))
         return Decision("retract", f"{reason}: retracting the promise", txn)
     return Decision("unfence", f"{reason}: lifting the fence", None, fence.target, fence.leader_revision)
 
@@ -303,7 +308,7 @@ def _delete_key(key: str, revision: int) -> Txn:
     return Txn((Compare(key, revision),), deletes=(key,))
 
 
-def _encode_record(leader_name: str, leader_revision: int) -> str:
+def _encode_watcher_key(leader_name: str, leader_revision: int) -> str:
     return json.dumps({"about": leader_name, "under": leader_revision}, separators=(",", ":"))
 
 

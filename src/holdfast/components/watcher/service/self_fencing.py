@@ -1,8 +1,8 @@
 """Self-fencing: a leader that reaches neither a majority of the hosts nor the dcs blocks its clients.
 
-Its peers may have deposed it. Reads there could then be older than reads elsewhere, or be rolled back later. Packets
+Its peers may have deposed it. Its clients could then read outdated rows, or rows that are rolled back later. Packets
 are dropped and not refused, so clients wait, and continue if the host remains the leader. Only the database's port
-is blocked. The manager runs on the same host and uses a Unix socket.
+is blocked. That does not affect the manager, which runs on the same host and uses a Unix socket.
 """
 
 import time
@@ -20,14 +20,16 @@ TABLE = table_name("self_fence")
 # A leader blocks its clients after this long without a majority. That is shorter than the time after which its peers
 # may fence it (heartbeats.GONE_S), but longer than a few lost datagrams.
 NO_MAJORITY_S = 0.8
+# How often `SelfFencing.step` runs while a peer is unreachable, and how often a blocked or deposed leader asks its
+# manager for the database's role.
 STEP_S, ROLE_POLL_S = 0.05, 0.5
-# The slower interval, used while all peers are reachable.
+# How often `SelfFencing.step` runs while all peers are reachable.
 IDLE_STEP_S = 0.2
 # A working manager stops its database within this time of losing the leader key, and an election takes longer. A host
 # that was paused meanwhile gets no such grace: another host already leads, so its database must stop at once.
 DEPOSED_GRACE_S = 1.0
-# If clients have been blocked for this long, no peer was reached and this host was not paused, the peers are electing
-# a new leader. The database is then stopped.
+# The database is stopped once clients have been blocked for this long, because the peers are presumably electing a
+# new leader. It is not stopped if a peer was reached in that time, or if this host was paused.
 STOP_AFTER_S = 0.5
 # A leader that reaches the dcs but no majority of the hosts resigns after 3 s. Transient faults are shorter.
 # The first NO_MAJORITY_S of that time pass before the loss of the majority is noticed.
@@ -47,8 +49,8 @@ class SelfFencing:
     - ``blocked_since``: when clients were blocked; 0.0 while they are not.
     - ``stop_at``: when to stop a deposed database if it is still writable; 0.0 for never.
     - ``majority_at``: when a majority of the hosts was last reached, or this host was last paused.
-    - ``pauses_at_block``: this host's pause count when clients were blocked; -1 once stopping the database has been
-      considered.
+    - ``pauses_at_block``: this host's pause count when clients were blocked. It is set to -1 after the check that
+      `STOP_AFTER_S` describes, so that the check is made only once per block.
     """
 
     def __init__(
@@ -107,8 +109,8 @@ class SelfFencing:
     def _stop_delay_s(self) -> float:
         """Return how long after blocking the clients the database is stopped.
 
-        A host that receives datagrams but cannot send them notices its isolation `LISTED_WITHIN_S` later, so its
-        delay is shorter by that time.
+        A host that receives heartbeats but cannot send any notices its isolation late, because its peers' heartbeats
+        list it as heard for another `LISTED_WITHIN_S`. Its delay is shortened by that time.
         """
         receive_times = self.heartbeats.received_at.values()
         can_only_receive = any(received_at > self.blocked_since for received_at in receive_times)

@@ -86,5 +86,5 @@ class WatcherSettings(NamedTuple):
 
 
 def table_name(purpose: str) -> str:
-    """Return the name of an nftables table. The unit file removes the table by the same name."""
+    """Return the name of an nftables table. It must equal the name in `WatcherNames.tables` of `build.py`."""
     return f"holdfast_{purpose}{STATE_DIR.name.removeprefix(DEFAULT_SERVICE).replace('-', '_')}"

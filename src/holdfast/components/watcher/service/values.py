@@ -6,13 +6,16 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-# The watchers' keys in the dcs, below the cluster's prefix.
+# The watchers' keys in the dcs, below their own prefix. The key VERDICT records which leader was deposed last.
 DOUBTS, ANSWERS, PROMISES, VERDICT = "doubt/", "answer/", "promise/", "verdict"
 
 
 @dataclass(frozen=True, slots=True)
 class LeaderKey:
-    """The leader key: who leads, and the revision at which it took the lead (renewing the lease keeps it)."""
+    """The leader key: the host that leads, and the dcs revision at which it took the lead.
+
+    Renewing the leader's lease does not change the revision.
+    """
 
     name: str
     revision: int
@@ -82,7 +85,8 @@ class Fence:
     """A fence that this host holds against ``target``, which led at revision ``leader_revision`` of the leader key.
 
     ``promise_revision`` is the revision that this host's promise key had when the host last sent a request to write a
-    promise; -1 if it has sent none. That request may still be in flight.
+    promise; -1 if it has sent none. That request may still be in flight, and can succeed as long as the key keeps
+    this revision.
     """
 
     target: str

@@ -1,4 +1,8 @@
-"""The watcher's main loop: read the dcs, decide, act, and log the reason."""
+"""The watcher's main loop: read the dcs, decide, act, and log the reason.
+
+The watcher replaces a dead database leader without waiting for its lease to expire. `protocol.py` makes the
+decisions, and explains the terms doubt, answer, fence, promise and depose.
+"""
 
 import json
 import threading
@@ -27,7 +31,7 @@ from .values import Decision, Fence, HostIdentity, Observations, Snapshot
 IDLE_POLL_S, BUSY_POLL_S, TICK_S = 2.0, 0.03, 0.2
 # A doubted leader has this long to answer through the dcs after the doubt was written.
 ANSWER_TIMEOUT_S = 0.3
-# A fence that deposed no leader is lifted after this timeout. This host then does not fence again for a while.
+# A fence that deposed no leader is lifted after FENCE_TIMEOUT_S. This host then sets no fence for BACKOFF_S.
 FENCE_TIMEOUT_S, BACKOFF_S = 10.0, 20.0
 # How often the dcs is read while a fence stands, and how often the fence's rules are verified.
 FENCED_POLL_S, RECHECK_S = 1.0, 5.0
@@ -39,7 +43,7 @@ SHUTDOWN_TIMEOUT_S = 2.0
 
 
 class Watcher:
-    """One host's service. Only this thread decides and acts on fences."""
+    """The watcher of one host. Only the thread that calls `run` makes decisions, and sets or lifts fences."""
 
     def __init__(
         self,
@@ -71,7 +75,7 @@ class Watcher:
             print(text, flush=True)
 
     def restore_fence(self) -> None:
-        """Enforce a saved fence at startup, or lift it if its target has left the database."""
+        """Enforce a saved fence at startup, or lift it if its target is no longer a host of the database."""
         saved_fence = fencing.load_fence()
         if saved_fence and saved_fence[0].target in self.settings.hosts:
             self.fence, self.fenced_since = saved_fence
@@ -153,7 +157,7 @@ class Watcher:
         except DcsError as error:
             self.dcs_silent_since = self.dcs_silent_since or time.monotonic()
             decision = Decision("rest", f"without the dcs nothing is decided: {error}")
-            # Log one line per outage. The status shows which member was tried last.
+            # The text is constant, so it is logged once per outage. The status file has the error itself.
             self.log("the dcs does not answer: no decision is made until it does")
         except HostError as error:
             # After a timeout, the state of the kernel's rules is unknown.
@@ -210,7 +214,10 @@ class Watcher:
         self.wake_event.set()
 
     def _resign(self, decision: Decision) -> None:
-        """Kill the local database, and then let the peers depose it. A running database would take the key back."""
+        """Kill the local database, and then let the peers depose it.
+
+        The database is killed first because it would take the leader key back if it were still running.
+        """
         pid = self.local.pid
         if pid == 0 or kill_database(self.local, pid, PEERS_CHECK, decision.reason):
             self._transact(decision)
@@ -226,7 +233,8 @@ class Watcher:
     def _transact(self, decision: Decision) -> None:
         assert decision.txn is not None
         if decision.action == "promise" and self.fence:
-            # Save before sending, because the request may reach the dcs arbitrarily late.
+            # The request may reach the dcs arbitrarily late, even after this service has restarted. The fence
+            # file therefore records the request before it is sent, so that the promise can always be retracted.
             promise = self.snapshot.promises.get(self.this_host.name)
             promise_revision = max(self.fence.promise_revision, promise.revision if promise else 0)
             self.fence = replace(self.fence, promise_revision=promise_revision)

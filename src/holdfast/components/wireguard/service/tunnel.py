@@ -1,7 +1,8 @@
 """Manage this host's tunnel: wireguard-tunnel make|make-next|show|start|load|check|status|greet|switch|follow
 
-An interface has one private key, and an address belongs to one public key. So during a rotation a peer is listed with
-both of its keys, and its address moves to the new key as soon as that key has completed a handshake.
+In WireGuard, an interface has only one private key, and a peer's address can be assigned to only one public key.
+During a key rotation, each peer is therefore listed twice: with its old key and with its new one. The peer's address
+moves to the new key as soon as that key has completed a handshake.
 """
 
 import json
@@ -18,7 +19,7 @@ from holdfast.model.stored_keys import stored_keys
 SETTINGS, LOCK = Path("/etc/holdfast/wireguard.json"), Path("/run/holdfast-wireguard.lock")
 FOLDER = Path("/var/lib/holdfast/wireguard")
 KEY_FILE, NEXT_KEY_FILE, PEERS_REACHED_MARKER = FOLDER / "key", FOLDER / "next", FOLDER / "greeted"
-# This file lists the hosts that the last apply skipped, as passed to `generate_keys`.
+# This file lists the hosts that the latest apply leaves out. `generate_keys` writes it, and `greet` reads it.
 SKIPPED_HOSTS_FILE = Path("/run/holdfast-wireguard.left-out")
 COMMAND_TIMEOUT_S, REACH_TIMEOUT_S, FOLLOW_INTERVAL_S = 20.0, 30.0, 0.02
 # This interval is below the 30 s after which NAT routers and firewalls forget a UDP flow. The keepalives also cause
@@ -54,7 +55,11 @@ class TunnelHost:
 @stored_keys(prefix_length="prefix")
 @dataclass(frozen=True, slots=True)
 class TunnelSettings:
-    """The tunnel's settings. ``prefix_length`` is that of this site's network; ``routes`` lead to the other site."""
+    """The tunnel's settings.
+
+    - ``prefix_length``: the prefix length of this site's network inside the tunnel.
+    - ``routes``: the networks of the other site, which are routed through the tunnel.
+    """
 
     interface: str
     port: int
@@ -133,13 +138,13 @@ def configure(keepalive_all: bool = False) -> None:
 
 
 def _wg_set(settings: TunnelSettings, *arguments: str) -> None:
-    """Run ``wg set``. It is faster than `configure`, for changes during which packets are lost."""
+    """Run ``wg set``. It is faster than `configure`, which matters because packets are lost during a key switch."""
     with locks.hold_lock(LOCK, COMMAND_TIMEOUT_S):
         _run("wg", "set", settings.interface, *arguments)
 
 
 def load() -> None:
-    """Apply the settings to the interface. Create it if needed, in the kernel or else with wireguard-go."""
+    """Apply the settings to the interface. A missing interface is created in the kernel, or else by wireguard-go."""
     settings = _read_settings()
     name = settings.interface
     attempts = (("ip", "link", "show", name), ("ip", "link", "add", name, "type", "wireguard"))
