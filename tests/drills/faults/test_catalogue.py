@@ -10,7 +10,7 @@ from holdfast.drills.monitoring.journals import component_milestones
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SWITCHOVER
 from scripts.pages import DISASTERS
 from tests.support.faults import design, faults
-from tests.support.layouts import LAYOUTS, units
+from tests.support.layouts import LAYOUTS, home, units
 
 PHASES = {"detect", "elect", "promote", "route"}
 
@@ -40,6 +40,11 @@ def test_the_fast_suite_is_what_fits_ten_minutes() -> None:
     fast = {scenario.name for scenario in scenarios(design("three")) if scenario.is_in_fast_suite}
     assert 12 <= len(fast) <= 16
     assert {"leader-crash", "leader-power-off", "leader-isolated-with-clients", "dcs-quorum-lost"} <= fast
+
+
+def test_a_public_certificate_does_not_hide_the_drill_of_the_floating_address() -> None:
+    (scenario,) = (scenario for scenario in scenarios(home("dehydrated")) if scenario.name == "vip-keeper-kill")
+    assert scenario.faults[0].fault == "keepalived-kill"
 
 
 def test_drills_of_layers_that_are_not_there_are_left_out() -> None:

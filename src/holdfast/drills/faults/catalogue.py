@@ -104,12 +104,14 @@ def _default_component(design: Design, kind: str) -> str:
 def _find_vip_component(design: Design) -> str:
     """Return the component that moves the floating address.
 
-    It is taken to be the first component that needs an ``entry`` (the edge's listener) on its own host.
+    It is the vital component that needs an ``entry`` (the edge's listener) on its own host. The component that orders
+    certificates has the same need, but is not vital.
     """
     bindings = (
         binding for binding in design.bindings if binding.offer.kind == "entry" and binding.need.scope == "here"
     )
-    return next((binding.client.component for binding in bindings), "")
+    components = (binding.client.component for binding in bindings)
+    return next((component for component in components if design.components[component].vital), "")
 
 
 def _single_fault_scenario(fault: Fault) -> Scenario:
