@@ -212,4 +212,4 @@ def test_one_that_was_cut_off_ends_before_it_is_undone_and_what_is_left_is_told(
 
     run = asyncio.run(drill())
     assert order == ["locks given back", "undone"]
-    assert run.result.undo_error == "the release is not undone: b does not answer"
+    assert run.result.undo_error == "the release could not be undone: b does not answer"

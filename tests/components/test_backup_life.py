@@ -173,7 +173,7 @@ def test_an_operator_is_told_only_of_tests_that_ran_for_the_command(
 ) -> None:
     monkeypatch.setattr(commands, "systemctl", lambda *_, **__: None)
     old = ("old", RestoreTest(5, "it was damaged"))
-    with pytest.raises(HostError, match="no backup was tested: if there is one, see journalctl -u unit"):
+    with pytest.raises(HostError, match="no backup was tested: if a backup exists, see journalctl -u unit"):
         restore_tests.run_test_unit("unit", lambda: [("old", RestoreTest(5, last_passed_at=5))])
     assert restore_tests.run_test_unit("unit", lambda: [old, ("new", RestoreTest(time.time(), summary="all read"))])
     assert capsys.readouterr().out == "new: all read\n"

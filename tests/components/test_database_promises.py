@@ -63,7 +63,7 @@ def test_a_durability_changes_the_servers_or_is_said_to_have_no_effect(engine: s
     one = make_design(usual).members_of(engine)[0]
     ignored = make_design(usual).parts[one] == make_design(other).parts[one]
     assert ignored == (Feature.DURABILITY_MODES in guarantees_of(engine).missing_features)
-    assert ignored == any(f"durability {durability} has no effect" in each for each in weak_spots(engine, other))
+    assert ignored == any(f"`durability: {durability}` has no effect" in each for each in weak_spots(engine, other))
 
 
 def test_one_dead_host_costs_the_guaranteed_time_and_no_data_and_two_stop_the_writes(engine: str) -> None:

@@ -129,12 +129,12 @@ def messages(*layers: str) -> list[str]:
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        (", vip: 10.9.0.1", "layers.edge.vip: vip 10.9.0.1 lies outside the network 10.5.0.0/24"),
-        (", vip: 10.5.0.2", "layers.edge.vip: vip 10.5.0.2 is the address of host b"),
-        (", vip: 10.5.0.255", "layers.edge.vip: vip 10.5.0.255 is the network or broadcast address"),
+        (", vip: 10.9.0.1", "layers.edge.vip: `vip: 10.9.0.1` lies outside the network 10.5.0.0/24"),
+        (", vip: 10.5.0.2", "layers.edge.vip: `vip: 10.5.0.2` is the address of host b"),
+        (", vip: 10.5.0.255", "layers.edge.vip: `vip: 10.5.0.255` is the network or broadcast address"),
         (", vip: nowhere", "layers.edge.vip: must be an IPv4 address such as 10.0.0.11, not 'nowhere'"),
-        (", certificate: x.pem", "layers.edge.certificate: certificate is given without key"),
-        (", key: x.key", "layers.edge.key: key is given without certificate"),
+        (", certificate: x.pem", "layers.edge.certificate: `certificate` is given without `key`"),
+        (", key: x.key", "layers.edge.key: `key` is given without `certificate`"),
     ],
 )
 def test_a_wrong_edge_is_refused(options: str, message: str) -> None:
@@ -290,9 +290,9 @@ def test_a_command_reaches_systemd_unchanged(command: str, words: str) -> None:
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        ("command: x", "neither source nor package is given"),
-        ("source: web, package: web, command: x", "both source and package are given"),
-        ("source: web", "command is missing"),
+        ("command: x", "neither `source` nor `package` is given"),
+        ("source: web, package: web, command: x", "both `source` and `package` are given"),
+        ("source: web", "`command` is missing"),
         ('source: web, command: "it\'s"', "command of layer app cannot be split into words"),
         (
             "source: web, command: x, port: 5432}, database: {hosts: [a, b, c]",
@@ -342,7 +342,7 @@ def test_an_application_is_asked_under_the_name_that_visitors_use(options: str, 
             State.DOWN,
             "answers 400: Who? (requested with Host: shop.example; if the application",
         ),
-        (http_answer("Not Found", 404), State.DOWN, "if its health check has another path, set the option `health`"),
+        (http_answer("Not Found", 404), State.DOWN, "health check has another path, set the option `health`"),
         (http_answer("", 503), State.DOWN, "its health path /up answers 503: no text"),
     ],
 )

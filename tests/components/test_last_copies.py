@@ -49,7 +49,7 @@ def test_a_backup_with_far_fewer_files_is_named() -> None:
     assert seen == {"app": (0, 500)}
     answer = {"now": NOW, "note": {"newest": {"b": NOW}, "counts": seen}, "checks": {}}
     warning = read_files(answer, has_files=True).warnings[Code.BACKUP_SHRUNK]
-    assert "has 0 files, one of this week had 500" in warning
+    assert "has 0 files, but one in the past week had 500" in warning
 
 
 def test_an_archive_is_closed_and_opened_with_all_its_folders(tmp_path: Path) -> None:

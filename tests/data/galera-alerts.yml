@@ -63,7 +63,7 @@ tests:
             exp_annotations:
               runbook: holdfast runbook databaseconnectionshigh
               what: galera on a has 90% of its connections in use
-              remedy: "see who holds them: SHOW PROCESSLIST; or raise the limit with parameters: {max_connections: …}"
+              remedy: "see who holds them: SHOW PROCESSLIST; or raise the limit with `parameters: {max_connections: …}`"
       - alertname: DatabaseTransactionOpen
         eval_time: 50m
       - alertname: DatabaseTransactionOpen

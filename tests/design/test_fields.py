@@ -74,9 +74,9 @@ def test_an_option_of_the_edge_is_refused_in_its_place(option: str, hint: str) -
         ("bin/serve --fast", "write env bin/serve …"),
         ("web/main.py", "write python3 web/main.py"),
         ("cd web && ./start", "write a script: sh start.sh"),
-        ("DEBUG=1 python3 main.py", "variables belong in environment"),
+        ("DEBUG=1 python3 main.py", "variables belong in `environment`"),
         ("say 'hello", "close every quote"),
-        ("+", "for example: command: python3 -m shop"),
+        ("+", "for example, write `command: python3 -m shop`"),
         ('"a\\nb"', "put the lines into a script: sh start.sh"),
     ],
 )
@@ -135,7 +135,7 @@ def test_a_port_is_free_where_nobody_listens() -> None:
 
 def test_a_layer_that_lacks_another_is_told_in_its_line() -> None:
     said = refused(f"name: s\n{HOSTS}\nlayers:\n  edge: {{hosts: [a, b, c]}}\n")
-    assert said == "f:4:3: layer edge needs layer app; add app under layers"
+    assert said == "f:4:3: layer edge needs layer app; add app under `layers`"
 
 
 @pytest.mark.parametrize(
@@ -173,7 +173,10 @@ def test_clients_that_would_find_no_way_in_are_thought_of(layers: str, what: str
             "name = shop\n" + text().partition("\n")[2],
             "f:1:1: this line is not 'key: value'; put a colon and a space after each key",
         ),
-        ("kind: Pod\nspec: {}\n", "f:1:1: this is not a cluster file; it needs name, hosts and layers at the top"),
+        (
+            "kind: Pod\nspec: {}\n",
+            "f:1:1: this is not a cluster file; it needs `name`, `hosts` and `layers` at the top",
+        ),
         (
             text().replace("layers:\n  ", "layers:\n").replace("\n  app", "\napp"),
             "f:3:1: layers has no value; indent its keys below it, for example layers: {cache: {hosts: [a, b, c]}}",

@@ -18,7 +18,7 @@ OWN = "acme_server: 'https://10.90.45.1:14000/dir'"
 
 
 def found(text: str) -> list[str]:
-    return [each.split()[0] for each in find_lab_exits(build_spec(text), lambda _: "secret")]
+    return [each.split()[0].strip("`") for each in find_lab_exits(build_spec(text), lambda _: "secret")]
 
 
 def test_the_files_of_the_lab_s_own_tests_stay_inside() -> None:

@@ -135,9 +135,9 @@ def test_every_fault_of_a_bad_file_is_told_in_its_place(path: Path) -> None:
     ("name", "faults"),
     [
         ("unknown-keys", ["4:41: unknown key 'rack' in host b", "11:3: unknown layer 'databse'; did you mean"]),
-        ("addresses", ["4:16: duplicate address 10.77.0.11", "9:33: vip 10.99.0.100 lies outside the network"]),
+        ("addresses", ["4:16: duplicate address 10.77.0.11", "9:33: `vip: 10.99.0.100` lies outside the network"]),
         ("two-dcs", ["4:14: two dcs members have no quorum"]),
-        ("vip-of-host", ["6:10: vip 10.77.0.12 is the address of host b"]),
+        ("vip-of-host", ["6:10: `vip: 10.77.0.12` is the address of host b"]),
     ],
 )
 def test_the_real_engines_say_their_part(name: str, faults: list[str], tmp_path: Path) -> None:
@@ -251,7 +251,7 @@ def test_a_value_that_may_be_a_password_is_not_shown() -> None:
 
 def test_a_host_of_another_network_is_told_which_network_would_do() -> None:
     (fault,) = _faults(GOOD.replace("10.77.0.12", "10.77.1.12"))
-    assert fault.hint.endswith("write network: 10.77.0.0/23")
+    assert fault.hint.endswith("write `network: 10.77.0.0/23`")
     wide = GOOD.replace("10.77.0.12", "10.77.1.12") + "network: 10.77.0.0/23\n"
     assert _parse(wide).network == IPv4Network("10.77.0.0/23")
 

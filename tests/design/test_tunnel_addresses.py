@@ -57,7 +57,7 @@ def test_one_server_talks_to_nobody_and_needs_no_tunnel() -> None:
         (
             "a: 203.0.113.2, b: 198.51.100.7, c: 9.9.9.9",
             "",
-            "a, b, c would talk over public .* write wireguard: true",
+            "a, b, c would talk over public .* write `wireguard: true`",
         ),
         ("a: 10.0.0.2, z: {address: 203.0.113.4, site: south}", SITES, "z would talk over public addresses"),
         ("a: {public: 203.0.113.2}", "", "missing key 'address' in host a"),

@@ -62,7 +62,7 @@ def test_what_two_holders_of_the_address_cost_is_told_and_breaks_nothing() -> No
     assert report_vip_overlaps((), [path("read page", 0.4)], requests) == ()
     (told,) = report_vip_overlaps([Moment(5.0, "role", "a and b", until_s=25.0)], [path("read page", 0.4)], requests)
     assert told.verdict is Verdict.KEPT
-    assert told.measured == "20.0 s with two holders; 0 of 1 requests failed, 0.4 s without a page at most"
+    assert told.measured == "20.0 s with two holders; 0 of 1 requests failed, no page was served for up to 0.4 s"
 
 
 def test_each_application_is_judged_by_its_name() -> None:
@@ -102,7 +102,7 @@ def test_a_cluster_without_data_is_judged_by_its_readers() -> None:
     assert judge_read_only(80, is_confirmed=False, has_clients=True)[0] is Verdict.UNKNOWN
     verdict, reason = judge_read_only(0, is_confirmed=True, has_clients=False)
     assert verdict is Verdict.UNKNOWN
-    assert "the file has no edge with a vip" in reason
+    assert "no edge with a `vip`" in reason
 
 
 def test_an_order_that_a_customer_had_to_repeat_was_felt() -> None:

@@ -49,7 +49,7 @@ def test_nothing_else_is_forgiven() -> None:
 def test_the_promise_for_sites_needs_sites() -> None:
     promise = "promises: {site: {rto: 2m}}"
     assert build_spec(FILE + promise).site_promises == SitePromises(120, 5)
-    with pytest.raises(SpecError, match="no second site"):
+    with pytest.raises(SpecError, match="needs a second site"):
         build_spec("name: x\nhosts: {a: 10.0.0.1}\nlayers: {cache: {}}\n" + promise)
 
 

@@ -206,7 +206,7 @@ def test_a_failed_host_command_says_which_and_why() -> None:
 def test_missing_programs_are_named_by_package(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(computer, "find_program", lambda name: None if name in ("mmdebstrap", "nft") else name)
-    assert computer.lab_obstacle() == "programs are missing: apt-get install mmdebstrap nftables"
+    assert computer.lab_obstacle() == "programs are missing: run apt-get install mmdebstrap nftables"
 
 
 def test_without_root_there_is_no_lab(monkeypatch: pytest.MonkeyPatch) -> None:

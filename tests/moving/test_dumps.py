@@ -279,7 +279,7 @@ def test_what_was_refused_before_explains_a_failure() -> None:
         answer = Refusal("permission denied") if b"CREATE EXTENSION" in ask.text else ()
         if b"CREATE TABLE" in ask.text:
             break
-    with pytest.raises(DumpError, match=r"no type geometry\nrefused before: line 1: permission denied"):
+    with pytest.raises(DumpError, match=r"no type geometry\nrefused earlier: line 1: permission denied"):
         talk.throw(DumpError("no type geometry"))
 
 
@@ -301,7 +301,7 @@ def test_nobody_is_asked_for_a_dump_that_cannot_be_loaded(desk: Desk) -> None:
     whole = (DATA / "shop.sql").read_bytes()
     for text, why in (
         (whole[:-200], "ends"),
-        (HEAD + END, "is not a dump for layer database. That takes pg_dump output"),
+        (HEAD + END, "is not a dump for layer database. That layer accepts pg_dump output"),
         (b"-- PostgreSQL database dump\n" + DONE, "has no table"),
     ):
         (desk.folder / "old.sql").write_bytes(text)
@@ -314,7 +314,7 @@ def test_nobody_is_asked_for_a_dump_that_cannot_be_loaded(desk: Desk) -> None:
 
 def test_uploads_need_a_folder_that_is_kept(desk: Desk) -> None:
     code, _, said = desk.holdfast("import", "--files", "examples")
-    assert (code, "write `files: [uploads]` there" in said) == (Exit.USAGE, True)
+    assert (code, "add `files: [uploads]` to it" in said) == (Exit.USAGE, True)
     assert desk.holdfast("import")[0] == Exit.USAGE
 
 

@@ -59,7 +59,7 @@ FROZEN = lines(
         (POWER_CUT, "a went down without warning (power loss or kernel crash), and started again at 20:19:15"),
         (CUT_OFF, "c kept running but could not reach the other hosts: its network failed"),
         (FROZEN, "b was frozen for 31 s, then resumed"),
-        (POWER_CUT[:-1], "a has been silent since: it is off or unreachable"),
+        (POWER_CUT[:-1], "a has been silent since then: it is off or unreachable"),
         (
             lines(
                 "0 a app app.service: Main process exited, code=killed, status=9/KILL",

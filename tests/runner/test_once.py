@@ -98,7 +98,7 @@ def test_nobody_changes_when_it_fails(lab: Lab) -> None:
 
 def test_it_goes_on_without_its_operator_and_the_same_command_follows_it(lab: Lab) -> None:
     lab.machines["a"].loses_operator = True
-    with pytest.raises(WireError, match="still running there"):
+    with pytest.raises(WireError, match="still running on"):
         lab.apply()
     plan = lab.plan()
     # It ends well between the plan and the change: what was planned still holds.

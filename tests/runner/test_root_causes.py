@@ -161,9 +161,9 @@ def test_a_unit_that_was_started_again_was_not_stopped() -> None:
 
 def test_closed_ports_are_told_in_one_sentence() -> None:
     closed = [BlockedConnection(source, "b", port) for source in "ac" for port in (2379, 2380)]
-    assert describe_blocked_connections(closed) == ("b cannot be reached at 2379 and 2380 by a and c",)
+    assert describe_blocked_connections(closed) == ("b cannot be reached at port 2379 and 2380 by a and c",)
     assert describe_blocked_connections(BlockedConnection("a", target, 5432) for target in "bc") == (
-        "a cannot reach b and c at 5432",
+        "a cannot reach b and c at port 5432",
     )
     assert describe_blocked_connections([]) == ()
 
@@ -204,11 +204,11 @@ def test_a_closed_port_explains_who_listens_there_and_who_lives_by_it() -> None:
     (port, *_) = sorted(SHOP.declarations[dcs].listening_ports)
     closed = frozenset(BlockedConnection(source, "b", port) for source in "ac")
     (found,) = find_connection_causes(SHOP, dcs, closed, well)
-    assert found.message == f"b cannot be reached at {port} by a and c"
+    assert found.message == f"b cannot be reached at port {port} by a and c"
     assert "nft list ruleset on b" in found.remedy
     others = [each for each in SHOP.members_of("etcd") if each.host == "a"]
     assert [find_connection_causes(SHOP, each, closed, well)[0].message for each in others] == [
-        f"b cannot be reached at {port} by a"
+        f"b cannot be reached at port {port} by a"
     ]
     stranger = next(each for each in SHOP.members_of("valkey") if each.host == "b")
     assert find_connection_causes(SHOP, stranger, closed, well) == ()

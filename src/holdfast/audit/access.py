@@ -46,7 +46,7 @@ def _judge_files(host: str, facts: AuditFacts, designed_files: Mapping[str, File
             continue
         evidence = f"{permissions.owner} {mode:04o} instead of {part.owner} {part.mode:04o}"
         yield make_finding(
-            SECRETS, path, severity, f"{path} {summary}", evidence, "holdfast apply corrects them", host
+            SECRETS, path, severity, f"{path} {summary}", evidence, "holdfast apply corrects its owner and mode", host
         )
     for path in set(facts.readable_keys) - designed_files.keys():
         summary = f"the private key {path} can be read by every user and service of the server"
@@ -60,7 +60,7 @@ def _judge_accounts(host: str, accounts: Iterable[Account]) -> Iterator[Finding]
     for account in accounts:
         user = account.user
         if not account.uid and user != "root":
-            remedy = f"userdel {user}, unless you know why it is there"
+            remedy = f"userdel {user}, unless you know why the account exists"
             yield make_finding(
                 ACCOUNTS, user, Severity.HIGH, f"{user} is a second root account", "its UID is 0", remedy, host
             )
@@ -86,9 +86,9 @@ def find_unlisted_keys(host: str, facts: AuditFacts, ssh: Ssh) -> Iterator[Findi
         return
     for account in facts.accounts:
         severity = Severity.HIGH if account.user == ssh.user or not account.uid else Severity.MEDIUM
-        summary = f"{account.user} has an authorized key that is not in ssh.operators"
+        summary = f"{account.user} has an authorized key that is not in `ssh.operators`"
         remedy = (
-            "holdfast apply removes it" if account.user == ssh.user else "remove it from that user's authorized_keys"
+            "holdfast apply removes the key" if account.user == ssh.user else "remove the key from authorized_keys"
         )
         for key in account.keys:
             if key.fingerprint not in operator_keys:

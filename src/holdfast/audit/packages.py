@@ -12,11 +12,12 @@ from holdfast.model.updates import read_updates
 
 # The names of this module's three checks, as the report shows them.
 VULNERABILITIES, UPDATES, THIRD_PARTY = "known vulnerabilities", "missing updates", "packages from elsewhere"
+# The origin that apt reports for an update from Debian's own repositories.
 DEBIAN = "Debian"
 # A list counts as outdated beyond these ages. The vulnerability lists change daily, and apt's package lists are valid
 # for a week.
 MAX_LIST_AGE, MAX_APT_AGE = timedelta(days=2), timedelta(days=7)
-REMEDY = "holdfast host patch installs security updates, host by host; with --all, the other updates too"
+REMEDY = "holdfast host patch installs security updates, host by host; --all adds the other updates"
 
 _LIST_LABELS = {TRACKER_FILE: "the list of vulnerabilities", EXPLOITED_FILE: "the list of exploited vulnerabilities"}
 
@@ -77,7 +78,7 @@ def _vulnerability_finding(
     remedy = (
         REMEDY
         if any(entry.has_update for entry in urgent_entries)
-        else "Debian has no update yet: stop or firewall it"
+        else "Debian has no update yet: stop the affected service, or block access to it with the firewall"
     )
     return make_finding(VULNERABILITIES, source, severity, f"{source} {summary}", evidence, remedy, host)
 
@@ -98,7 +99,7 @@ def _find_third_party(host: str, facts: AuditFacts, updatable_from_debian: set[s
                 Severity.LOW,
                 f"{package.name} is not from Debian, so its vulnerabilities are not tracked",
                 f"no Debian repository has version {package.version}",
-                "use Debian's package, or follow its vendor's security advisories",
+                "use Debian's package, or follow the security advisories of this package's vendor",
                 host,
             )
 
@@ -134,7 +135,9 @@ def summarize_checks(
             datetime.fromtimestamp(host_facts.apt_lists_updated_s, UTC) if host_facts.apt_lists_updated_s else None
         )
         if _is_outdated(list_date, now - MAX_APT_AGE):
-            problem = f"{_format_unknown_since(list_date)} (apt-get update on the server fetches its lists)"
+            problem = (
+                f"{_format_unknown_since(list_date)} (run apt-get update on the server to renew its package lists)"
+            )
             yield IncompleteCheck(UPDATES, f"available updates: {problem}", (host,))
             if not host_facts.debian_packages:
                 yield IncompleteCheck(THIRD_PARTY, f"origins of packages: {problem}", (host,))

@@ -162,7 +162,9 @@ def find_unscanned_hosts(design: Design, accepted: Iterable[Target], hosts: Iter
     """Return a reason for each host that accepted no connection from this computer, and so was not really scanned."""
     reached_addresses = {address for address, _ in accepted}
     scanned_addresses = {host.name: host.external_address for host in map(design.spec.host, hosts)}
-    reason = "this computer reaches no port at {}, so it was not scanned from outside; is its public address set?"
+    reason = (
+        "this computer reaches no port at {}, so the host was not scanned from outside; is its public address set?"
+    )
     return {
         host: reason.format(address)
         for host, address in scanned_addresses.items()
@@ -207,8 +209,13 @@ def judge_ports(design: Design, listening: Mapping[str, Iterable[Listener]], sca
 def _port_finding(
     port: tuple[str, str, int], sources: list[str], program: str | None, networks: tuple[str, ...]
 ) -> Finding:
+    """Return the finding for ``port``, which is (host, protocol, number).
+
+    ``sources`` are the hosts that reached the port; "" stands for this computer. ``program`` is None if the server
+    reports no listener, and "" if the listener's name is unknown. ``networks`` are those that the design admits.
+    """
     host, protocol, number = port
-    reason = f"though it is only for {', '.join(networks)}" if networks else "and nothing in the design needs it"
+    reason = f"though only {', '.join(networks)} should reach it" if networks else "and the design does not need it"
     if "" in sources:
         severity, summary = Severity.HIGH, f"is open to everybody, {reason}"
     elif sources:

@@ -157,7 +157,7 @@ def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
             Severity.LOW if handshake.signed_by_cluster else Severity.MEDIUM,
             f"browsers do not trust the certificate of {endpoint}",
             f"{handshake.trust_error}{'; it is signed by the internal CA' if handshake.signed_by_cluster else ''}",
-            "set domains and acme in the cluster file, or bring your own certificate",
+            "set `domains` and `acme` in the cluster file, or bring your own certificate",
             host,
         )
     if handshake.deprecated_versions:

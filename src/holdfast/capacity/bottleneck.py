@@ -9,8 +9,11 @@ from holdfast.capacity.usage import HostUsage, sum_activities
 from holdfast.model.activity import Activity
 from holdfast.model.stored_keys import stored_keys
 
-# The shares of time from which a resource counts as saturated. In order: the load generator is using a processor,
-# processes wait for a host's disk, a host's processors are busy, and processes wait for a processor.
+# A resource counts as saturated if its condition holds for at least this share of the time:
+# - GENERATOR_LIMIT: the load generator is using a processor.
+# - DISK_WAIT_LIMIT: processes wait for a host's disk.
+# - CPU_BUSY_LIMIT: a host's processors are busy.
+# - CPU_WAIT_LIMIT: processes wait for one of a host's processors.
 GENERATOR_LIMIT, DISK_WAIT_LIMIT, CPU_BUSY_LIMIT, CPU_WAIT_LIMIT = 0.9, 0.5, 0.85, 0.8
 # A process that uses this share of a processor counts as limited by the speed of one processor.
 SINGLE_PROCESS_LIMIT = 0.9
@@ -127,5 +130,5 @@ def _single_process_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottlen
             yield Bottleneck(
                 f"{unit or name} on {usage.host}: one process uses a whole processor, and cannot use a second",
                 (f"{name} uses {used_processors:.2f} of the {usage.processors} processors",),
-                "let it start more workers",
+                "configure that program to start more workers",
             )

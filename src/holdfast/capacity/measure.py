@@ -162,7 +162,9 @@ def stop_services_injection(design: Design, host: str) -> Injection:
         for part in design.parts[member]
         if isinstance(part, Unit) and part.running
     ]
-    return Injection(host, (("systemctl", "stop", *units),), (("systemctl", "start", *units),), ())
+    return Injection(
+        host, inject=(("systemctl", "stop", *units),), heal=(("systemctl", "start", *units),), evidence=()
+    )
 
 
 def _format_step(step: RateStep) -> str:

@@ -58,7 +58,7 @@ class Visitors:
             if result.outcome is not Outcome.OK:
                 raise LoadError(
                     f"GET {page} returns no page, so nothing can be measured: {result.reason} "
-                    "(--page names another one)"
+                    "(choose another page with --page)"
                 )
         return "pages, and one order in ten requests" if self._places_orders else f"GET {', '.join(self._pages)}"
 
@@ -67,7 +67,7 @@ class Visitors:
         started_s, streak = time.monotonic(), 0
         while streak < SETTLED_STREAK:
             if time.monotonic() - started_s > SETTLE_TIMEOUT_S:
-                raise LoadError(f"visitors are not served in time after {SETTLE_TIMEOUT_S:g} s")
+                raise LoadError(f"after {SETTLE_TIMEOUT_S:g} s, visitors are still not served in time")
             await self._visit(streak, due_s := time.monotonic())
             streak = streak + 1 if self._last_served_s >= due_s else 0
             await asyncio.sleep(max(0.0, due_s + POLL_S - time.monotonic()))
@@ -120,7 +120,10 @@ class Visitors:
 def judge_step(
     rate_per_s: float, visits: list[Visit], begun_s: float, limit_s: float, generator_cpu: float
 ) -> RateStep:
-    """Judge a rate by the visits after the warm-up: 95 % must succeed within ``limit_s``."""
+    """Judge a rate by the visits after the warm-up: 95 % must succeed within ``limit_s``.
+
+    ``begun_s`` is the start of the step. ``generator_cpu`` is the share of a processor that generating the load took.
+    """
     measured_visits = [visit for visit in visits if visit.due_s >= begun_s + WARMUP_S] or visits
     latencies_s = [visit.latency_s for visit in measured_visits if visit.latency_s is not None]
     timely_count = sum(latency_s <= limit_s for latency_s in latencies_s)

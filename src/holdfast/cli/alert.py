@@ -21,7 +21,7 @@ def alert_list(
 
 
 def alert_test(file: FileOption = CLUSTER_FILE, without: WithoutOption = None) -> None:
-    """Send a test alert to all receivers. It resolves after a minute."""
+    """Send a test alert to all receivers. The alert resolves after a minute."""
     cluster = open_cluster(file, without=without)
     with record_run(file, "alert test", cluster.design.digest):
         host = asyncio.run(cluster.send_test_alert())

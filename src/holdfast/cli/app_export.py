@@ -15,8 +15,8 @@ def app_export(
     app: AppOption = "",
     file: FileOption = CLUSTER_FILE,
 ) -> None:
-    """Download an application's database as plain SQL and its files as a tar archive, while it runs.
+    """Download an application's database as plain SQL and its files as a tar archive, without stopping it.
 
-    Other systems can load them, as can `holdfast app import`. The folder appears only when both are complete.
+    Both can be loaded by other systems and by `holdfast app import`. The folder appears only when both are complete.
     """
     export_application(open_cluster(file), app, folder)

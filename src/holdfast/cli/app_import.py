@@ -19,11 +19,14 @@ def app_import(
     files: Annotated[
         Path | None, typer.Option("--files", help="The old site's uploads: a folder, a tar or a zip archive.")
     ] = None,
-    into: Annotated[str, typer.Option("--into", help="The target folder, if the application has several.")] = "",
+    into: Annotated[
+        str, typer.Option("--into", help="The application's folder for --files, if it has several.")
+    ] = "",
     app: AppOption = "",
     replace: Annotated[bool, typer.Option("--replace", help="Overwrite the existing data, which is lost.")] = False,
     plan: Annotated[
-        bool, typer.Option("--plan", help="Only print the plan of the move, and try the dump beside the real data.")
+        bool,
+        typer.Option("--plan", help="Only print the steps for moving the site in, and load the dump as a trial."),
     ] = False,
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
@@ -31,7 +34,7 @@ def app_import(
     """Import an existing site's database and uploads into an application.
 
     It first reads the whole dump, shows its contents, and asks for confirmation. It counts the rows and files that
-    arrive. An application with the option closed_until_import is then opened to visitors.
+    arrive. An application with the option `closed_until_import` is then opened to visitors.
     """
     if not (dump or files or plan):
         raise UsageError(

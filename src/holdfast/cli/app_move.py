@@ -17,17 +17,17 @@ from holdfast.workflows.move import PASSWORD_FILE, host_of_url, move_site
 
 def app_move(
     folder: Annotated[Path, typer.Argument(help="The old site's folder, with wp-config.php and the uploads.")],
-    dump: Annotated[Path, typer.Argument(help="A dump of its database, plain or compressed.")],
+    dump: Annotated[Path, typer.Argument(help="A dump of the old site's database, plain or compressed.")],
     servers: Annotated[
         list[str] | None,
-        typer.Argument(help="Your servers, as NAME=ADDRESS or ADDRESS; machines of a lab when left out."),
+        typer.Argument(help="Your servers, as NAME=ADDRESS or ADDRESS. Without any, a lab's machines are used."),
     ] = None,
     vip: Annotated[str, typer.Option("--vip", help="The floating address: a free one in the servers' network.")] = "",
     url: Annotated[str, typer.Option("--url", help="The site's new address, if it changes.")] = "",
     acme: Annotated[str, typer.Option("--acme", help="Your mail address for Let's Encrypt; accepts its terms.")] = "",
     mail: Annotated[str, typer.Option("--mail", help="The SMTP server of your mail service: NAME[:PORT].")] = "",
     mail_user: Annotated[str, typer.Option("--mail-user", help="The SMTP login; prompts for the password.")] = "",
-    mail_sender: Annotated[str, typer.Option("--mail-sender", help="The sender, if that is not the login.")] = "",
+    mail_sender: Annotated[str, typer.Option("--mail-sender", help="The sender, if it is not --mail-user.")] = "",
     mail_ca: Annotated[str, typer.Option("--mail-ca", help="The CA certificate of a mail server of your own.")] = "",
     rehearse: Annotated[
         bool, typer.Option("--rehearse", help="Keep WordPress's cron off until a final import with --replace.")
@@ -40,9 +40,9 @@ def app_move(
 ) -> None:
     """Move a WordPress site in: write the cluster file and a copy of the code, check, apply, and import.
 
-    The old address is replaced in the database. The site opens only after a full import. The old folder is not
-    changed. It asks before it changes a server, and the same command continues where it stopped. Servers and
-    options that you leave out stay as they were.
+    The site's old address is replaced in the database. The site opens to visitors only after a full import. The old
+    folder is not changed. The command asks before it changes a server. If it stops, run it again to continue; servers
+    and options that you then leave out keep their earlier values.
     """
     login = {"user": mail_user, "password": mail_user and PASSWORD_FILE, "ca": mail_ca}
     service = _mail_service(mail, mail_sender or mail_user, login)

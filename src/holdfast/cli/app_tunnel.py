@@ -15,18 +15,20 @@ URL_VARIABLES = {"database": "DATABASE_URL", "cache": "CACHE_URL"}
 
 
 def app_tunnel(
-    what: Annotated[str, typer.Argument(help="database or cache")] = "database",
-    command: Annotated[list[str] | None, typer.Argument(help="A program to run meanwhile, after --.")] = None,
+    what: Annotated[str, typer.Argument(help="What to connect to: database or cache.")] = "database",
+    command: Annotated[list[str] | None, typer.Argument(help="A program to run with the tunnel, after --.")] = None,
     app: AppOption = "",
     file: FileOption = CLUSTER_FILE,
 ) -> None:
     """Open a tunnel to an application's database or cache. It always reaches the current leader.
 
-    Without a command the URL is printed, with its password, and works until Ctrl-C. A command finds it in
-    DATABASE_URL or CACHE_URL, and the tunnel closes when it exits.
+    Without a command, the tunnel's URL is printed with its password, and the tunnel stays open until Ctrl-C. A
+    command gets the URL in DATABASE_URL or CACHE_URL, and the tunnel closes when the command exits.
     """
     if what not in URL_VARIABLES:
-        raise UsageError(f"{what!r} is neither database nor cache: holdfast app tunnel database -- {what}")
+        raise UsageError(
+            f"{what!r} is neither database nor cache. If it is a program: holdfast app tunnel database -- {what}"
+        )
     cluster = open_cluster(file)
     component = cluster.design.member_name_for(resolve_application(file, cluster.design.spec, app))
     raise typer.Exit(asyncio.run(open_tunnel(cluster, component, URL_VARIABLES[what], command or [])))

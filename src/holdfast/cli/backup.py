@@ -37,7 +37,7 @@ def backup_check(
 ) -> None:
     """Check that every repository has a sound backup and receives new WAL or binlog. Exit code 3 if not.
 
-    It also tries to delete a test file in each off-site storage with a server's keys, and warns if that succeeds.
+    Using a server's keys, it also tries to delete a test file in each off-site storage, and warns if that succeeds.
     """
     cluster = without_standby(open_cluster(file, without=without))
     backups = asyncio.run(cluster.backups(thorough=True))
@@ -72,7 +72,10 @@ def backup_run(
     timeout_s: TimeoutOption = gate.TIMEOUT_S,
     without: WithoutOption = None,
 ) -> None:
-    """Take a full backup to every repository now. It continues if you disconnect; run it again to follow it."""
+    """Take a full backup to every repository now.
+
+    The backup continues if you disconnect. Run the command again to follow its progress.
+    """
     take_backups(open_cluster(file, timeout_s, without), yes)
     say("done. Next: holdfast backup list")
 
@@ -80,9 +83,9 @@ def backup_run(
 def backup_prove(
     file: FileOption = CLUSTER_FILE, yes: YesOption = False, timeout_s: TimeoutOption = gate.TIMEOUT_S
 ) -> None:
-    """Run a restore test now: restore a backup beside production, verify every row, index and page, and remove it.
+    """Run a restore test now: restore a backup beside production, and verify every row, index and page.
 
-    This also happens by itself, once a week on each host that has a database.
+    The restored copy is then removed. The test also runs automatically, once a week on each host that has a database.
     """
     run_restore_tests(open_cluster(file, timeout_s), yes)
     say("done: the restore test passed. Next: holdfast backup list")

@@ -26,7 +26,7 @@ def check(
         bool, typer.Option("--failures", help="Show the cost of single and double failures.")
     ] = False,
 ) -> None:
-    """Check a cluster file offline: errors, and what would be lost when a machine or zone dies."""
+    """Check a cluster file offline. Report its errors, and what would be lost if a machine or zone died."""
     design = open_design(file)
     spec = design.spec
     all_findings = collect_findings(file, design)

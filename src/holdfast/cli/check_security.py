@@ -21,9 +21,9 @@ def check_security(
 ) -> None:
     """Audit the cluster's security, and write the report: Markdown, one HTML page, JSON.
 
-    It tries every port from this computer and between the servers, and compares them with the design. It looks for
-    known vulnerabilities, missing updates and readable secrets, and checks logins and the edge's TLS settings.
-    Exit code 3 for findings above low, 5 if a check was inconclusive.
+    It tries every port from this computer and between the servers, and compares the open ones with the design. It
+    looks for known vulnerabilities, missing updates and readable secrets, and checks logins and the edge's TLS
+    settings. The exit code is 3 if a finding has a severity above low, and otherwise 5 if a check was inconclusive.
     """
     result, folder = audit_cluster(open_cluster(file, without=without), lists)
     emit(output, result.as_json(), audit_lines(result))

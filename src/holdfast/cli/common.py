@@ -21,7 +21,8 @@ ListsOption = Annotated[
     typer.Option("--lists", help="Read vulnerability lists from this folder instead of downloading them."),
 ]
 TakeOverOption = Annotated[
-    bool, typer.Option("--take-over", help="Stop conflicting services permanently; their data stays.")
+    bool,
+    typer.Option("--take-over", help="Permanently stop services that conflict with the cluster; their data stays."),
 ]
 SkipPreflightOption = Annotated[
     bool,
@@ -32,7 +33,9 @@ SeedOption = Annotated[
 ]
 FromOption = Annotated[
     str,
-    typer.Option("--from", help="Use the off-site backups of the other site: its name, or a removed site's number."),
+    typer.Option(
+        "--from", help="Use another site's off-site backups. Give its name, or its number if it was removed."
+    ),
 ]
 
 

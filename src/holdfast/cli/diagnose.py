@@ -25,7 +25,7 @@ MAX_LOG_LINES = 200_000
 
 def diagnose(
     at: Annotated[
-        str, typer.Option("--at", help="Roughly when it happened; by default within the last half hour.")
+        str, typer.Option("--at", help="Roughly when the outage happened; by default within the last half hour.")
     ] = "",
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
@@ -33,7 +33,7 @@ def diagnose(
 ) -> None:
     """Explain what is wrong now, and the last outage: its root cause, its effects on customers, and what to do.
 
-    Explaining an outage needs a logs layer. With --at, only the outage nearest to that time is explained.
+    Explaining an outage needs a `logs` layer. With --at, only the outage nearest to that time is explained.
     """
     design, now = open_design(file), datetime.now().astimezone()
     moment = parse_time("--at", at, now) if at else None

@@ -58,7 +58,7 @@ class VerbGroup(TyperGroup):
         except KeyboardInterrupt:
             # `invoked_subcommand` is still None if Ctrl-C arrives while the verb's module is being imported.
             verb = VERBS.get(ctx.invoked_subcommand)
-            # Nothing has been changed at that point, so the message for read-only commands (`LOOK`) applies.
+            # In that case nothing has been changed yet, so the message for read-only commands (`LOOK`) applies.
             section = verb.section if verb else LOOK
             raise report_error(StoppedError(f"interrupted; {AFTER_CTRL_C[section]}"), ctx) from None
         except BrokenPipeError:

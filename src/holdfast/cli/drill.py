@@ -98,7 +98,7 @@ def drill_load(
     ] = False,
     rate_per_s: Annotated[
         float | None,
-        typer.Option("--rate", min=0.1, help="Hold this many requests a second instead, and count failures."),
+        typer.Option("--rate", min=0.1, help="Keep the load at this many requests a second, and count failures."),
     ] = None,
     duration_s: Annotated[
         float | None,
@@ -109,8 +109,8 @@ def drill_load(
 ) -> None:
     """Raise the number of visitors until they wait too long; report how many are served, and the bottleneck.
 
-    The test stops as soon as responses are too slow. With --rate it continues, even while a server dies or an apply
-    runs. If the application is the sample shop, the visitors also place orders.
+    The test stops as soon as responses are too slow. With --rate the load is constant, and the test continues even
+    while a server dies or an apply runs. If the application is the sample shop, the visitors also place orders.
     """
     if rate_per_s and failures:
         raise UsageError("--rate and --failures cannot be combined: with --rate, cause the failure yourself")

@@ -22,10 +22,11 @@ def host_exec(
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Run a command as root on one host, on all, or on the hosts that have a role now.
+    """Run a command as root on one host, on all hosts, or on the hosts that currently have a given role.
 
     Each line of its output begins with the name of the host. The exit code is the highest one of any host. A host
-    that does not answer counts as exit code 3, and the others go on. Pipes and variables need a shell: sh -c '…'.
+    that does not answer counts as exit code 3, and the command still runs on the other hosts. Pipes and variables
+    need a shell: sh -c '…'.
     """
     design = open_design(file)
     cluster = cluster_of(file, design)

@@ -25,7 +25,7 @@ def host_patch(
         bool, typer.Option("--all", help="Install all updates, not only those for security.")
     ] = False,
     rollback: Annotated[
-        bool, typer.Option("--rollback", help="Go back to the versions before the last run.")
+        bool, typer.Option("--rollback", help="Go back to the package versions from before the last patch run.")
     ] = False,
     check_only: Annotated[
         bool, typer.Option("--check", help="Show what would be done, and install nothing.")

@@ -13,7 +13,7 @@ from holdfast.workflows.replace import rebuild_member, replace_hosts
 
 
 def host_replace(
-    hosts: Annotated[list[str], typer.Argument(help="The hosts that have new machines at the same addresses.")],
+    hosts: Annotated[list[str], typer.Argument(help="The hosts to replace. Each new machine has the old address.")],
     host_key: Annotated[
         list[str] | None,
         typer.Option("--host-key", help="Fingerprint of a new machine's SSH host key: SHA256:…; one for each host."),
@@ -32,7 +32,7 @@ def host_replace(
     It refuses if the cluster would lose a quorum, or the only copy of some data. If you name all hosts of the
     cluster, the databases are restored from their backups.
 
-    With --layer, one host copies a database or the shared files again from the other hosts.
+    With --layer, no server is replaced: the named host copies a database or the shared files again from the others.
     """
     design = open_design(file)
     host_names = [host.name for host in design.spec.hosts]

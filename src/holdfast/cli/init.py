@@ -24,13 +24,15 @@ from holdfast.workflows.init import plan_first_file
 def init(
     servers: Annotated[
         list[str] | None,
-        typer.Argument(help="Your servers, as NAME=ADDRESS or ADDRESS; machines of a lab when left out."),
+        typer.Argument(help="Your servers, as NAME=ADDRESS or ADDRESS. Without any, a lab's machines are used."),
     ] = None,
     vip: Annotated[str, typer.Option("--vip", help="The floating address: a free one in the servers' network.")] = "",
     standby: Annotated[
         list[str] | None, typer.Option("--standby", help="A server at a second site. May be repeated.")
     ] = None,
-    public: Annotated[list[str] | None, typer.Option("--public", help="Each server's public address.")] = None,
+    public: Annotated[
+        list[str] | None, typer.Option("--public", help="A public address; once for each server.")
+    ] = None,
     subnet: Annotated[str, typer.Option("--network", help="The servers' subnet, if it is not a /24.")] = "",
     answers: Annotated[
         Path | None, typer.Option("--answers", help=f"A file with answers, instead of {ANSWERS_FILE}; - for stdin.")
@@ -43,8 +45,9 @@ def init(
 ) -> None:
     """Ask what you need, compare alternatives with their prices, and write a first cluster file and application.
 
-    If Holdfast does not fit, it says why and what would, and exits with 7. Your answers are kept in answers.yaml:
-    change them and run it again. A cluster file that you have edited or applied is never overwritten.
+    If Holdfast does not fit your needs, the command says why, suggests an alternative, and exits with 7. Your answers
+    are kept in answers.yaml, so you can change them and run the command again. A cluster file that you have edited or
+    applied is never overwritten.
     """
     given_servers = _with_network(parse_servers(servers or (), vip, standby or ()), public or (), subnet)
     given_answers, prices = _read_answers(file, answers, answer or ()), load_prices(file)
@@ -71,6 +74,7 @@ def _read_answers(file: Path, answers_file: Path | None, options: Sequence[str])
 
 @contextmanager
 def _as_usage_error(prefix: str, hint: str = "") -> Iterator[None]:
+    """Turn a FieldError into a UsageError that begins with ``prefix``. ``hint`` is used if the error has none."""
     try:
         yield
     except FieldError as error:
@@ -111,12 +115,12 @@ def _with_network(servers: Servers | None, public: Sequence[str], subnet: str) -
     """
     names = [*servers.hosts, *servers.standby] if servers else []
     if len(public) not in (0, len(names)) or (subnet and not servers):
-        raise UsageError("--network and --public need the servers' addresses, and --public is given once for each")
+        raise UsageError("--network and --public need the servers' addresses, and each server needs its own --public")
     if servers and servers.network.prefixlen < 24 and not (subnet or servers.tunnelled):
         raise UsageError(
             "these servers may be in different subnets, and a floating address moves only within one. A server in "
-            "another building belongs under --standby. If they share one subnet or a cloud's network, name it: "
-            f"--network {servers.network}"
+            "another building belongs under --standby. If the servers do share one subnet or a cloud's network, "
+            f"name it: --network {servers.network}"
         )
     with _as_usage_error("--network"):
         public_addresses = dict(zip(names, map(_parse_address, public), strict=False))

@@ -19,10 +19,10 @@ def join(
     """Get the cluster's secrets, releases and history from its servers into this folder.
 
     Run it on a new computer, in a CI job, and after a colleague has changed the cluster. It needs SSH access and the
-    recovery key, which it takes from HOLDFAST_RECOVERY_KEY or from this folder, or else asks for. If all servers are
-    new, they fetch the state from the storage of the backups.
+    recovery key. It takes that key from HOLDFAST_RECOVERY_KEY or from this folder, and otherwise prompts for it. If
+    all servers are new, they fetch the state from the storage of the backups.
 
-    In a new folder, any SSH host key is accepted, unless the cluster file names the key, or HOLDFAST_HOST_KEYS has
-    the content of an operator's .holdfast/known_hosts.json.
+    In a new folder, any SSH host key is accepted. To prevent that, name the host keys in the cluster file, or set
+    HOLDFAST_HOST_KEYS to the content of an operator's .holdfast/known_hosts.json.
     """
     join_cluster(file, backup_folder)

@@ -28,7 +28,7 @@ NamesArgument = Annotated[list[str], typer.Argument(help="The names of hosts in 
 
 def lab_up(
     file: FileOption = CLUSTER_FILE,
-    bare: Annotated[bool, typer.Option("--bare", help="Base packages only: apply installs everything.")] = False,
+    bare: Annotated[bool, typer.Option("--bare", help="Start with base packages; apply adds the rest.")] = False,
     network: Annotated[
         Topology | None, typer.Option("--network", help="Simulate the network of this kind of provider.")
     ] = None,
@@ -49,7 +49,7 @@ def lab_up(
 
 
 def lab_copy(
-    folder: Annotated[Path, typer.Argument(help="A new folder, or that of an earlier copy.")],
+    folder: Annotated[Path, typer.Argument(help="A new folder, or the folder of an earlier copy.")],
     network: Annotated[
         IPv4Network, typer.Option("--network", parser=IPv4Network, metavar="CIDR", help="The network of the lab.")
     ] = IPv4Network("10.77.0.0/24"),
@@ -83,7 +83,7 @@ def lab_down(file: FileOption = CLUSTER_FILE) -> None:
         if lab_state.has_lab(folder) or not lab_obstacle():
             lab_of(file, open_design(file)).down()
         if lab_state.retire_lab_state(folder):
-            say(f"the next servers get new secrets; those of the lab are in {FOLDER}/{lab_state.FORMER_LAB}")
+            say(f"future servers will get new secrets; the lab's secrets are now in {FOLDER}/{lab_state.FORMER_LAB}")
 
 
 def lab_status(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:

@@ -49,11 +49,11 @@ def _closing_lines(file: Path, design: Design) -> tuple[str, ...]:
     root_program = f"sudo {program}" if "SUDO_UID" in os.environ else program
     suggestions = {
         f"{program} status{file_option} --watch": "the whole cluster on one page",
-        f"{program} drill list{file_option}": "the disasters it can be put through",
-        f"{root_program} drill prove{file_option}": "a dozen of them, with a report to show",
+        f"{program} drill list{file_option}": "the disasters that drills can simulate",
+        f"{root_program} drill prove{file_option}": "run a dozen drills, and write a report",
         f"{program} switchover{file_option}": "move the database leader in a planned way",
-        f"{root_program} lab power off NAME{file_option}": "your own power cut; then: power on",
-        f"{program} show topology{file_option} --svg FILE": "a picture of it",
+        f"{root_program} lab power off NAME{file_option}": "cut a machine's power; lab power on restores it",
+        f"{program} show topology{file_option} --svg FILE": "a picture of the cluster",
         f"{root_program} lab down{file_option}": "remove the machines",
     }
     width = max(map(len, suggestions))

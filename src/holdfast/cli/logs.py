@@ -33,8 +33,8 @@ def logs(
     host: Annotated[list[str] | None, typer.Option("--host", help="Only lines of this host.")] = None,
     unit: Annotated[list[str] | None, typer.Option("--unit", help="Only lines of this systemd unit.")] = None,
     level: Annotated[str, typer.Option("--level", help="Minimum severity: error, warning, …")] = "debug",
-    since: Annotated[str, typer.Option("--since", help="Start: 90s, 15m, 2h or 3d ago, or a time.")] = "",
-    until: Annotated[str, typer.Option("--until", help="End, in the same format.")] = "",
+    since: Annotated[str, typer.Option("--since", help="Start: a time, or an age such as 90s, 15m or 3d.")] = "",
+    until: Annotated[str, typer.Option("--until", help="End, written like --since.")] = "",
     lines: Annotated[
         int, typer.Option("--lines", "-n", min=1, help="Show at most this many of the newest lines.")
     ] = 100,

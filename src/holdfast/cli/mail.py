@@ -22,7 +22,7 @@ from holdfast.workflows.mail import act_on_mails, ask_relays, find_mails, select
 
 IdsArgument = Annotated[list[str] | None, typer.Argument(help="Only these mails, as `mail list` names them.")]
 AppFilterOption = Annotated[str, typer.Option("--app", help="Only the mail of this application.", show_default=False)]
-HeldOption = Annotated[bool, typer.Option("--held", help="Only mail that is held because it exceeded the limit.")]
+HeldOption = Annotated[bool, typer.Option("--held", help="Only mail that the sending limit holds back.")]
 
 
 def mail_test(
@@ -35,7 +35,9 @@ def mail_test(
     if not re.fullmatch(ADDRESS, address):
         raise UsageError(f"{address!r} is not a mail address such as me@example.org")
     if not cluster.design.spec.mail:
-        raise UsageError(f"{file} names no mail service: add mail with server and sender at its top, and apply")
+        raise UsageError(
+            f"{file} names no mail service: add a top-level `mail` with `server` and `sender`, and apply"
+        )
     with record_run(file, "mail test", cluster.design.digest):
         _report_test(address, ask_relays(cluster, lambda relays: relays.send_test_mail(address)))
 

@@ -20,7 +20,7 @@ from holdfast.workflows.preflight import require_preflight_pass
 def plan(
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
-    save: Annotated[Path | None, typer.Option("--out", help="Save the plan, to be applied as it is.")] = None,
+    save: Annotated[Path | None, typer.Option("--out", help="Save the plan to this file, for a later apply.")] = None,
     diffs: Annotated[bool, typer.Option("--diff/--no-diff", help="Show what changes inside files.")] = True,
     verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Show every single part.")] = False,
     exit_code: Annotated[
@@ -30,7 +30,8 @@ def plan(
 ) -> None:
     """Show what apply would change, with the effect of each change.
 
-    New hosts get a preflight first. Exit code 7 when it refuses one, 3 when a host does not answer.
+    New hosts get a preflight first. The exit code is 7 if the preflight refuses a host, and 3 if a host does not
+    answer.
     """
     cluster = open_cluster(file, without=without)
     cluster_plan = asyncio.run(cluster.plan())
@@ -41,7 +42,7 @@ def plan(
     if cluster_plan.unreachable:
         print_error("\n".join(cluster_plan.unreachable.values()))
         if save is not None:
-            print_error(f"{save} is not written: apply needs every host; --without leaves one out")
+            print_error(f"{save} is not written: a plan needs every host to answer; skip a host with --without")
         raise typer.Exit(Exit.DEGRADED)
     if save is not None:
         save.write_text(json.dumps(cluster_plan.as_json(), indent=1) + "\n")

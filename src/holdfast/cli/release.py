@@ -15,7 +15,7 @@ def release(
 ) -> None:
     """Deploy the application's source directory, host by host behind health gates.
 
-    When the new release fails or does not become healthy, the one before comes back by itself.
+    If the new release fails or does not become healthy, the previous release is restored automatically.
     """
     release_source(file, app, yes, timeout_s)
 

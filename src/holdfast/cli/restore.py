@@ -20,7 +20,8 @@ KeepReleaseOption = Annotated[
     bool,
     typer.Option(
         KEEP_RELEASE_FLAG,
-        help="Keep the current release and rerun its before_release, instead of restoring the matching release.",
+        help="Keep the current release and rerun its `before_release`. By default, the release that matches the "
+        "restored data is restored too.",
     ),
 ]
 MissingOption = Annotated[
@@ -28,7 +29,7 @@ MissingOption = Annotated[
     typer.Option("--missing", help="Restore only missing files; overwrite nothing."),
 ]
 SurvivorOption = Annotated[
-    str, typer.Option("--survivor", help="Give up all other hosts, and continue with the data of this one.")
+    str, typer.Option("--survivor", help="Continue with the data of this host, and give up all other hosts.")
 ]
 
 
@@ -69,8 +70,8 @@ def restore(
 ) -> None:
     """Restore a database to an earlier time (point-in-time recovery). Run it again if it was interrupted.
 
-    It first shows what is lost: all writes after the recovery target. The backups keep them; --undo restores them.
-    With --table or --database, only that is restored, and nothing else changes.
+    It first shows what is lost: all writes after the recovery target. The backups keep those writes, and --undo
+    restores them. With --table or --database, only that table or database is restored, and nothing else changes.
     """
     if survivor:
         if any((to, before_drop, latest, undo, beside, table, database, missing, source, layer != "database")):

@@ -18,8 +18,8 @@ from holdfast.views.terminal import say, stdout_console
 from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster, open_design, resolve_application
 from holdfast.workflows.rotate import rotate_secrets
 
-NameArgument = Annotated[str, typer.Argument(help="The variable, in capital letters.")]
-APPLY_HINT = "holdfast apply rolls it out to the servers, one at a time"
+NameArgument = Annotated[str, typer.Argument(help="The name of the environment variable, in capital letters.")]
+APPLY_HINT = "holdfast apply rolls this change out, one server at a time"
 
 
 def secret_set(name: NameArgument, app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
@@ -45,7 +45,7 @@ def secret_remove(name: NameArgument, app: AppOption = "", file: FileOption = CL
 
 
 def secret_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
-    """Print the names of the variables that were given, by application; never a value."""
+    """Print the names of the variables that were set with `secret set`, by application. No value is printed."""
     names_by_layer = open_design(file).spec.secret_variables
     lines = [f"{layer}  {name}" for layer, names in names_by_layer.items() for name in names]
     data = {"schema_version": 1, "secrets": {layer: list(names) for layer, names in names_by_layer.items()}}
@@ -75,8 +75,8 @@ def secret_rotate(
 ) -> None:
     """Replace the generated passwords, all certificates, their CAs and the recovery key while the cluster serves.
 
-    Every host must answer. After an interruption, run it again from any computer. It names the secrets that it cannot
-    replace. If a laptop was stolen, first remove its key from ssh.operators and apply.
+    Every host must answer. After an interruption, run the command again from any computer. It lists the secrets that
+    it cannot replace. If a laptop was stolen, first remove its key from `ssh.operators` and apply.
     """
     rotate_secrets(file, keep_recovery_key, yes, timeout_s)
 

@@ -13,7 +13,7 @@ from holdfast.views.terminal import say
 from holdfast.wire.base import WireError
 from holdfast.workflows.clusters import CLUSTER_FILE, address_of, cluster_of, connect, keep_open, open_design
 
-NO_CONSOLE_MESSAGE = "this cluster has no console: add metrics: {} under layers, and apply"
+NO_CONSOLE_MESSAGE = "this cluster has no console: add `metrics: {}` under `layers`, and apply"
 
 
 def show_console(file: FileOption = CLUSTER_FILE) -> None:

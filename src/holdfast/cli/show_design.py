@@ -32,7 +32,7 @@ def show_design(
     ] = None,
     file: FileOption = CLUSTER_FILE,
 ) -> None:
-    """Write the design document: whether the cluster fits, its servers and price, and what failures cost.
+    """Write the design document: whether the cluster fits your needs, its servers and price, and what failures cost.
 
     It is derived from the cluster file and your answers. Write it again after each change.
     """

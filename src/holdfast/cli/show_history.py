@@ -29,7 +29,7 @@ def show_history(
     """List what all operators did to the cluster, oldest first. The servers keep this history."""
     cluster = open_cluster(file)
     if cluster.vault.is_new:
-        say("this folder does not know the cluster: if it runs already, holdfast join gets its history")
+        say("this folder has no state of the cluster: if the cluster already runs, holdfast join gets its history")
     else:
         asyncio.run(_pull_runs(cluster))
     runs = past_runs(file)
@@ -53,4 +53,4 @@ def _show_run(run: RunSummary, output: Format) -> None:
     plan = read_json(Path(run.folder) / "plan.json")
     emit(output, {"schema_version": 1, "run": to_json_data(run), "plan": plan or None}, history_lines((run,)))
     if plan and output is Format.TEXT:
-        show(plan_lines(parse_saved_plan(plan), True))
+        show(plan_lines(parse_saved_plan(plan), diffs=True))

@@ -26,7 +26,7 @@ def show_topology(
 ) -> None:
     """Draw hosts, members and who talks to whom."""
     if live and svg is None:
-        raise UsageError("--live colours a picture: add --svg FILE (holdfast status shows it as text)")
+        raise UsageError("--live colours a picture: add --svg FILE (holdfast status shows the state as text)")
     design = open_design(file)
     if svg is not None:
         status = asyncio.run(cluster_of(file, design).status()) if live else None

@@ -27,6 +27,6 @@ def site_switch(
         raise UsageError(f"{file} has no site {to}; it has {' and '.join(site_names) or 'no sites'}")
     (other_site,) = set(site_names) - {to}
     if lost not in ("", other_site):
-        raise UsageError(f"--lost names the site that {to} takes over from: --lost {other_site}")
+        raise UsageError(f"--lost must name the site that {to} takes over from: --lost {other_site}")
     switch_site(cluster_of(file, design, timeout_s), to, bool(lost), yes)
     say(f"{to} is in charge; {other_site} follows by itself as soon as it can. Next: holdfast status")

@@ -64,7 +64,7 @@ def staging_status(app: AppOption = "", file: FileOption = CLUSTER_FILE, output:
     heading = (
         f"https://{staging.domain}/ on {staging.host}, with the data of {created_at.astimezone():%Y-%m-%d %H:%M %Z}"
     )
-    stop_notice = [f"it is stopped: {listing.obstacle}"] if listing.obstacle else []
+    stop_notice = [f"the copy is stopped: {listing.obstacle}"] if listing.obstacle else []
     lines = (
         heading,
         *stop_notice,
@@ -104,7 +104,7 @@ def staging_promote(
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
 ) -> None:
-    """Put the code that was changed on the copy into your source directory, and release that.
+    """Put the code that was changed on the copy into your source directory, and release that directory.
 
     The copy's database and uploads stay where they are. Hidden files and links are left out.
     """

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 # The sections of the command list in the help.
 FIRST_STEPS, LOOK, CHANGE, TRY_OUT = "First steps", "Look", "Change", "Try it out"
-# The message after Ctrl-C for the commands of each section. It must be true whenever the command is interrupted.
+# The message after Ctrl-C for the commands of each section. It must be true no matter when Ctrl-C is pressed.
 # A command can give a more specific message with `on_interrupt`.
 AFTER_CTRL_C = {
     FIRST_STEPS: "nothing was changed on any server",
@@ -37,7 +37,7 @@ VERBS = {
     ),
     "check": Verb(
         FIRST_STEPS,
-        "Check the cluster file; also servers, drift, security and go-live.",
+        "Check the cluster file. Subcommands check servers, drift, security and go-live.",
         (
             "holdfast check",
             "holdfast check --explain",
@@ -69,7 +69,7 @@ VERBS = {
         (
             "holdfast plan",
             "holdfast plan --out today.json    # then: holdfast apply today.json",
-            "holdfast plan --exit-code         # for CI: 0 nothing to change, 6 something",
+            "holdfast plan --exit-code         # for CI: exits with 6 if there are changes",
         ),
     ),
     "status": Verb(
@@ -79,7 +79,7 @@ VERBS = {
     ),
     "diagnose": Verb(
         LOOK,
-        "What is wrong now and why; what went wrong before, and what customers noticed.",
+        "Explain current problems and the last outage, with its effects on customers.",
         ("holdfast diagnose", "holdfast diagnose --at '2026-12-18 03:04'"),
     ),
     "runbook": Verb(
@@ -138,16 +138,16 @@ VERBS = {
         ("holdfast alert list", "holdfast alert list -o json"),
     ),
     "alert test": Verb(LOOK, "Send a test alert.", ("holdfast alert test",)),
-    "mail": Verb(LOOK, "Send a test mail, or see the mail that has not left."),
+    "mail": Verb(LOOK, "Send a test mail, or see the mail that has not left its host."),
     "mail test": Verb(LOOK, "Send a test mail from each host.", ("holdfast mail test me@example.org",)),
     "mail list": Verb(
         LOOK,
         "The mail that is waiting, refused, held or caught.",
         ("holdfast mail list", "holdfast mail list --app shop"),
     ),
-    "mail show": Verb(LOOK, "Print a mail that has not left.", ("holdfast mail show 1xitWZ-0000000001f-3F9r",)),
+    "mail show": Verb(LOOK, "Print a queued mail.", ("holdfast mail show 1xitWZ-0000000001f-3F9r",)),
     "mail retry": Verb(CHANGE, "Send mail again.", ("holdfast mail retry", "holdfast mail retry --app shop --held")),
-    "mail drop": Verb(CHANGE, "Delete mail that has not left.", ("holdfast mail drop --app shop --held",)),
+    "mail drop": Verb(CHANGE, "Delete mail that has not left its host.", ("holdfast mail drop --app shop --held",)),
     "backup": Verb(LOOK, "List, check, take and test backups."),
     "backup list": Verb(
         LOOK,
@@ -213,7 +213,7 @@ VERBS = {
         (
             "holdfast app move old old.sql.gz              # into a lab",
             "holdfast app move old old.sql.gz 192.0.2.11 192.0.2.12 192.0.2.13 --vip 192.0.2.100",
-            "holdfast app move old new.sql.gz --replace    # on the day, after a rehearsal",
+            "holdfast app move old new.sql.gz --replace    # the real move, after a rehearsal",
         ),
     ),
     "app export": Verb(
@@ -221,7 +221,7 @@ VERBS = {
         "Download an application's database and files, in portable formats.",
         ("holdfast app export out", "holdfast app export out --app blog"),
     ),
-    "staging": Verb(CHANGE, "A copy with the real data, on which updates are tried."),
+    "staging": Verb(CHANGE, "Try updates on a copy of an application that has the real data."),
     "staging create": Verb(
         CHANGE,
         "Copy an application and its data, under another name.",
@@ -232,7 +232,7 @@ VERBS = {
     "staging update": Verb(
         CHANGE,
         "Update WordPress, its plugins and themes on the copy.",
-        ("holdfast staging update", "holdfast staging update contact-form-7    # install or update only this"),
+        ("holdfast staging update", "holdfast staging update contact-form-7    # only this plugin"),
     ),
     "staging run": Verb(CHANGE, "Run a command on the copy.", ("holdfast staging run -- php artisan migrate",)),
     "staging promote": Verb(
@@ -244,7 +244,7 @@ VERBS = {
     "host": Verb(CHANGE, "Run commands on servers, patch them, or replace them."),
     "host exec": Verb(
         CHANGE,
-        "Run a command on a host, on all, or on the hosts with a role.",
+        "Run a command on one host, on all hosts, or on the hosts with a given role.",
         (
             "holdfast host exec leader -- df -h /var/lib",
             "holdfast host exec all -- uptime",
@@ -268,8 +268,8 @@ VERBS = {
         (
             "holdfast host replace b",
             "holdfast host replace b --host-key SHA256:… --yes",
-            "holdfast host replace b --layer database    # only its copy of the database",
-            "holdfast host replace a b c       # all are lost: databases come from their backups",
+            "holdfast host replace b --layer database    # rebuild only b's copy of the database",
+            "holdfast host replace a b c       # all hosts are lost: databases come from their backups",
         ),
     ),
     "switchover": Verb(
@@ -277,7 +277,7 @@ VERBS = {
         "Move the database or cache leader to another host.",
         ("holdfast switchover", "holdfast switchover --to b", "holdfast switchover --layer cache"),
     ),
-    "site": Verb(CHANGE, "Have the second site take over, or hand back."),
+    "site": Verb(CHANGE, "Switch to the second site, or back to the first."),
     "site switch": Verb(
         CHANGE,
         "Put a site in charge.",
@@ -290,7 +290,7 @@ VERBS = {
             "holdfast restore --before-drop",
             "holdfast restore --to '2026-12-18 14:03:00'",
             "holdfast restore --undo               # back to the state before the restore",
-            "holdfast restore --before-drop --table orders   # only that, into the running database",
+            "holdfast restore --before-drop --table orders   # one table, into the running database",
             "holdfast restore --before-drop --beside         # a separate copy to inspect",
             "holdfast restore --layer app --to '2026-12-18 14:03:00' --missing   # files that were deleted",
         ),
@@ -317,14 +317,14 @@ VERBS = {
         ("holdfast join", "HOLDFAST_RECOVERY_KEY=… holdfast join && holdfast apply -y    # in a CI job"),
     ),
     "remove": Verb(CHANGE, "Take the cluster off its servers; the data stays.", ("holdfast remove",)),
-    "lab": Verb(TRY_OUT, "A real machine for every host of the file, on this computer."),
+    "lab": Verb(TRY_OUT, "Run a test machine for each host of the cluster file, on this computer."),
     "lab up": Verb(
         TRY_OUT,
         "Make and start the machines.",
         (
             "sudo holdfast lab up",
             "sudo holdfast lab up --bare              # apply installs everything, as on new servers",
-            "sudo holdfast lab up --network routed    # the network of a cloud, with you outside",
+            "sudo holdfast lab up --network routed    # simulate a cloud's network; you are outside it",
         ),
     ),
     "lab copy": Verb(TRY_OUT, "Copy the cluster file for a lab beside production.", ("holdfast lab copy ../trial",)),
@@ -344,7 +344,9 @@ VERBS = {
     "lab power": Verb(TRY_OUT, "The power switch of each machine."),
     "lab power off": Verb(TRY_OUT, "Cut the power of machines.", ("sudo holdfast lab power off a b",)),
     "lab power on": Verb(TRY_OUT, "Switch machines on again.", ("sudo holdfast lab power on a b",)),
-    "lab demo": Verb(TRY_OUT, "A lab, the cluster, a power cut, and what clients saw.", ("holdfast lab demo",)),
+    "lab demo": Verb(
+        TRY_OUT, "Set up a lab cluster, cut the leader's power, and show what clients saw.", ("holdfast lab demo",)
+    ),
     "lab soak": Verb(
         TRY_OUT,
         "Moved: the soak test is now a script for developers.",

@@ -24,7 +24,7 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules
         )
         if not spec.of_kind("backup"):
             message = "the database has no backup: deleted data are lost on all of its servers"
-            findings += (Finding(message, f"layers.{layer.name}", "add backup: {} under layers"),)
+            findings += (Finding(message, f"layers.{layer.name}", "add `backup: {}` under `layers`"),)
         prefix = f"{layer.name}: " if len(spec.of_kind(layer.kind)) > 1 else ""
         return tuple(replace(finding, message=prefix + finding.message) for finding in findings)
 
@@ -43,7 +43,7 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules
 def _check_rto(spec: Spec, engine_guarantees: Guarantees) -> Iterator[Problem]:
     failover_s, promised_s = engine_guarantees.failover_s, spec.promises.rto_s
     if len(engine_guarantees.data_hosts) > 1 and promised_s < failover_s:
-        message = f"rto is {promised_s:g} s, but writes stop for up to {failover_s:g} s when the leader's host dies"
+        message = f"`rto` is {promised_s:g} s, but writes stop for up to {failover_s:g} s when the leader's host dies"
         hint = f"promise {failover_s:g}s or more{engine_guarantees.failover_advice}"
         yield Problem(("promises", "rto"), message, hint)
 
@@ -55,7 +55,7 @@ def _check_migration_guard(spec: Spec, database: Layer, engine_guarantees: Guara
     for layer in _applications_using(spec, database):
         if "longest_lock" in layer.options.model_fields_set:
             explanation = engine_guarantees.missing_features[Feature.MIGRATION_GUARD]
-            message = f"longest_lock has no effect. {explanation}".removesuffix(".")
+            message = f"`longest_lock` has no effect. {explanation}".removesuffix(".")
             yield Problem(("layers", layer.name, "longest_lock"), message, "remove it", on_key=True)
 
 
@@ -76,13 +76,13 @@ def _describe_missing_isolation(spec: Spec, database: Layer, engine_guarantees: 
 def _check_isolation(spec: Spec, database: Layer, engine_guarantees: Guarantees) -> Iterator[Problem]:
     message = _describe_missing_isolation(spec, database, engine_guarantees)
     if message and not getattr(database.options, "mutual_trust", False):
-        hint = "write mutual_trust: true to accept that, or give all but one another database (or database: none)"
+        hint = "accept that with `mutual_trust: true`, or give each application its own database or `database: none`"
         yield Problem(("layers", database.name), message, hint, on_key=True)
 
 
 def _find_isolation_weaknesses(spec: Spec, database: Layer, engine_guarantees: Guarantees) -> Iterator[Finding]:
     if message := _describe_missing_isolation(spec, database, engine_guarantees):
-        yield Finding(message, f"layers.{database.name}", "give sites of different owners a cluster each")
+        yield Finding(message, f"layers.{database.name}", "if the sites have different owners, give each a cluster")
 
 
 def _find_durability_weaknesses(spec: Spec, engine_guarantees: Guarantees) -> Iterator[Finding]:
@@ -96,8 +96,8 @@ def _find_durability_weaknesses(spec: Spec, engine_guarantees: Guarantees) -> It
         yield Finding(f"all copies of the database are in zone {zone}", zone, "move a database host to another zone")
     explanation = engine_guarantees.missing_features.get(Feature.DURABILITY_MODES)
     if explanation is not None and spec.promises.durability is not Durability.AVAILABILITY:
-        message = f"durability {spec.promises.durability} has no effect. {explanation}"
-        yield Finding(message.removesuffix("."), "promises", "choose durability availability, or another engine")
+        message = f"`durability: {spec.promises.durability}` has no effect. {explanation}"
+        yield Finding(message.removesuffix("."), "promises", "choose `durability: availability`, or another engine")
 
 
 def choose_first_restore_host(contexts: Iterable[Context], readings: Mapping[Member, Reading], leader: str) -> str:

@@ -57,8 +57,8 @@ _FLOOD_OUTPUT = "/run/holdfast-flood"
 # A file that only takes up space, to make the disk nearly full.
 _BALLAST = "/var/lib/holdfast-ballast"
 # Before a drill floods a disk with writes, it fills the disk to this many percentage points below the limit at which
-# the engine must refuse them. The margin is small, because under load the flood may need longer than the whole drill
-# to fill one percent.
+# the engine must refuse writes. The margin is small, because under load the flood may need longer than the whole
+# drill to fill one percent.
 HEADROOM_PERCENT = 0.2
 _ADD_BALLAST = """
 set -eu
@@ -79,7 +79,7 @@ def kill_unit(host: str, unit: str, *, whom: str = "all") -> Injection:
 
 
 def restart_unit(host: str, unit: str) -> Injection:
-    """Restart a unit as an operator would."""
+    """Restart a unit as an operator would. The evidence is "Stopping" or "Stopped" in the journal."""
     inject = ("systemctl", "restart", "--no-block", unit)
     return Injection(host, (inject,), (), (_journal_evidence(unit, "Stopp", f"{unit} was stopped for its restart"),))
 
@@ -181,7 +181,8 @@ def drop_packets(host: str, tag: str, incoming: tuple[str, ...], outgoing: tuple
     """Drop packets in a host's kernel, with nft rules that precede all others.
 
     ``incoming`` and ``outgoing`` are the rules, in nft's syntax. Every rule that drops packets must have a counter,
-    because the counters are the evidence. ``tag`` names the table, so that two injections do not collide.
+    because the counters are the evidence. ``tag`` is part of the nft table's name, so that two injections do not
+    collide.
     """
     table = f"holdfast_drill_{tag}"
     chains = "".join(

@@ -68,7 +68,10 @@ def _instance_name(component: Component, layer: Layer) -> str:
 
 
 def member_name_of(layer: Layer) -> str:
-    """Return the name of a layer's members: the engine's name, or the layer's name if it differs from its kind."""
+    """Return the name of a layer's members.
+
+    It is the engine's name if the layer is named after its kind, and the layer's name otherwise.
+    """
     return layer.engine if layer.name == layer.kind else layer.name
 
 
@@ -111,7 +114,7 @@ def _matching_offers(
     )
     if not matches and not need.optional:
         description = f"{need.kind} of layer {need.layer}" if need.layer else need.kind
-        raise BindError(f"{client.name} needs {description} ({need.scope} host), but no member offers it")
+        raise BindError(f"{client.name} needs {description} (scope: {need.scope}), but no member offers it")
     return matches
 
 

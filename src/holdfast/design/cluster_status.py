@@ -165,7 +165,7 @@ def replacement_obstacles(design: Design, host: str, readings: Mapping[Member, R
 def _derive_health(design: Design, readings: Mapping[Member, Reading]) -> str:
     """Return the health that follows from the members that customers depend on."""
     if all(reading.state is State.UNKNOWN or reading.facts == UNREACHABLE for reading in readings.values()):
-        # No host answers, which may also be a fault in the operator's network.
+        # No host answers, but the cluster may be up: the fault can be in the operator's own network.
         return UNKNOWN
     components = {member.component for member in readings}
     if any(_all_in_states(design, name, readings, State.DOWN) for name in components):

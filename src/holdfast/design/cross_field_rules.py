@@ -34,10 +34,12 @@ def find_cross_field_errors(document: Document, data: Mapping[str, Any]) -> Iter
     ):
         yield from find_address_errors(network, document.network is not None, addresses)
     if document.mail and bool(document.mail.user) != bool(document.mail.password):
-        yield FieldError(("mail",), "mail: a user needs a password, and a password a user", "give both or none")
+        yield FieldError(("mail",), "`mail` must have both `user` and `password`, or neither", "add the missing one")
     if document.promises.rpo == 0 and document.promises.durability is Durability.PERFORMANCE:
-        message = "rpo 0 contradicts durability performance, which may lose the last commits at a failover"
-        yield FieldError(("promises", "rpo"), message, "remove rpo, or choose durability availability or protection")
+        message = "`rpo: 0` contradicts `durability: performance`, which may lose the last commits at a failover"
+        yield FieldError(
+            ("promises", "rpo"), message, "remove `rpo`, or set `durability` to `availability` or `protection`"
+        )
 
 
 def addresses_of(document: Document) -> Addresses:
@@ -77,12 +79,12 @@ def find_address_errors(network: IPv4Network, is_explicit: bool, addresses: Addr
 
 def _network_hint(is_explicit: bool, addresses: Addresses) -> str:
     if is_explicit:
-        return "every host must be inside network"
+        return "every host must be inside `network`"
     low, high = min(map(IPv4Address, addresses.values())), max(map(IPv4Address, addresses.values()))
     bits = (int(low) ^ int(high)).bit_length()
     if bits > 24:
         return "all hosts must share one network"
-    return f"by default it is the /24 of the hosts; write network: {IPv4Network((int(low), 32 - bits), strict=False)}"
+    return f"the default network is a /24; write `network: {IPv4Network((int(low), 32 - bits), strict=False)}`"
 
 
 def find_unknown_hosts(layer: str, hosts: tuple[str, ...], known_hosts: frozenset[str]) -> Iterator[FieldError]:
@@ -90,7 +92,7 @@ def find_unknown_hosts(layer: str, hosts: tuple[str, ...], known_hosts: frozense
     for index, name in enumerate(hosts):
         path = ("layers", layer, "hosts", index)
         if name not in known_hosts:
-            message = f"host {name!r} of layer {layer} is not in hosts"
+            message = f"host {name!r} of layer {layer} is not in `hosts`"
             yield FieldError(path, message, did_you_mean(name, known_hosts), undefined_name=name)
         elif name in hosts[:index]:
             yield FieldError(path, f"host {name} is listed twice in layer {layer}", "remove one")

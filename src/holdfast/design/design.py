@@ -264,7 +264,7 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
 def _build_parts(
     instances: bind.Instances, contexts: Mapping[Member, Context], stages: tuple[tuple[str, ...], ...]
 ) -> dict[Member, tuple[Part, ...]]:
-    """Return the parts of every member, including those that monitor the other members on its host."""
+    """Return the parts of every member. A member that monitors its host's other members gets extra parts for that."""
     parts = {member: instances[member.component].component.build(context) for member, context in contexts.items()}
     members_in_start_order = (
         Member(name, host) for stage in stages for name in stage for host in instances[name].hosts

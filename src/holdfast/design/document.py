@@ -72,7 +72,7 @@ def validate_cluster_name(value: str) -> str:
 def validate_host_name(value: str) -> str:
     """Validate and return a host name. Raises FieldError."""
     if value in ("layers", "promises", "drills"):
-        raise FieldError("is a section of the file, not a host", "begin it in the first column")
+        raise FieldError("is a section of the file, not a host", "remove its indentation")
     if value in LOCAL_NAMES:
         raise FieldError("is reserved for the loopback address (127.0.0.1)", "choose another name")
     if re.fullmatch(HOST_NAME, value):
@@ -145,7 +145,7 @@ Destination = Annotated[
     matching(
         f"{_SSH_NAME}|[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:]*",
         "an address, a DNS name, or a Host of ~/.ssh/config",
-        "user and port go into ssh.user and ssh.port, or into ~/.ssh/config",
+        "put a user and a port into `ssh.user` and `ssh.port`, or into ~/.ssh/config",
     ),
 ]
 Jump = Annotated[str, matching(f"(({_SSH_NAME}@)?{_SSH_NAME}(:[0-9]{{1,5}})?)?", "[user@]host[:port]")]
@@ -154,7 +154,7 @@ Fingerprint = Annotated[
     matching(
         "SHA256:[A-Za-z0-9+/]{43}",
         "a fingerprint such as SHA256:…",
-        "on the server: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub",
+        "to print it, run on the server: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub",
     ),
 ]
 TimeServer = Annotated[str, matching(DOMAIN, "a DNS name or an IPv4 address")]
@@ -166,11 +166,11 @@ class HostEntry(Section):
     address: Address | None = Field(
         default=None,
         examples=["10.77.0.11"],
-        description="Unique IPv4 address inside the network. Required, except with wireguard: there it is the "
-        "address inside the tunnel, and by default follows from the host's name.",
+        description="Unique IPv4 address inside the network. Required unless `wireguard` is set. With `wireguard`, "
+        "it is the address inside the tunnel, and by default is derived from the host's name.",
     )
     public: Address | None = Field(
-        default=None, examples=["203.0.113.11"], description="Its public IPv4 address, if that differs."
+        default=None, examples=["203.0.113.11"], description="The public IPv4 address, if it differs from `address`."
     )
     ssh: Destination | None = Field(
         default=None,
@@ -184,24 +184,26 @@ class HostEntry(Section):
     )
     zone: Zone | None = Field(
         default=None,
-        description="Failure domain: hosts that fail together (rack, room, power feed). By default the host's name: "
-        "a domain of its own.",
+        description="Failure domain: hosts that fail together (rack, room, power feed). By default each host is a "
+        "zone of its own.",
     )
-    site: LayerName | None = Field(default=None, description="Its site. By default the one that is not the standby.")
+    site: LayerName | None = Field(
+        default=None, description="The host's site. By default the first, not the standby."
+    )
 
 
 class SiteEntry(Section):
-    """One of two sites. Each runs all layers: on the hosts that a layer names there, or else on all of its hosts."""
+    """One of two sites. Each site runs every layer. A layer that names no host of a site runs on all hosts there."""
 
     standby: bool = Field(
-        default=False, description="It begins as a copy of the other site. Leave this as it is after a switch."
+        default=False, description="The site begins as a copy of the other. Do not change this key after a switch."
     )
     network: Network | None = Field(
-        default=None, examples=["10.78.0.0/24"], description="Network of its hosts. By default their /24."
+        default=None, examples=["10.78.0.0/24"], description="Network of the site's hosts. By default their /24."
     )
     vip: Address | None = Field(
         default=None,
-        description="Its floating address. The first site uses the edge layer's.",
+        description="The site's floating address. The first site uses the `vip` of the edge layer.",
     )
 
 
@@ -220,12 +222,12 @@ class LayerEntry(Section):
 
 
 class SitePromisesEntry(Section):
-    """Recovery objectives for the loss of a site; the drill site-lost measures them."""
+    """Recovery objectives for the loss of a site; the drill `site-lost` measures them."""
 
     rto: Rto = Field(
         default=SitePromises().rto_s,
         json_schema_extra={"default": "60s"},
-        description="The longest outage, if you give the command at once. DNS caches add to it.",
+        description="The longest outage, if you switch sites at once. DNS caches make it longer.",
     )
     rpo: Annotated[Duration, AfterValidator(_require_positive("commits do not wait for the other site"))] = Field(
         default=SitePromises().rpo_s,
@@ -245,16 +247,16 @@ class PromisesEntry(Section):
     rpo: Duration | None = Field(
         default=None,
         description="Recovery point objective: how much of the latest acknowledged data may be lost. By default 0s, "
-        "and unbounded with durability performance.",
+        "and unbounded with `durability: performance`.",
     )
     durability: DurabilityName = Field(
         default=Durability.AVAILABILITY,
         json_schema_extra={"default": "availability"},
-        description="What a commit waits for. performance: the leader's disk only, so a failover may lose the last "
-        "commits. availability: one replica too, as long as there is one. protection: one replica always; without "
-        "one, writes stop. `check` warns if an engine has no such choice.",
+        description="What a commit waits for. `performance`: the leader's disk only, so a failover may lose the last "
+        "commits. `availability`: one replica too, as long as there is one. `protection`: one replica always; "
+        "without one, writes stop. `check` warns if an engine has no such choice.",
     )
-    site: SitePromisesEntry = Field(default_factory=SitePromisesEntry, description="For a file with two sites.")
+    site: SitePromisesEntry = Field(default_factory=SitePromisesEntry, description="Targets for the loss of a site.")
 
 
 OperatorName = Annotated[str, matching("[a-z][a-z0-9._-]{0,39}", "a name such as ann or ann-laptop")]
@@ -266,8 +268,8 @@ class SshEntry(Section):
 
     user: User = Field(
         default="root",
-        description="User to log in as: root, or one with sudo without a password. Without this key and `operators`, "
-        "a `User` in `~/.ssh/config` applies.",
+        description="User to log in as: root, or a user with passwordless sudo. If neither this key nor `operators` "
+        "is set, a `User` in `~/.ssh/config` applies.",
     )
     port: int = Field(default=22, ge=1, le=65535, description="Port on which sshd listens; the firewall opens it.")
     jump: Jump = Field(
@@ -275,11 +277,11 @@ class SshEntry(Section):
         examples=["ops@bastion.example.org"],
         description="Jump host through which all servers are reached, as for `ssh -J`: `[user@]host[:port]`.",
     )
-    key: KeyFile = Field(default="", description="Private key file; by default the agent's keys and the usual files.")
+    key: KeyFile = Field(default="", description="Private key file; by default the keys of ssh-agent and `~/.ssh`.")
     operators: dict[OperatorName, PublicKey] = Field(
         default_factory=dict,
-        description="Public keys that may log in as that user, by owner. `apply` removes all other keys. Without "
-        "this list, Holdfast leaves the keys alone.",
+        description="Public keys that may log in as `user`, by their owner's name. `apply` removes all other keys. "
+        "Without this list, Holdfast leaves the keys alone.",
     )
 
 
@@ -310,7 +312,7 @@ class PatchEntry(Section):
     every: Annotated[str, _WEEKLY] = Field(
         default="",
         examples=["Sun 03:00"],
-        description="Days and time in UTC: Sun 03:00, Tue,Fri 04:30, or 03:00 for every day. By default only "
+        description="Days and time in UTC: `Sun 03:00`, `Tue,Fri 04:30`, or `03:00` for every day. By default only "
         "`holdfast host patch` installs updates.",
     )
 
@@ -335,8 +337,8 @@ class Document(Section):
     )
     wireguard: bool = Field(
         default=False,
-        description="All traffic between hosts goes through a WireGuard network. A host that is given as just an "
-        "address has it as its public one. Set it before the first apply.",
+        description="All traffic between hosts goes through a WireGuard network. If a host is given as just an "
+        "address, that is its public address. Set this key before the first apply.",
     )
     sites: dict[LayerName, SiteEntry] = Field(
         default_factory=dict, description="Two sites: a standby follows the site in charge and can take over."
@@ -345,7 +347,7 @@ class Document(Section):
         default=1,
         ge=1,
         le=40,
-        description="Number of the first or only site. Needed only once the first site "
+        description="Number of the first or only site. Needed only after the original first site "
         "is removed: `plan` then says what to write.",
     )
     standby_number: int | None = Field(

@@ -28,6 +28,7 @@ from holdfast.model.fields import quote_input
 from holdfast.model.spec import Durability, Host, Layer, Promises, Spec
 from holdfast.model.ssh import Ssh
 
+# These values stand in for required keys that are missing or invalid, so that the rest can still be checked.
 _PLACEHOLDERS: Mapping[str, Any] = {"name": "unnamed", "hosts": {}, "layers": {}}
 
 
@@ -152,7 +153,7 @@ def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> It
     engine_option = f"engine: {engine.name}" if engine and not engine.default else ""
     if kind not in kinds and is_explicit:
         hint = (
-            f"write kind: {engine.kind}{engine_option and f', {engine_option}'}"
+            f"write `kind: {engine.kind}{engine_option and f', {engine_option}'}`"
             if engine
             else did_you_mean(kind, kinds)
         )
@@ -162,9 +163,8 @@ def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> It
         yield FieldError(("layers", name), message, "choose another name", on_key=True)
     elif kind not in kinds:
         if engine and name in (engine.name, *engine.aliases):
-            hint = f"{engine.name} serves layer {engine.kind}: write {engine.kind}" + (
-                engine_option and f": {{{engine_option}}}"
-            )
+            layer_text = engine.kind + (engine_option and f": {{{engine_option}}}")
+            hint = f"{engine.name} is an engine, not a kind of layer: write `{layer_text}`"
         elif name in reserved_names:
             hint = "choose another name"
         elif closest_match(name, kinds):
@@ -183,7 +183,7 @@ def _check_unknown_engine(layer: str, kind: str, engine: object, catalog: Catalo
         if intended.kind == kind:
             hint = f"the engine for that is {intended.name}: write {intended.name}"
         else:
-            hint = f"that belongs in a layer of kind {intended.kind}; known here: {', '.join(catalog.engines[kind])}"
+            hint = f"it needs a layer of kind {intended.kind}; this layer can use {', '.join(catalog.engines[kind])}"
     yield FieldError(("layers", layer, "engine"), f"unknown engine {quote_input(engine)} of layer {layer}", hint)
 
 
@@ -193,7 +193,7 @@ def _hint_other_engine(error: FieldError, engine: Component, catalog: Catalog) -
         return error
     for other in catalog.engines[engine.kind]:
         if error.path[2] in catalog.components[other].options.model_fields:
-            return replace(error, hint=f"it is only for engine {other}, and this layer has {engine.name}: remove it")
+            return replace(error, hint=f"it is only for engine {other}, and this layer uses {engine.name}: remove it")
     return error
 
 

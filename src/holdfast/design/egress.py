@@ -32,10 +32,10 @@ def egress_rules(
         for untrusted_user in host_declarations[member].untrusted_users
     }
     return EgressRules(
-        tuple(allowed_by_user[name] for name in sorted(allowed_by_user)),
-        _unauthenticated_ports(spec, declarations, host_bindings),
-        tuple(sorted(ports)),
-        tuple(sorted((ports | udp_ports) - public_ports)),
+        allowed=tuple(allowed_by_user[name] for name in sorted(allowed_by_user)),
+        unauthenticated=_unauthenticated_ports(spec, declarations, host_bindings),
+        ports=tuple(sorted(ports)),
+        private_ports=tuple(sorted((ports | udp_ports) - public_ports)),
     )
 
 
@@ -54,8 +54,8 @@ def _allowed_ports(
     }
     return AllowedPorts(
         untrusted_user,
-        tuple(sorted(declaration.listening_ports)) if untrusted_user.allowed_kinds else (),
-        tuple(sorted(endpoints)),
+        own_ports=tuple(sorted(declaration.listening_ports)) if untrusted_user.allowed_kinds else (),
+        endpoints=tuple(sorted(endpoints)),
     )
 
 

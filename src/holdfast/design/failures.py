@@ -28,7 +28,7 @@ class Failure:
     def __or__(self, other: "Failure") -> "Failure":
         """Combine two failures into one."""
         hosts, components = self.hosts | other.hosts, self.components | other.components
-        return Failure(f"{self.name} and {other.name}", hosts, components, (self.name, other.name))
+        return Failure(f"{self.name} and {other.name}", hosts, components, parts=(self.name, other.name))
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +113,7 @@ def cost_of(design: Design, failure: Failure) -> Cost:
 
 
 def failure_findings(design: Design) -> Iterator[Finding]:
-    """Yield a finding for each single point of failure of one site, and one if a failover exceeds the rto.
+    """Yield a finding for each single point of failure in one site, and one if a failover exceeds the `rto`.
 
     The engines' own rules report particular weaknesses. This function tries the loss of every host and zone in the
     failure model, so that it also finds the cases for which no engine has a rule.
@@ -141,7 +141,7 @@ def failure_findings(design: Design) -> Iterator[Finding]:
     )
     if slowest.seconds > (promised_s := design.spec.promises.rto_s):
         message = (
-            f"rto is {promised_s:g} s, but when a host dies, {slowest.description} for up to {slowest.seconds:g} s"
+            f"`rto` is {promised_s:g} s, but when a host dies, {slowest.description} for up to {slowest.seconds:g} s"
         )
         yield Finding(message, "promises.rto", f"promise {slowest.seconds:g}s or more")
 

@@ -21,47 +21,47 @@ _HARMFUL_PACKAGES = (
     (
         r"docker(\.io|-ce|-compose)?|containerd(\.io)?|lxd|incus",
         "is of no use to an application, and its daemon would change the firewall",
-        "remove it; to run a container, give the application an image",
+        "remove it; to run a container, give the application an `image`",
     ),
     ("ufw|firewalld|shorewall|(iptables|netfilter)-persistent", "competes with the cluster's firewall", "remove it"),
     ("network-manager|connman|resolvconf|dnsmasq", "may take over the server's network settings", "remove it"),
     (
         "ntp|ntpsec|openntpd|systemd-timesyncd",
         "conflicts with the cluster's time service",
-        "use time_servers instead",
+        "use `time_servers` instead",
     ),
     (
         "postfix|sendmail(-bin)?|nullmailer|ssmtp|msmtp-mta",
         "conflicts with the cluster's mail relay",
-        "name your mail service under mail instead",
+        "name your mail service under `mail` instead",
     ),
-    ("certbot|python3-certbot.*", "cannot give the edge its certificate", "set acme in the edge layer instead"),
+    ("certbot|python3-certbot.*", "cannot give the edge its certificate", "set `acme` in the edge layer instead"),
     (
         "rabbitmq-server|mongodb.*-server|mosquitto|supervisor",
         "will not run: the services of an application's packages are disabled",
-        "run it under workers, or outside the cluster",
+        "run it under `workers`, or outside the cluster",
     ),
     (
         "unattended-upgrades",
         "is not cluster-aware, and could restart a service on all hosts at once",
-        "use patch.every instead",
+        "use `patch.every` instead",
     ),
     ("sysvinit-core|runit-init|linux-image-.*|grub-(pc|efi.*)", "changes how the server boots", "remove it"),
     ("telnetd|rsh-server|vsftpd|proftpd.*", "is a login service that the firewall blocks", "remove it"),
     (
         r"(libapache2-mod-)?php(?!8\.4)\d(\.\d+)?(-.*)?",
         "is not in Debian 13, which has PHP 8.4",
-        "leave the version out, as in php-gd; another version needs an image",
+        "leave the version out, as in php-gd; another version needs an `image`",
     ),
     (
         r"python(2.*|3\.(?!13)\d+.*)?",
         "is not in Debian 13, which has Python 3.13",
-        "use python3; another version needs an image",
+        "use python3; another version needs an `image`",
     ),
     (
         r"openjdk-(\d|1\d)-.*",
         "is not in Debian 13, which has Java 21",
-        "use default-jre-headless; an older version needs an image",
+        "use default-jre-headless; an older version needs an `image`",
     ),
 )
 
@@ -116,13 +116,13 @@ def _check_secret(layer: Layer, path: tuple[str, ...], text: str, location: str)
         return
     command = f"holdfast secret set {variable or 'NAME'} --app {layer.name}"
     if variable:
-        remedy = f"remove it; unless the cluster sets it, run {command}"
+        remedy = f"remove it; unless Holdfast sets this variable itself, run {command}"
     elif path[0] in ("announce", "acme_dns"):
-        remedy = 'put it into a file, name that under key, and read it from "$HOLDFAST_KEY_FILE"'
+        remedy = 'put it into a file, name the file under `key`, and read it from "$HOLDFAST_KEY_FILE"'
     elif layer.kind == "app":
         remedy = f"read it from a variable: {command}"
         if path[0] == "build":
-            remedy += ", and list that under build_secrets"
+            remedy += ", and list the variable under `build_secrets`"
     else:
         remedy = "remove it"
     yield Finding(
@@ -138,7 +138,9 @@ def _check_package(name: str, location: str, components: Mapping[str, Component]
     for engine in components.values():
         if engine.kind in ("database", "cache") and server in (engine.name, *engine.aliases):
             message = f"{name} is a server: installed as a package, it has no failover and no backup"
-            yield Finding(message, location, f"remove it, and use the layer {engine.kind}: {{engine: {engine.name}}}")
+            yield Finding(
+                message, location, f"remove it, and add the layer `{engine.kind}: {{engine: {engine.name}}}`"
+            )
         elif name == engine.name and "edge" in (engine.kind, engine.beside_kind):
             yield Finding(f"{name} is part of the edge, which Holdfast sets up itself", location, "remove it")
 
@@ -165,7 +167,7 @@ def _check_floating_address(site: Spec) -> Iterator[Finding]:
             f"the edge hosts are in {' and '.join(map(str, subnets))}: the floating address cannot cross a router"
         )
         hosts_hint = next(
-            (f": hosts: [{', '.join(names)}]" for subnet, names in subnets.items() if vip in subnet), ""
+            (f" with `hosts: [{', '.join(names)}]`" for subnet, names in subnets.items() if vip in subnet), ""
         )
         yield Finding(
             message,
@@ -194,7 +196,9 @@ def _check_engine_files(layer: Layer, components: Mapping[str, Component]) -> It
     for path in getattr(layer.options, "settings", ()):
         if path.split("/")[2] in engine_names:
             message = f"{path} is among the files of a service that Holdfast configures"
-            yield Finding(message, f"layers.{layer.name}.settings", "remove it, and use the options of that layer")
+            yield Finding(
+                message, f"layers.{layer.name}.settings", "remove it, and use the options of that service's layer"
+            )
 
 
 def _check_logins(spec: Spec) -> Iterator[Finding]:
@@ -209,8 +213,8 @@ def _check_logins(spec: Spec) -> Iterator[Finding]:
         hosts = (host for host in spec.hosts if option != "public" or not host.ssh)
         for value, names in group_by_key((getattr(host, option), host.name) for host in hosts).items():
             if value and names[1:]:
-                message = f"they have the same value for {option}, so Holdfast cannot tell them apart"
-                yield Finding(message, ", ".join(names), "give each host its own")
+                message = f"these hosts have the same value for `{option}`, so Holdfast cannot tell them apart"
+                yield Finding(message, ", ".join(names), "give each host a different value")
 
 
 def _check_external_services(spec: Spec) -> Iterator[Finding]:
@@ -234,7 +238,7 @@ def _check_external_services(spec: Spec) -> Iterator[Finding]:
 def _check_implausible_numbers(spec: Spec) -> Iterator[Finding]:
     """Yield findings for site promises that cannot be kept, huge memory sizes, and too short a drill timeout."""
     if spec.sites and spec.site_promises.rpo_s < 1:
-        message = "commits do not wait for the other site: any short delay between the two breaks this promise"
+        message = "commits do not wait for the other site: any short delay in replication breaks this promise"
         yield Finding(message, "promises.site.rpo", "promise 5s or more")
     announce = spec.edge.announce
     if spec.sites and announce and not announce.dns and announce.takes_s > spec.site_promises.rto_s:
@@ -245,10 +249,10 @@ def _check_implausible_numbers(spec: Spec) -> Iterator[Finding]:
         yield Finding(message, "promises.site.rto", f"promise {SWITCH_S:g}s or more")
     for layer in spec.layers.values():
         if (size_gb := max(map(layer.options.memory_bytes, layer.hosts), default=0) // 2**30) > _LARGE_GB:
-            message = f"this takes {size_gb} GB of memory on each of its hosts"
+            message = f"this layer takes {size_gb} GB of memory on each of its hosts"
             yield Finding(
                 message, f"layers.{layer.name_in_file}", "check the unit, unless the servers have that much"
             )
     if spec.drills_allowed and spec.drills_stop_s < min(spec.promises.rto_s, 30):
-        message = "a drill may be stopped during a failover that keeps the promised rto"
+        message = "a drill may be stopped during a failover that keeps the promised `rto`"
         yield Finding(message, "drills.stop_after", "remove it")

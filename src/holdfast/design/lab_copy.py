@@ -38,7 +38,7 @@ def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     the same source directories and files as the original.
     Raises SpecError for an invalid file, and UsageError if ``network`` is too small or overlaps a real network.
     """
-    spec, yaml = parse(text, str(file), lambda *_: "0" * 64), YAML()
+    spec, yaml = parse(text, str(file), read_source=lambda *_: "0" * 64), YAML()
     yaml.preserve_quotes = True
     networks = (network, IPv4Network((network.broadcast_address + 1, network.prefixlen)))
     address_map: dict[str, str] = {}

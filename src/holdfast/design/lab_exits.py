@@ -63,11 +63,11 @@ def _find_servers(option: str, value: object) -> Iterator[tuple[str, str]]:
 def _edge_exits(spec: Spec) -> Iterator[str]:
     entry = spec.edge
     if entry.acme and not _is_in_lab(spec, _host_of(entry.acme_server)):
-        yield "acme would order real certificates"
+        yield "`acme` would order real certificates"
     if entry.acme_dns and not _is_in_lab(spec, entry.acme_dns.server or ""):
-        yield "acme_dns would change real DNS records"
+        yield "`acme_dns` would change real DNS records"
     if entry.announce and not _stays_in_lab(spec, entry.announce):
-        yield "announce would redirect customers away from the real servers"
+        yield "`announce` would redirect customers away from the real servers"
 
 
 def _stays_in_lab(spec: Spec, announce: Announce) -> bool:

@@ -27,7 +27,7 @@ def unreachable_layers(spec: Spec, instances: Instances) -> Iterator[Finding]:
     declarations = bind.declare_members(spec, instances).values()
     if not any(offer.public for declaration in declarations for offer in declaration.offers):
         message = "the firewall admits only hosts of the cluster: clients elsewhere reach nothing but SSH"
-        remedy = "run the clients on hosts of the cluster (layers app and edge)"
+        remedy = "run the clients on hosts of the cluster (in layers of the kinds `app` and `edge`)"
         yield Finding(message, ", ".join(sorted(spec.layers)), remedy, Severity.LOW)
 
 
@@ -60,7 +60,7 @@ def _missing_services(
                 continue
             reported_keys.add((layer, need.kind))
             kinds = sorted(_providing_kinds(spec, need.kind, components))
-            hint = f"add {' or '.join(kinds)} under layers" if kinds else f"nothing here offers {need.kind}"
+            hint = f"add {' or '.join(kinds)} under `layers`" if kinds else f"no engine offers {need.kind}"
             yield Problem(("layers", layer), f"layer {layer} needs layer {' or '.join(kinds) or need.kind}", hint)
 
 
@@ -93,7 +93,7 @@ def _port_conflicts(spec: Spec, instances: Instances, declarations: Declarations
                     yield Problem(
                         path,
                         f"port {port} is taken by {port_owner.name}",
-                        f"set {describe_path(path)} to another one",
+                        f"set {describe_path(path)} to another port",
                     )
 
 

@@ -36,8 +36,8 @@ class Layout:
     - ``removed_site``: the name of a site that was removed. It is kept until an apply has turned the remaining site
       into an ordinary cluster.
     - ``outdated_hosts``: hosts that were left out of an apply that changed the layout, and of every apply since.
-    - ``highest_folder_number``: the highest site number that a standby site or a survivor has ever used. A site's
-      number names its folder of off-site backups.
+    - ``highest_folder_number``: the highest site number that a standby site or a ``survivor`` (see below) has ever
+      used. A site's number names its folder of off-site backups.
     - ``survivor``: the host that continues alone after all other hosts were lost. It is set only while the members
       on that host are being detached from their former peers.
     """
@@ -61,7 +61,7 @@ class Layout:
 
     @property
     def sites(self) -> set[str]:
-        """The names of its sites: none or two."""
+        """The names of the sites: none or two."""
         return {host.site for host in self.hosts} - {""}
 
     def at(self, site: str) -> "Layout":
@@ -77,20 +77,20 @@ class Layout:
             return {key: names for key, names in site_locations.items() if names}
 
         return Layout(
-            tuple(host for host in self.hosts if host.site == site),
-            restrict(self.layers),
-            restrict(self.members),
-            restrict(self.copies),
-            self.standby_archives if is_standby else self.archives,
-            self.unsettled_members,
-            self.wireguard,
-            tuple(transfer for transfer in self.transfers if transfer.target not in other_hosts),
-            (self.standby_number or self.site_number + 1) if is_standby else self.site_number,
+            hosts=tuple(host for host in self.hosts if host.site == site),
+            layers=restrict(self.layers),
+            members=restrict(self.members),
+            copies=restrict(self.copies),
+            archives=self.standby_archives if is_standby else self.archives,
+            unsettled_members=self.unsettled_members,
+            wireguard=self.wireguard,
+            transfers=tuple(transfer for transfer in self.transfers if transfer.target not in other_hosts),
+            site_number=(self.standby_number or self.site_number + 1) if is_standby else self.site_number,
         )
 
     @property
     def host_names(self) -> set[str]:
-        """The names of its hosts, and of those that an unfinished apply has just removed."""
+        """The names of the hosts, including those that an unfinished apply has just removed."""
         return {host.name for host in self.hosts} | {member.host for member in self.unsettled_members}
 
     def settled_copies(self, component: str) -> tuple[str, ...]:

@@ -334,7 +334,7 @@ def _read_live_release(release: Path) -> str:
     except (OSError, ValueError, LookupError, TypeError, RecursionError):
         digest = ""
     if not _DIGEST.fullmatch(digest):
-        raise _file_error(release, "this does not name a release", "remove the file to deploy the source itself")
+        raise _file_error(release, "this does not name a release", "remove it to deploy the source directory")
     return digest
 
 

@@ -35,7 +35,7 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
         raise SpecError(syntax_errors)
     data = yamltext.to_plain_data(root)
     if not any(closest_match(key, ("name", "hosts", "layers")) for key in data):
-        hint = "it needs name, hosts and layers at the top"
+        hint = "it needs `name`, `hosts` and `layers` at the top"
         raise SpecError([LocatedError(file, 1, 1, "this is not a cluster file", hint)])
     draft = make_draft(data, all_components)
     sources, source_errors = _read_sources(draft.spec, all_components, data, read_source)
@@ -76,7 +76,7 @@ def explicit_key_paths(text: str) -> frozenset[Path]:
 
 
 def _not_a_mapping_error(root: Node | None, text: str, file: str) -> LocatedError:
-    hint = "a cluster needs name, hosts and layers"
+    hint = "a cluster needs `name`, `hosts` and `layers`"
     if root is None or root.value is None:
         message = "the file holds only comments" if root is None and text.strip() else "the file is empty"
         return LocatedError(file, 1, 1, message, hint)

@@ -18,9 +18,11 @@ def site_findings(design: Design) -> Iterator[Finding]:
     yield from site_weaknesses(spec)
     yield from _site_loss_findings(spec, first, second)
     remedy = (
-        "allow it between all public addresses" if spec.wireguard else "allow these in both directions, without NAT"
+        "allow this port between the public addresses of all hosts"
+        if spec.wireguard
+        else "allow these ports in both directions, without NAT"
     )
-    yield Finding(f"they connect to each other at {format_cross_site_ports(design)}", "sites", remedy, Severity.LOW)
+    yield Finding(f"the sites communicate over {format_cross_site_ports(design)}", "sites", remedy, Severity.LOW)
 
 
 def site_weaknesses(spec: Spec) -> Iterator[Finding]:
@@ -30,7 +32,7 @@ def site_weaknesses(spec: Spec) -> Iterator[Finding]:
         yield from _single_server_findings(spec.at(name), name)
     if spec.sites and spec.of_kind("edge") and not spec.edge.announce:
         message = "when a site is lost, customers keep going to its address until you redirect them"
-        yield Finding(message, "sites", "set announce in the edge layer")
+        yield Finding(message, "sites", "set `announce` in the edge layer")
 
 
 def _missing_backup_findings(site: Spec, name: str, other: str) -> Iterator[Finding]:
@@ -49,25 +51,26 @@ def _single_server_findings(site: Spec, name: str) -> Iterator[Finding]:
             "each restart interrupts customers, and its failure is the loss of a site"
         )
         yield Finding(
-            message, f"site {name}", "keep it in charge only briefly, or give it three servers", Severity.LOW
+            message, f"site {name}", "keep this site in charge only briefly, or give it three servers", Severity.LOW
         )
 
 
 def _site_loss_findings(spec: Spec, first: str, second: str) -> Iterator[Finding]:
     costs = {
-        "database": f" Commits that have not reached {second} are lost; the loss grows with its lag.",
+        "database": f" Commits that have not reached {second} are lost; the more it lags, the more is lost.",
         "files": " Files uploaded since the last copy are missing.",
         "cache": " Caches start empty, without their sessions and queued jobs.",
     }
     loss_text = "".join(text for kind, text in costs.items() if spec.of_kind(kind))
     yield Finding(
-        f"if it is lost while in charge, nobody is served until you act.{loss_text}",
+        f"if this site is lost while in charge, nobody is served until you act.{loss_text}",
         f"site {first}",
-        f"holdfast site switch {second} --lost {first}; the drill site-lost measures it",
+        f"holdfast site switch {second} --lost {first}; the drill site-lost measures outage and loss",
         Severity.LOW,
     )
     yield Finding(
-        f"if it is lost as the standby, {first} keeps serving. But after a power cut it stays down until you act",
+        f"if this site is lost as the standby, {first} keeps serving. But if {first} then has a power cut, "
+        "it stays down until you act",
         f"site {second}",
         f"holdfast site switch {first} --lost {second}",
         Severity.LOW,

@@ -14,16 +14,19 @@ _UNFINISHED = "an earlier change of hosts is not finished. Apply the previous fi
 
 
 def site_obstacles(current: Layout, target: Design, excluded_hosts: frozenset[str]) -> Iterator[str]:
-    """Yield the reasons why the current sites cannot become those of ``target``, each with a safe alternative."""
+    """Yield the reasons why the current sites cannot become those of ``target``, each with a safe alternative.
+
+    ``excluded_hosts`` are the hosts that the operator has left out with ``--without``.
+    """
     if current.sites and not target.spec.sites:
         yield from _removal_obstacles(current, target, excluded_hosts)
     elif current.standby_site and not target.spec.sites:
         yield (
-            f"site {current.standby_site} is half added. Apply the file that has it, with --without for hosts that "
-            "are gone. Then remove it"
+            f"site {current.standby_site} is half added. Apply the file that has this site, with --without for "
+            "hosts that are gone. Then remove the site"
         )
     elif current.removed_site:
-        yield f"site {current.removed_site} has already been removed. Apply the file without it first"
+        yield f"site {current.removed_site} has already been removed. First apply the file without that site"
     elif current.site_number != target.spec.site_number:
         yield _keep_number_message(current)
     elif current.sites:
@@ -33,7 +36,7 @@ def site_obstacles(current: Layout, target: Design, excluded_hosts: frozenset[st
         if current.transfers or not current.unsettled_members.issubset(second.members):
             yield _UNFINISHED
         elif not has_same_placement(current, layout_of(first)):
-            yield "adding a site needs its own apply: make it the standby, and change other hosts separately"
+            yield "adding a site needs its own apply: make the new site the standby, and change other hosts later"
         elif target.spec.standby_number <= current.highest_folder_number:
             yield (
                 f"a removed site had number {current.highest_folder_number}: the new one would write to its off-site "
@@ -79,7 +82,8 @@ def _renaming_obstacles(current: Layout, target_layout: Layout) -> Iterator[str]
     if (current.sites, current.standby_site) != (target_layout.sites, target_layout.standby_site):
         yield (
             f"the sites are {' and '.join(sorted(current.sites))}, and {current.standby_site} keeps `standby: true` "
-            "whichever is in charge. To replace a site, remove it with one apply and add the new one with the next"
+            "no matter which site is in charge. "
+            "To replace a site, remove it with one apply and add the new one with the next"
         )
         return
     if (standby := current.at(current.standby_site)).site_number != target_layout.standby_number:
@@ -87,7 +91,10 @@ def _renaming_obstacles(current: Layout, target_layout: Layout) -> Iterator[str]
     sites = {host.name: host.site for host in current.hosts}
     for host in target_layout.hosts:
         if sites.get(host.name, host.site) != host.site:
-            yield f"{host.name} has the data of {sites[host.name]}. Remove it, then add an empty host to {host.site}"
+            yield (
+                f"host {host.name} has the data of site {sites[host.name]}, so it cannot change sites. "
+                f"Remove the host, then add an empty host to site {host.site}"
+            )
 
 
 def _remaining_sites(current: Layout, target: Design) -> set[str]:
@@ -121,7 +128,7 @@ def _other_change_obstacles(remaining_layout: Layout, target_layout: Layout) -> 
     for component, locations in remaining_layout.archives.items():
         if dropped := sorted(set(locations).difference(target_layout.archives.get(component, ()))):
             names = ", ".join(dropped)
-            yield f"{component} has its history on {names}, but would move elsewhere. List that place in its layer"
+            yield f"{component} has its history on {names}, but would no longer use it. List {names} in its layer"
 
 
 def remaining_site_layout(removal: Phase) -> Layout:

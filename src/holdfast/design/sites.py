@@ -27,20 +27,20 @@ def site_number_of(document: Document, standby: bool) -> int:
 def find_site_errors(document: Document) -> Iterator[FieldError]:
     """Yield the errors that prevent dividing a document's hosts into its sites."""
     if document.sites and sorted(site.standby for site in document.sites.values()) != [False, True]:
-        hint = "write sites: {north: {}, south: {standby: true}}"
+        hint = "write `sites: {north: {}, south: {standby: true}}`"
         yield FieldError(("sites",), "there must be two sites, and one of them is the standby", hint, on_key=True)
         return
     if not document.sites and "site" in document.promises.model_fields_set:
-        yield FieldError(("promises", "site"), "no second site could keep this promise", "add sites", on_key=True)
+        yield FieldError(("promises", "site"), "this promise needs a second site", "add `sites`", on_key=True)
     if site_number_of(document, standby=True) <= document.site_number:
-        yield FieldError(("standby_number",), "a standby's number must be above site_number", "remove this line")
+        yield FieldError(("standby_number",), "`standby_number` must be above `site_number`", "remove this line")
     site_by_host = {host: site_of(document, host) for host in document.hosts}
     for host, name in site_by_host.items():
         if name and name not in document.sites:
-            hint = did_you_mean(name, document.sites) if document.sites else "list both sites under sites"
-            yield FieldError(("hosts", host, "site"), f"site {name} of host {host} is not in sites", hint)
+            hint = did_you_mean(name, document.sites) if document.sites else "list both sites under `sites`"
+            yield FieldError(("hosts", host, "site"), f"site {name} of host {host} is not in `sites`", hint)
     for name in sorted(document.sites.keys() - site_by_host.values()):
-        yield FieldError(("sites", name), f"site {name} has no host", f"add site: {name} to a host", on_key=True)
+        yield FieldError(("sites", name), f"site {name} has no host", f"add `site: {name}` to a host", on_key=True)
 
 
 def with_sites(spec: Spec, document: Document) -> Spec:
@@ -72,13 +72,13 @@ def find_site_conflicts(spec: Spec, document: Document, components: Mapping[str,
     for site in spec.sites:
         hosts = (host for host in spec.at(site.name).hosts if host.name in addresses_of(document))
         for error in find_address_errors(site.network, True, {host.name: host.address for host in hosts}):
-            yield replace(error, hint=f"check its site, or set sites.{site.name}.network")
+            yield replace(error, hint=f"check the host's `site`, or set `sites.{site.name}.network`")
         if document.sites[site.name].vip and (vip_problem := find_vip_error(spec.at(site.name))):
             yield FieldError(("sites", site.name, "vip"), *vip_problem)
     first, second = spec.sites
     if first.network.overlaps(second.network):
         message = f"the networks of {first.name} ({first.network}) and {second.name} ({second.network}) overlap"
-        yield FieldError(("sites", second.name), message, "for racks in one network, use zone instead", on_key=True)
+        yield FieldError(("sites", second.name), message, "for racks in one network, use `zone` instead", on_key=True)
     for layer in spec.layers.values():
         if not components[layer.engine].two_sites:
             message = f"layer {layer.name_in_file} ({layer.engine}) cannot be replicated to a second site yet"

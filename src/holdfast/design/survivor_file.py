@@ -14,8 +14,8 @@ def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number:
     """Return ``text``, which parses to ``spec``, rewritten to run everything on one host. Comments are kept.
 
     If there are off-site backups, the file gets the site number ``next_site_number``, so that new backups go to a new
-    off-site folder. The lost hosts may still be running somewhere. In a shared folder, they would archive different
-    data under the same names as the survivor.
+    off-site folder. The lost hosts may still be running somewhere. If they shared the off-site folder with the
+    survivor, both sides would archive different data under the same names.
     """
     yaml = YAML()
     yaml.preserve_quotes, yaml.width = True, 4096

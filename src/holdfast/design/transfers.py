@@ -1,7 +1,7 @@
 """Plan the transfers of history between hosts. Pure.
 
-A host's history is the backups, logs or metrics that it has collected. When such a layer gets a new host, a transfer
-copies the history there from one of the layer's old hosts.
+A host's history is the backups, logs or metrics that it has collected. When a layer that keeps a history gets a new
+host, a transfer copies the history there from one of the layer's old hosts.
 """
 
 from collections.abc import Iterator, Mapping

@@ -158,7 +158,7 @@ def _renamed_hosts(current: Layout, target: Design) -> dict[str, str]:
 
 
 def dead_hosts(current: Layout, target: Design, excluded_hosts: frozenset[str]) -> tuple[Host, ...]:
-    """Return the hosts that are both left out and removed from the design, and so leave without being contacted."""
+    """Return the hosts that are in ``excluded_hosts`` and not in ``target``. They leave without being contacted."""
     dead_names = excluded_hosts - {host.name for host in target.spec.hosts}
     return tuple(host for host in current.hosts if host.name in dead_names)
 
@@ -268,8 +268,8 @@ def _simultaneous_absence_obstacles(displaced: Mapping[Host, Host], dead_names: 
     absent_hosts = dead_names | {host.name for host in displaced}
     if displaced and len(absent_hosts) > 1:
         yield (
-            f"{_join_names(absent_hosts)} would be out of the cluster at once: a host leaves before it joins "
-            "with another name or address. Remove dead hosts first, then change one host with each apply"
+            f"{_join_names(absent_hosts)} would be out of the cluster at once: to get another name or address, "
+            "a host must leave and join again. Remove dead hosts first, then change one host with each apply"
         )
 
 
@@ -308,8 +308,8 @@ def _last_archive_obstacles(phases: tuple[Phase, ...], dead_names: set[str]) -> 
         if set(locations) - dead_names:
             yield (
                 f"the history of layer {layer_of(target, component)} is on {_join_names(locations)} only. "
-                "It is copied only between hosts, from one that keeps its name and address. "
-                "List an old location with the new ones, and drop it when they have enough history"
+                "History can be copied only from host to host, and the source must keep its name and address. "
+                "List an old location with the new ones, and remove it when the new ones have enough history"
             )
         elif seeded_hosts := transfer_targets - dead_names:
             yield (

@@ -79,7 +79,7 @@ def find_tunnel_errors(document: Document, data: Mapping[str, Any]) -> Iterator[
     entries = {name: entry for name, entry in document.hosts.items() if isinstance(entry, HostEntry)}
     for name in entries:
         if isinstance(data["hosts"][name], dict) and required_key not in data["hosts"][name]:
-            hint = "the other hosts connect to that address" if document.wireguard else ""
+            hint = "the other hosts connect to its public address" if document.wireguard else ""
             yield FieldError(
                 ("hosts", name), f"missing key {required_key!r} in host {name}", hint, missing_key=required_key
             )
@@ -106,7 +106,7 @@ def find_vip_in_tunnel(spec: Spec) -> Iterator[FieldError]:
             parent_path = ("sites", standby.name) if standby else ("layers", site.of_kind("edge")[0].name)
             message = f"vip {vip} lies inside the tunnel, where visitors cannot reach it"
             yield FieldError(
-                (*parent_path, "vip"), message, "use a public one that your provider moves: see announce"
+                (*parent_path, "vip"), message, "use a public address that your provider moves, and set `announce`"
             )
 
 
@@ -117,5 +117,5 @@ def find_unencrypted_traffic(document: Document) -> Iterator[FieldError]:
         yield FieldError(
             ("hosts", public[0], "address"),
             f"{', '.join(public)} would talk over public addresses, and not all traffic between hosts is encrypted",
-            "write wireguard: true, or give each host its address in a private network, and this one as public",
+            "write `wireguard: true`, or give each host a private `address` and move its public one to `public`",
         )

@@ -1,4 +1,4 @@
-"""Read the user's small files, such as certificates, and have the component that uses them validate them."""
+"""Read the user's small files, such as certificates, and let each component validate the files that it uses."""
 
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -69,7 +69,11 @@ def source_folder_findings(source: Source, folder: PurePath, cluster_file: PureP
 def login_key_findings(path: str, text: str) -> Iterator[Finding]:
     """Yield a finding if the SSH key file contains no private key."""
     if "PRIVATE KEY-----" not in text:
-        yield Finding(f"{quote_input(path)} holds no private key", "ssh.key", "name a key such as ~/.ssh/id_ed25519")
+        yield Finding(
+            f"{quote_input(path)} holds no private key",
+            "ssh.key",
+            "give the path of a key, such as ~/.ssh/id_ed25519",
+        )
 
 
 def _mail_file_problems(spec: Spec, read: ReadText) -> Iterator[Problem]:

@@ -348,12 +348,12 @@ class _Builder:
     def _entry(self, event: Any, depth: int, entries: dict[str, Entry]) -> None:
         at = _from_parser_mark(event.start_mark)
         if not isinstance(event, ScalarEvent):
-            hint = "quote text that begins with * { ["
+            hint = "quote text that begins with '*', '{' or '['"
             raise _FatalSyntaxError(at, "a key must be plain text, not a list, mapping or alias", hint)
         name = "" if self._scalar(event, at).value == "" else _join_surrogates(event.value)
         node = self._node(next(self._events), depth + 1)
         if name == "<<" and event.style is None:
-            hint = "give each value an anchor (&all) and an alias (*all)"
+            hint = "to reuse a value, give it an anchor (&name) and refer to it with an alias (*name)"
             self.errors.append((at, "YAML 1.2 has no merge keys (<<)", hint))
         if node.value is None and event.style is None and (match := _KEY_WITHOUT_SPACE.match(name)):
             self.errors.append((Mark(at.line, at.column + match.end() - 1), *_NO_SPACE))

@@ -117,7 +117,7 @@ class _Drill:
     def _is_healthy(self, status: Status, since_s: float) -> bool:
         """Return whether the cluster is healthy enough for a caller that has been waiting since ``since_s``.
 
-        A drill of both sites needs full health. Others settle, after a while, for the members that customers need.
+        After a while, only the members that customers need must be healthy, unless the drill uses both sites.
         """
         return (
             status.health == HEALTHY
@@ -321,7 +321,7 @@ class _Drill:
         return None
 
     def _is_steady(self) -> bool:
-        """Return whether reads and writes have come without a pause for 2 s."""
+        """Return whether reads and writes have succeeded for the last 2 s, with no pause above `PAUSE_MAX_S`."""
         reads, writes = self._histories(*READ_PATHS), self._histories("sql write") or self._histories("write order")
         return all(
             is_steady(success_times(history, kind), self.clock(), 2.0, PAUSE_MAX_S)

@@ -24,7 +24,7 @@ class Environment:
     - ``say``: prints a line that stays on the screen.
     - ``show_status``: shows a status line, which the next call replaces.
     - ``maintenance``: the operations, such as a switchover, that can run during a drill, by name.
-    - ``max_outage_s``: all faults are healed at once if no write has been acknowledged for this long.
+    - ``max_outage_s``: all faults are undone immediately if no write has been acknowledged for this long.
     """
 
     design: Design

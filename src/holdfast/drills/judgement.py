@@ -1,4 +1,7 @@
-"""Turn a drill's raw data into its record: each promise, its measurement and its verdict. Pure."""
+"""Turn a drill's raw data into its record: each promise, its measurement and its verdict. Pure.
+
+A *path* is a type of request, such as ``read page``. A *ledger* is the history of a client's uniquely keyed writes.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -94,7 +97,7 @@ def build_record(drill: DrillRun, design: Design, start_time: str, repeat_comman
         old_leader_acked_s=measure_old_leader_acks_s(drill),
         healthy_after_s=drill.recovery_s,
         manual_repair_reason=drill.maintenance.undo_error
-        or ("" if drill.recovery_s is not None else "it did not recover in time without help"),
+        or ("" if drill.recovery_s is not None else "the cluster did not recover by itself in time"),
         diagnosis="; ".join(drill.diagnoses),
         repeat_command=repeat_command,
     )
@@ -167,14 +170,14 @@ def judge_read_only(reads: int, is_confirmed: bool, *, has_clients: bool) -> tup
 
     ``has_clients`` is whether any client can reach the cluster at all.
     """
-    no_data_layers = "no database and no cache with a primary"
+    no_data_layers = "the cluster file has neither a database nor a cache with a primary"
     if not has_clients:
-        return Verdict.UNKNOWN, f"No client can reach the cluster: the file has no edge with a vip, {no_data_layers}."
+        return Verdict.UNKNOWN, f"No client can reach the cluster: {no_data_layers}, and no edge with a `vip`."
     if not is_confirmed:
         return Verdict.UNKNOWN, "Not enough evidence: nothing shows that the fault had an effect."
     if not reads:
         return Verdict.UNKNOWN, "Not enough evidence: no read succeeded."
-    return Verdict.KEPT, f"{reads} reads succeeded. No client writes: the file has {no_data_layers}."
+    return Verdict.KEPT, f"{reads} reads succeeded. No client wrote anything: {no_data_layers}."
 
 
 def judge_recovery_time(
@@ -189,7 +192,7 @@ def judge_recovery_time(
     reads = [(path, "reads", path.longest_gap_s) for path in _served_paths(paths, READ_PATHS)]
     writes = [(path, "writes", path.longest_gap_s) for path in _served_paths(paths, WRITE_PATHS)]
     if writes_from_s is not None:
-        writes = [(path, "after the healing, writes", _gap_end_s(path) - writes_from_s) for path, *_ in writes]
+        writes = [(path, "once the fault is undone, writes", _gap_end_s(path) - writes_from_s) for path, *_ in writes]
     return tuple(
         _judge_outage(path, label, max(0.0, outage_s), rto_s, slack_factor)
         for path, label, outage_s in (*writes, *reads)
@@ -224,7 +227,7 @@ def judge_writes_stop(drill: DrillRun, paths: Sequence[PathStatistics]) -> tuple
     has_stopped = write_path.gap_from_s < undone_s < _gap_end_s(write_path)
     measured = f"the last write was acknowledged {write_path.gap_from_s - drill.fault_s:.2f} s after the first fault"
     verdict = Verdict.KEPT if has_stopped else Verdict.BROKEN
-    return (Promise("without a quorum writing stops", "before the first fault is undone", measured, verdict),)
+    return (Promise("writes stop without a quorum", "before the first fault is undone", measured, verdict),)
 
 
 def judge_failed_requests(requests: Mapping[str, History]) -> tuple[Promise, ...]:
@@ -279,7 +282,7 @@ def judge_single_leader(drill: DrillRun) -> tuple[Promise, ...]:
     """Judge that no two hosts held the same leading role at the same time."""
     violations = drill.observations.violations
     longest_s = max(((violation.until_s or drill.length_s) - violation.at_s for violation in violations), default=0.0)
-    measured = f"{longest_s:.2f} s at most, {len(violations)} times: {violations[0].text}" if violations else "0 s"
+    measured = f"{len(violations)} times, for up to {longest_s:.2f} s: {violations[0].text}" if violations else "0 s"
     verdict = Verdict.BROKEN if violations else Verdict.KEPT
     return (Promise("one host at a time has each leading role", "0 s with two leaders", measured, verdict),)
 
@@ -295,7 +298,7 @@ def report_vip_overlaps(
     failed, total = _edge_tries(requests)
     measured = (
         f"{length_s:.1f} s with two holders; {failed} of {total} requests failed, "
-        f"{gap_s:.1f} s without a page at most"
+        f"no page was served for up to {gap_s:.1f} s"
     )
     sentence = "customers are served while two hosts that are cut off from each other hold the floating address"
     return (Promise(sentence, "in the promised time", measured, Verdict.KEPT),)
@@ -316,7 +319,7 @@ def judge_maintenance(scenario: Scenario, maintenance: MaintenanceResult) -> tup
             Promise(f"the {name} is under way when the fault strikes", "begun", maintenance.text, Verdict.UNKNOWN)
         )
     if maintenance.undo_error:
-        promises.append(Promise(f"nothing of the {name} is left", "nothing", maintenance.undo_error, Verdict.BROKEN))
+        promises.append(Promise(f"the {name} is undone afterwards", "undone", maintenance.undo_error, Verdict.BROKEN))
     return tuple(promises)
 
 
@@ -328,7 +331,7 @@ def judge_completion(stop_reason: str) -> tuple[Promise, ...]:
 
 
 def _sql_writes(drill: DrillRun) -> History:
-    """Return the acknowledged writes of the ledger, which is the client that writes to the database directly."""
+    """Return the acknowledged writes of the client that writes to the database directly."""
     writes = drill.loads.ledger.history.writes if drill.loads.ledger else ()
     return tuple(write for write in writes if write.outcome is Outcome.OK)
 
@@ -351,7 +354,7 @@ def judge_no_failover(writes: History, fault_s: float) -> tuple[Promise, ...]:
 
 def judge_self_healing(drill: DrillRun) -> Promise:
     """Judge whether the cluster healed itself after the faults were undone."""
-    limit = f"healthy within {drill.scenario.settle_s:g} s of healing"
+    limit = f"healthy within {drill.scenario.settle_s:g} s after the faults are undone"
     if drill.recovery_s is None:
         return Promise("the cluster recovers by itself", limit, drill.stop_reason or "not recovered", Verdict.BROKEN)
     verdict = Verdict.KEPT if drill.recovery_s <= drill.scenario.settle_s else Verdict.BROKEN

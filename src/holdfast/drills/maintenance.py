@@ -91,4 +91,4 @@ class MaintenanceRun:
         try:
             await maintenance.undo()
         except Exception as error:
-            self.result = replace(self.result, undo_error=f"the {self._name} is not undone: {error}")
+            self.result = replace(self.result, undo_error=f"the {self._name} could not be undone: {error}")

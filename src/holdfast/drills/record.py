@@ -29,7 +29,7 @@ def worst(verdicts: Iterable[Verdict]) -> Verdict:
 class InjectedFault:
     """One fault as it was injected; times are seconds of the drill's clock.
 
-    - ``target``: the name of the target, such as ``leader``.
+    - ``target``: the name by which the scenario selects the hosts to hit, such as ``leader``.
     - ``hosts``: the hosts that the target referred to when the fault was injected.
     - ``evidence``: sentences that show that the fault took effect.
     - ``undone_by_timer``: whether the undo timer on the machine (a dead man's switch) undid the fault before the

@@ -18,7 +18,7 @@ SITE_FAILOVER = "site failover"
 class PlannedFault:
     """One fault of a scenario.
 
-    - ``target``: a name from `faults.targets`, or "" for the fault's default.
+    - ``target``: the hosts to hit, as a name from `faults.targets` such as ``leader``; "" for the fault's default.
     - ``at_s``: the delay before the fault is injected. It counts from the start of the scenario. If the fault is to
       strike during maintenance, it counts from the first change that the maintenance makes.
     - ``hold_s``: how long the fault lasts, or None for the fault's default.

@@ -40,7 +40,7 @@ def longest_gap(moments_s: Iterable[float], begin_s: float, end_s: float) -> Gap
     before it begins.
     """
     if end_s < begin_s:
-        raise ValueError(f"the interval ends at {end_s} before it begins at {begin_s}")
+        raise ValueError(f"the interval ends at {end_s}, before it begins at {begin_s}")
     times_s = [begin_s, *sorted(moment_s for moment_s in moments_s if begin_s <= moment_s <= end_s), end_s]
     gaps = (Gap(before, after) for before, after in pairwise(times_s))
     return max(gaps, key=lambda gap: gap.length_s)
@@ -97,9 +97,10 @@ def path_statistics(
     first_fault_s: float | None = None,
     final_keys: Collection[str] | None = None,
 ) -> PathStatistics:
-    """Return the statistics of one path's requests between ``begin_s`` and ``end_s``.
+    """Return the statistics of one path (a type of request, such as ``read page``) between ``begin_s`` and ``end_s``.
 
-    ``final_keys``: the keys read back in the end, or None if nothing could be read or the path does not write.
+    ``final_keys``: the keys of the writes that were found in the data at the end of the drill. It is None if the data
+    could not be read, or if the path does not write.
     """
     outcomes = Counter(request.outcome for request in requests)
     latencies_s = [request.ended_s - request.intended_s for request in requests if request.ok]

@@ -35,7 +35,7 @@ MAX_TICK_S = 1.0
 # How often a repository's disk is checked while a backup runs.
 BACKUP_WATCH_INTERVAL_S = 0.5
 BACKUPS_REFUSED_MESSAGE = (
-    f"its disk is over {BACKUPS_REFUSED_PERCENT} % full, and the rest is kept for databases: free some space"
+    f"the backup disk is over {BACKUPS_REFUSED_PERCENT} % full, and the rest is kept for databases: free some space"
 )
 
 
@@ -65,7 +65,10 @@ def find_backup_obstacle(folder: Path, limit_percent: float = BACKUPS_REFUSED_PE
 
 
 def find_copy_obstacle(folder: Path, size_bytes: int = 0) -> str:
-    """Return the reason why a copy of this size does not fit in a folder, or "" if it does. Raises OSError."""
+    """Return the reason why a copy of ``size_bytes`` does not fit in a folder, or "" if it does. Raises OSError.
+
+    The copy fits only if the folder's disk stays below `UPLOADS_REFUSED_PERCENT`.
+    """
     stats = os.statvfs(_find_existing_ancestor(folder))
     used_blocks = stats.f_blocks - stats.f_bfree
     available_bytes = ((used_blocks + stats.f_bavail) * UPLOADS_REFUSED_PERCENT // 100 - used_blocks) * stats.f_frsize
@@ -132,7 +135,7 @@ class DiskMonitor:
     def describe_fault(self, after_s: float = STALLED_AFTER_S) -> str:
         """Return a message if the disk is full, failing, or has been slow for ``after_s``; else ""."""
         if self.slow_for_s >= after_s:
-            return f"its disk has not flushed a small write in time for {self.slow_for_s:.0f} s"
+            return f"its disk has not flushed a test write in under {QUICK_WRITE_S:g} s for {self.slow_for_s:.0f} s"
         try:
             return describe_full_disk(self._folder, FULL_MIB)
         except OSError as error:

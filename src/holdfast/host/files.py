@@ -52,7 +52,7 @@ def open_path(path: Path, create_folders: bool = False) -> Iterator[int]:
     leads through an untrusted link.
     """
     if not path.is_absolute() or ".." in path.parts:
-        raise UnsafePathError(f"{path} is not an absolute path without '..': nothing was changed")
+        raise UnsafePathError(f"{path} is a relative path, or contains '..': nothing was changed")
     remaining_names, link_count, is_trusted = [*reversed(path.parts[1:])], 0, True
     current_fd = os.open("/", _PATH_FLAGS)
     try:
@@ -113,9 +113,9 @@ def _format_link_refusal(link: str, target: str, owner: int) -> str:
     except KeyError:
         username = f"user {owner}"
     return (
-        f"{link} is a link to {target} (made by {username}), in a folder that non-root users can write to: it is "
-        f"not followed. Find out why it was made, remove it (rm {link}), and run this again; to use another disk, "
-        "mount it there instead of linking it"
+        f"{link} is a link to {target} (made by {username}), in a folder that non-root users can write to, so "
+        f"it is not followed. Find out why the link was made, remove it (rm {link}), and run the command again. "
+        "To use another disk, mount that disk in place of the link"
     )
 
 
@@ -151,7 +151,7 @@ def open_for_reading(path: Path) -> BufferedReader:
         file = os.fdopen(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb")
         if not os.path.sameopenfile(descriptor, file.fileno()):
             file.close()
-            raise OSError(errno.ESTALE, "replaced while it was opened", str(path))
+            raise OSError(errno.ESTALE, "the file was replaced while it was being opened", str(path))
         return file
 
 

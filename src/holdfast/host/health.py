@@ -1,4 +1,4 @@
-"""Determine the health of this host's members, for the metrics and the patcher.
+"""Determine the health of this host's members, for the metrics and for the patcher (the service that updates hosts).
 
 This module can also be run on a server, as ``holdfast-node host health``.
 """

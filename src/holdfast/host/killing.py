@@ -22,7 +22,7 @@ SUSPEND_TIMEOUT_S, KILL_TIMEOUT_S = 0.3, 5.0
 def describe_debugger(pid: int) -> str:
     """Return a message if a debugger is attached to the process, else ""."""
     tracer = _read_status_field(pid, "TracerPid:")
-    return f"a debugger (process {tracer}) holds it" if tracer not in ("", "0") else ""
+    return f"a debugger (process {tracer}) is attached to it" if tracer not in ("", "0") else ""
 
 
 def kill_with_children(pid: int, pid_file: Path, wait_s: float = KILL_TIMEOUT_S) -> str:

@@ -22,7 +22,10 @@ def parse_file_systems(mounts_text: str) -> dict[str, str]:
 
 
 def parse_mount_points(mounts_text: str) -> dict[str, str]:
-    """Return the file system type of each mount point, except for bind mounts that only add ``nosymfollow``."""
+    """Return the file system type of each mount point.
+
+    Unlike `parse_file_systems`, this keeps bind mounts from the same device, unless they have ``nosymfollow`` set.
+    """
     real_mounts, lines = parse_file_systems(mounts_text), (line.split() for line in mounts_text.splitlines())
     return {
         mount_point: fs_type

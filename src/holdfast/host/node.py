@@ -21,7 +21,7 @@ FORMER_NAMES = {"handover": "switchover"}
 
 
 def main(argv: list[str]) -> None:
-    """Run the subcommand with which ``argv`` begins. If there is no such subcommand, exit with a list of all."""
+    """Run the subcommand with which ``argv`` begins. If it does not exist, exit with a list of subcommands."""
     component, module_name = [*argv, "", ""][:2]
     if module := find_module(component, FORMER_NAMES.get(module_name, module_name)):
         sys.argv[1:] = argv[2:]

@@ -84,7 +84,7 @@ class ForkedCall:
 def _reap_abandoned_children() -> None:
     """Reap the killed children that have exited.
 
-    The patcher may run probes for hours, and zombies would count towards the limit on its unit's tasks.
+    A long-lived caller may run probes for hours, and zombies would count towards the limit on its unit's tasks.
     """
     for pid in tuple(_abandoned_pids):
         with suppress(ChildProcessError):

@@ -41,7 +41,7 @@ def move_in(data: Path, quarantine: Path) -> Path:
     needed_bytes = disk_usage_bytes(data)
     reclaimable_bytes = sum(disk_usage_bytes(entry) for entry in list_entries(quarantine))
     if refusal := disks.find_copy_obstacle(quarantine, needed_bytes - reclaimable_bytes):
-        raise NoSpaceError(f"cannot keep {data} while it is replaced: {refusal}")
+        raise NoSpaceError(f"cannot keep a copy of {data} during the repair: {refusal}")
     target = add_entry(quarantine) / data.name
     files.move(data, target)
     trim(quarantine, needed_bytes)

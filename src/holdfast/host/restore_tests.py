@@ -13,7 +13,7 @@ from holdfast.model.stored_keys import stored_keys
 # Each test is recorded under the name of its repository. If no repository had a backup to test, the failure is
 # recorded under this name instead.
 NO_REPOSITORY = "0"
-ON_LEADER_MESSAGE = "this host is the leader, so a replica tests the backups"
+ON_LEADER_MESSAGE = "this host is the leader, so the backups are tested on a replica instead"
 NO_BACKUP_YET = "there is no backup to test yet"
 # Like every description of a backup's defect, this completes the sentence "backup LABEL …".
 FAILED_TEST = "failed its restore test"
@@ -120,5 +120,5 @@ def run_test_unit(unit: str, read_results: Callable[[], Iterable[tuple[str, Rest
     commands.systemctl("start", unit, timeout_s=DATA_TIMEOUT_S)
     results = list(read_results())
     if not any(result.started_at >= started_at for _, result in results):
-        raise HostError(f"no backup was tested: if there is one, see journalctl -u {unit}")
+        raise HostError(f"no backup was tested: if a backup exists, see journalctl -u {unit}")
     return print_results(results, started_at)

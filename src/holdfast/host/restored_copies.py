@@ -47,7 +47,7 @@ def require_free_space(folder: Path, backup_bytes: int) -> None:
 
 
 def begin_dump(folder: Path, backup_bytes: int) -> None:
-    """Prepare this program for restoring a backup and dumping it. The dump will be loaded into a staging database.
+    """Prepare this process to restore a backup and to dump the restored copy for a staging database.
 
     Raises HostError unless the disk of ``folder`` has space for both the restored copy and the staging database. Also
     turns SIGTERM into SystemExit, so that the restored copy is removed if the program is stopped.
@@ -110,7 +110,7 @@ class RestoredCopy:
             lifetime = (f"RuntimeMaxSec={OPEN_FOR_S:.0f}", f"ExecStopPost=/bin/rm -rf {folder}")
             options = (f"--property={setting}" for setting in (*RESOURCE_LIMITS, *lifetime, *properties))
             run("systemd-run", "--quiet", "--collect", f"--unit={unit}", *options, *server)
-        print("the copy runs")
+        print("the restored copy is running")
 
 
 class OutdatedError(HostError):
@@ -132,4 +132,4 @@ def refuse_outdated(local_end_s: float, other_end_s: float, folder: str, storage
     if other_end_s > local_end_s:
         raise OutdatedError(f"the other site has newer backups, in the folder {folder}: {advice}")
     if reasons := "; ".join(storage_errors):
-        raise OutdatedError(f"the other site's folder {folder} cannot be read ({reasons}): fix that, or {advice}")
+        raise OutdatedError(f"cannot read the other site's backups in {folder} ({reasons}): fix that, or {advice}")

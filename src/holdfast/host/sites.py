@@ -17,9 +17,9 @@ def read_view() -> SiteView:
     try:
         site_view = records.read(SiteView, Path(VIEW_FILE))
     except (OSError, records.MalformedError) as error:
-        raise HostError(f"holdfast-site does not report which site is in charge: {error}") from error
+        raise HostError(f"the service holdfast-site does not report which site is in charge: {error}") from error
     if time.time() - site_view.at > FRESH_S:
-        raise HostError("holdfast-site does not report which site is in charge")
+        raise HostError("the service holdfast-site does not report which site is in charge: its last report is stale")
     return site_view
 
 

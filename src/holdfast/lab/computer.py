@@ -83,7 +83,10 @@ def detach(argv: Sequence[str]) -> None:
 
 
 def start_daemon(argv: Sequence[str], is_ready: Callable[[], object], description: str) -> None:
-    """Start a process with `detach`, unless ``is_ready`` is true already, and wait until it is. Raises LabError."""
+    """Start a process with `detach` and wait until ``is_ready()`` is true. Raises LabError.
+
+    Nothing is started if ``is_ready()`` is true already. ``description`` names the process in the error message.
+    """
     if not is_ready():
         detach(argv)
         if not holds_within(is_ready, START_TIMEOUT_S, POLL_S):
@@ -138,9 +141,9 @@ def lab_obstacle() -> str | None:
         return "a lab needs root: run the same command with sudo"
     missing = sorted({PROGRAMS[name] for name in PROGRAMS if not find_program(name)})
     if missing:
-        return f"programs are missing: apt-get install {' '.join(missing)}"
+        return f"programs are missing: run apt-get install {' '.join(missing)}"
     if not KEYRING.exists():
-        return "Debian's signing keys are missing: apt-get install debian-archive-keyring"
+        return "Debian's signing keys are missing: run apt-get install debian-archive-keyring"
     probe = run_unchecked([*PRIVATE_MOUNTS, "true"])
     if probe.returncode != 0:
         return f"root may not create mount namespaces here ({probe.stderr.strip()}): use a real or virtual machine"

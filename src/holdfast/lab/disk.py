@@ -59,7 +59,7 @@ exec "$@"
 def unsupported_reason() -> str:
     """Return the reason why this computer cannot give machines disk images, or "" if it can."""
     if not find_program("mkfs.ext4"):
-        return "this computer has no `mkfs.ext4` command: apt-get install e2fsprogs"
+        return "this computer has no `mkfs.ext4` command: run apt-get install e2fsprogs"
     if not Path("/dev/loop-control").exists():
         return "this computer has no loop devices"
     has_ext4 = "ext4" in Path("/proc/filesystems").read_text().split()
@@ -171,7 +171,7 @@ def _copy_image(machine_dir: Path, source: str, target: str) -> None:
 def wait_released(lab: str) -> None:
     """Wait until no disk of a lab is in use. Raises LabError on timeout."""
     if not holds_within(lambda: not images_in_use(lab), RELEASE_TIMEOUT_S, POLL_S):
-        raise LabError(f"{', '.join(images_in_use(lab))} is still in use though its machine is off")
+        raise LabError(f"disks are still in use although their machines are off: {', '.join(images_in_use(lab))}")
 
 
 def images_in_use(lab: str) -> list[str]:
@@ -185,7 +185,7 @@ def loop_device_number(machine_dir: Path) -> str:
 
 
 def _loop_devices() -> dict[str, str]:
-    """Return the number of each loop device in use, by backing file."""
+    """Map the backing file of each loop device in use to its device number."""
     devices = {}
     for path in Path("/sys/block").glob("loop*/loop/backing_file"):
         try:

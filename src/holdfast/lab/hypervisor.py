@@ -15,6 +15,7 @@ from holdfast.model.probes import Output
 class LabHypervisor:
     """The `holdfast.model.fault.Hypervisor` of one lab. It builds commands for this computer; the caller runs them.
 
+    Each `Injection` has the commands that inject a fault, and those that undo it (the *healing*).
     Methods raise LabError for a machine that is not in the lab.
     """
 
@@ -120,7 +121,7 @@ def _describe_slow_disk(output: Output, host: str) -> str:
     limit, took_s = output.stdout.split() if output.exit_code == 0 and output.stdout else ("0", "0")
     if limit == "0":
         return ""
-    return f"{limit} writes a second reach the disk of {host}, and one took {float(took_s):.2f} s"
+    return f"{limit} writes a second reach the disk of {host}, and a test write took {float(took_s):.2f} s"
 
 
 def _describe_oom(output: Output, host: str) -> str:
@@ -151,8 +152,8 @@ def _nft_obstacle(plan: LabPlan) -> str:
 
     The kernel validates a table with all match types that the lab uses. The table is not applied.
     """
-    rules = partitions.drop_random_frames(plan, (plan.machines[0].name,), 50).rules
-    result = run_unchecked(DropTable(plan.name, "try", rules).check_argv)
+    rules = partitions.drop_random_frames(plan, (plan.machines[0].name,), percent=50).rules
+    result = run_unchecked(DropTable(plan.name, description="try", rules=rules).check_argv)
     return "" if result.returncode == 0 else f"nft refuses rules for bridges: {result.stderr.strip().splitlines()[0]}"
 
 

@@ -1,7 +1,7 @@
 """Build and cache images: the Debian root directories that a lab's machines boot from.
 
 There is one base image. Every other image is an overlay layer on a parent image. The parent is the largest existing
-image whose packages the new image all needs, so only the additional packages are installed.
+image that has no package which the new image does not need. Only the additional packages are then installed.
 """
 
 import hashlib
@@ -232,13 +232,13 @@ def _remove_drafts() -> None:
 
 
 def _build_base(say: Say) -> None:
-    say(f"building the base image of all labs: Debian {SUITE} (once; about a minute)")
+    say(f"building the base image of all labs: Debian {SUITE} (needed only once; takes about a minute)")
     _build(BASE, "", [*MMDEBSTRAP, str(_make_draft_dir(BASE) / "rootfs")], say)
 
 
 def _build_layer(target: ImageContents, parent: ImageContents, say: Say) -> None:
     packages, commands = sorted(target.packages - parent.packages), sorted(target.commands - parent.commands)
-    say(f"building the machine image: {len(packages)} of its {len(target.packages)} packages are new (once)")
+    say(f"building the machine image (only once): installing {len(packages)} of its {len(target.packages)} packages")
     draft = _make_draft_dir(target)
     for subdirectory in ("rootfs", "work", "mount"):
         (draft / subdirectory).mkdir()

@@ -100,10 +100,10 @@ class Lab:
 
         def state_of(name: str, address: str) -> MachineState:
             if name not in created_names:
-                return MachineState(name, address, "absent", None)
+                return MachineState(name, address, power="absent", pid=None)
             if name not in running_machines:
-                return MachineState(name, address, "off", None)
-            return MachineState(name, address, "on", running_machines[name].init)
+                return MachineState(name, address, power="off", pid=None)
+            return MachineState(name, address, power="on", pid=running_machines[name].init)
 
         return tuple(state_of(machine_plan.name, machine_plan.address) for machine_plan in self.plan.machines)
 
@@ -133,25 +133,25 @@ class Lab:
         """Return the command that enters a running machine as root, without SSH."""
         processes = find_running_machines(self.plan.name).get(self._find_existing(name).name)
         if processes is None or processes.init is None:
-            raise LabError(f"machine {name} is off: holdfast lab power on {name}")
+            raise LabError(f"machine {name} is off: run `holdfast lab power on {name}`")
         nsenter = ["nsenter", f"--target={processes.init}", *NAMESPACES, "--root", "--wd"]
         clean_env = ["env", "-i", *MACHINE_ENVIRONMENT, f"TERM={os.environ.get('TERM', 'dumb')}"]
         return [*nsenter, "--", *clean_env, *(command or ("bash", "--login"))]
 
     def outside_argv(self, command: Sequence[str]) -> list[str]:
-        """Wrap a command to run in the network of the operator and the customers.
+        """Wrap a command to run in the *outside network*, from which the operator and customers reach the machines.
 
         Only a lab that simulates a provider has such a network. For a plain lab, the command is returned unchanged.
         """
         require_lab()
         if not machine.machine_names(self.plan.name):
-            raise LabError("there is no lab yet: holdfast lab up")
+            raise LabError("there is no lab yet: run `holdfast lab up`")
         if not self.plan.simulates_provider:
             return list(command)
         return [*namespaces.network_prefix(namespaces.outside_namespace(self.plan.name)), *command]
 
     def outside(self) -> AbstractContextManager[None]:
-        """Move this thread into the network of the operator and the customers; see `namespaces.enter_namespace`."""
+        """Move this thread into the outside network (see `outside_argv`) with `namespaces.enter_namespace`."""
         if not self.plan.simulates_provider:
             return nullcontext()
         return namespaces.enter_namespace(namespaces.outside_namespace(self.plan.name))
@@ -243,14 +243,14 @@ class Lab:
                 reason = "died while starting"
                 break
         tail = machine.console_tail(self.plan.name, name)
-        raise LabError(f"machine {name} {reason}; the end of its console:\n{tail}")
+        raise LabError(f"machine {name} {reason}; the last lines of its console output:\n{tail}")
 
     def _find_existing(self, name: str) -> MachinePlan:
         plans_by_name = {machine_plan.name: machine_plan for machine_plan in self.plan.machines}
         if name not in plans_by_name:
             raise LabError(f"no machine {name} in this cluster; there are: {', '.join(plans_by_name)}")
         if name not in machine.machine_names(self.plan.name):
-            raise LabError(f"machine {name} does not exist yet: holdfast lab up")
+            raise LabError(f"machine {name} does not exist yet: run `holdfast lab up`")
         return plans_by_name[name]
 
 

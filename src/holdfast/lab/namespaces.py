@@ -66,7 +66,7 @@ def enter_namespace(name: str) -> Iterator[None]:
     Sockets, threads and processes created in the block stay in the namespace.
     """
     if not exists(name):
-        raise LabError("the lab's network does not exist: holdfast lab up")
+        raise LabError("the lab's network does not exist: run `holdfast lab up`")
     with CURRENT_NETNS.open() as original, (NETNS_DIR / name).open() as target:
         _setns(target.fileno())
         try:

@@ -31,7 +31,7 @@ def uses_public_addresses(folder: Path) -> bool:
     For such a lab, raises LabError unless this thread is in the *outside* (see `lab/namespaces.py`). Anywhere else,
     those addresses would reach real hosts on the internet.
     """
-    lab = lab_name("", folder, "")
+    lab = lab_name(cluster="", folder=folder, authorized_key="")
     if read_topology(lab) is Topology.PLAIN:
         return False
     if not namespaces.is_current(namespaces.outside_namespace(lab)):

@@ -171,8 +171,9 @@ def _router_drop_rules(plan: LabPlan, source: MachinePlan, target: MachinePlan) 
 def _provider_drop_rules(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
     """Drop the frames that pass through the provider's router from ``source`` to ``target``.
 
-    Each rule recognizes one machine by its bridge port and the other by its own addresses. Either machine may use a
-    floating address instead, so one rule applies on the way to the router and another on the way from it.
+    Each rule recognizes one machine by its bridge port, and the other machine by its fixed addresses. A rule thus
+    misses the frames for which that other machine uses a floating address. Two rules are therefore needed: one on the
+    way to the router, where the sender's port is known, and one on the way from it, where the receiver's is known.
     """
     return Rules(
         input=(f"{_match_from(plan, source)} ip daddr {_addresses(plan, target)} counter drop",),
@@ -211,7 +212,7 @@ def drop_random_frames(plan: LabPlan, hosts: Sequence[str], percent: int) -> Dro
     probability as any other frame.
     """
     if not 0 < percent <= 100:
-        raise LabError(f"cannot lose {percent} % of all frames: the percentage must be from 1 to 100")
+        raise LabError(f"cannot drop {percent} % of all frames: the percentage must be from 1 to 100")
     machines = [find_machine(plan, host) for host in hosts]
     random_match = f"numgen random mod 100 < {percent} "
     outbound_rules = _outbound_drop_rules(plan, *machines, match=random_match)

@@ -228,8 +228,8 @@ def refuse_change(lab: str, old_layout: dict[str, str], new_layout: dict[str, st
     for key in sorted(old_layout.keys() - new_layout.keys()):
         if old_layout[key] in new_layout.values():
             raise LabError(
-                f"{key} of lab {lab} runs at {old_layout[key]}, and the file gives that address to another host: "
-                "`holdfast apply` renames a host without a new machine"
+                f"{key} of lab {lab} runs at {old_layout[key]}, but the cluster file gives that address to another "
+                "host: to rename a host, run `holdfast apply`, which needs no new machine"
             )
 
 
@@ -266,7 +266,7 @@ def parse_network(text: str) -> ipaddress.IPv4Network:
 
 
 def check_unique(values: list[str], label: str) -> None:
-    """Raise LabError if a value occurs twice."""
+    """Raise LabError if a value occurs twice. ``label`` says in the message what the values are."""
     for value in values:
         if values.count(value) > 1:
             raise LabError(f"{label} {value} is used twice in this lab")

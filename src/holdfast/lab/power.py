@@ -1,7 +1,7 @@
 """The command that drills run to cut machines' power: `python -m holdfast.lab.power VERB LAB HOST...`.
 
-The verb "off" cuts the power. "snapshot" and "revert" do that too, and then save or reset the disks. "show" changes
-nothing. Each verb prints "off" if all the machines are off, and otherwise "on".
+The verb "off" cuts the power. "snapshot" cuts it and saves the disks. "revert" cuts it and resets the disks to that
+snapshot. "show" changes nothing. Each verb prints "off" if all the machines are off, and otherwise "on".
 
 The module has few imports, so that it starts quickly and the time of the cut is precise.
 """

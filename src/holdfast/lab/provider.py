@@ -61,7 +61,7 @@ def ensure(plan: LabPlan, say: Say) -> None:
 
 
 def remove(lab: str) -> None:
-    """Remove both namespaces, if they exist. Only the processes in the provider's namespace are killed."""
+    """Remove both namespaces, if they exist. Processes are killed in the provider's, but not in the outside."""
     if namespaces.exists(namespaces.provider_namespace(lab)):
         for pid in run(["ip", "netns", "pids", namespaces.provider_namespace(lab)]).split():
             with suppress(ProcessLookupError):
@@ -72,7 +72,7 @@ def remove(lab: str) -> None:
 
 
 def _uplink_name(lab: str) -> str:
-    return link_name(lab, "")
+    return link_name(lab, host="")
 
 
 def _ensure_uplink(plan: LabPlan, say: Say) -> None:

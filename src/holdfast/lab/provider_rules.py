@@ -1,7 +1,7 @@
 """Routes and firewall rules of the simulated provider's router, as input for `ip -batch` and `nft -f`. Pure.
 
-Loading them is idempotent. Address translation is stateless, as at real providers: when a floating address moves,
-the packets of existing connections follow it.
+Loading the routes and rules is idempotent. Address translation is stateless, as at real providers: when a floating
+address moves, the packets of existing connections follow it.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -31,6 +31,7 @@ from holdfast.lab.topology import (
 )
 
 UPLINK, OUTSIDE_LINK = "uplink", "outside"
+# The number of the routing table for packets between sites.
 INTER_SITE_TABLE = 100
 
 

@@ -51,7 +51,9 @@ STATE_FILE = "slow"
 def unsupported_reason() -> str:
     """Return the reason why this computer cannot throttle disks, or "" if it can."""
     result = run_unchecked(isolated_argv(MOUNT_SCRIPT))
-    return "" if result.returncode == 0 else "this computer has no blkio control groups of version 1 to limit a disk"
+    return (
+        "" if result.returncode == 0 else "this computer cannot throttle disks: it has no cgroup v1 blkio controller"
+    )
 
 
 def throttle_disk(lab: str, host: str, writes_per_s: int) -> None:
@@ -64,14 +66,14 @@ def throttle_disk(lab: str, host: str, writes_per_s: int) -> None:
         "\n".join(sorted({*_throttled_devices(lab, host), device}))
     )
     # A limit of 0 would mean no limit. To hang the disk, allow one byte per second: a block then takes over an hour.
-    _set_limits([device], writes_per_s, 0 if writes_per_s else 1)
+    _set_limits([device], writes_per_s, bytes_per_s=0 if writes_per_s else 1)
 
 
 def unthrottle_disk(lab: str, host: str) -> bool:
     """Remove all disk limits of a machine and return whether it had any. Raises LabError."""
     devices = _throttled_devices(lab, host)
     if devices:
-        _set_limits(devices, 0, 0)
+        _set_limits(devices, writes_per_s=0, bytes_per_s=0)
         (machine_directory(lab, host) / STATE_FILE).unlink(missing_ok=True)
     return bool(devices)
 

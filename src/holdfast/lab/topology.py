@@ -24,10 +24,11 @@ from holdfast.lab.plan import (
     short_hash,
 )
 
-# The metadata service of nearly all clouds. In a lab the API has this address too.
+# The metadata service of nearly all clouds. In a lab, the simulated provider's API has this address too.
 METADATA_ADDRESS = "169.254.169.254"
 ENDPOINT = f"http://{METADATA_ADDRESS}"
-# The address of the operator and the customers, and their gateway; from the benchmarking range (RFC 2544).
+# The operator and the customers are in a network namespace called the *outside* (`lab/namespaces.py`). These are its
+# address and its gateway, both from the benchmarking range (RFC 2544).
 OUTSIDE_ADDRESS, OUTSIDE_GATEWAY = "198.18.0.2", "198.18.0.1"
 ROUTED_GATEWAY = "172.31.1.1"
 ANCHOR_NETWORK = IPv4Network("10.19.0.0/16")
@@ -81,8 +82,8 @@ def machine_interfaces(plan: LabPlan, machine: MachinePlan) -> tuple[NetworkInte
                     *main_link,
                     1450,
                     (f"{machine.address}/32",),
-                    private_gateway,
-                    network,
+                    gateway=private_gateway,
+                    destination=network,
                     routers=(private_gateway,),
                 ),
             )
@@ -153,7 +154,12 @@ def plan_uplink(plan: LabPlan) -> LabPlan:
     """
     network_address = IPv4Address("169.254.1.0") + 4 * (int(short_hash(plan.name), 16) % 8192)
     return LabPlan(
-        plan.name, f"{network_address}/30", (MachinePlan("provider", str(network_address + 2)),), (), "", ()
+        plan.name,
+        f"{network_address}/30",
+        machines=(MachinePlan("provider", str(network_address + 2)),),
+        packages=(),
+        authorized_key="",
+        reserved=(),
     )
 
 
@@ -162,11 +168,11 @@ def check_topology(plan: LabPlan) -> None:
     for machine in plan.machines:
         if not machine.public:
             raise LabError(
-                f"host {machine.name} has no public address, and this lab is reached from the outside: "
-                f"write {machine.name}: {{address: {machine.address}, public: 198.51.100.11}}"
+                f"host {machine.name} has no public address, which a lab that simulates a provider needs: "
+                f"write `{machine.name}: {{address: {machine.address}, public: 198.51.100.11}}`"
             )
     if plan.other_networks and plan.topology is not Topology.PUBLIC:
-        raise LabError(f"the network {plan.topology} has one site: simulate two with --network public")
+        raise LabError(f"a lab with `--network {plan.topology}` has one site: for two sites, use `--network public`")
     check_unique([address for machine in plan.machines for address in addresses_of(plan, machine)], "address")
     blocks = {_address_block(machine.public) for machine in plan.machines}
     for floating in plan.reserved:
@@ -174,7 +180,8 @@ def check_topology(plan: LabPlan) -> None:
             raise LabError(f"the floating address {floating} is unreachable from the outside: give it a public one")
         if plan.topology is Topology.LAYER2 and blocks != {_address_block(floating)}:
             raise LabError(
-                f"on layer 2 all public addresses are in one block: move them into {_address_block(floating)}"
+                "with `--network layer2`, the floating address and the hosts' public addresses must be in one block: "
+                f"give the hosts public addresses in {_address_block(floating)}"
             )
 
 

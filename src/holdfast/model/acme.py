@@ -12,15 +12,18 @@ class AcmeDns(Section):
 
     server: Address | None = Field(default=None, description="The primary name server of all your domains.")
     command: ShellCommand | None = Field(
-        default=None, description="Or: a shell command that adds or removes a TXT record at your DNS provider."
+        default=None,
+        description="Instead of `server`: a shell command that adds or removes a TXT record at your DNS provider.",
     )
     packages: tuple[PackageName, ...] = Field(default=(), description="Debian packages that the command needs.")
-    key: str = Field(default="", description="File beside this one with the TSIG key, or the provider's token.")
+    key: str = Field(
+        default="", description="File beside the cluster file, with the TSIG key or the provider's token."
+    )
 
     @model_validator(mode="after")
     def _is_complete(self) -> Self:
         if bool(self.command) == bool(self.server):
-            raise FieldError("must have either server or command")
+            raise FieldError("must have either `server` or `command`")
         if self.server and not self.key:
-            raise FieldError("must have a key for server", "tsig-keygen writes such a file")
+            raise FieldError("must have a `key` for `server`", "name a file with a TSIG key; tsig-keygen writes one")
         return self

@@ -33,20 +33,22 @@ class Announce(Section):
     provider: Literal["hetzner", "digitalocean"] | None = Field(
         default=None, description="The cloud whose API moves the floating address."
     )
-    endpoint: Endpoint | None = Field(default=None, description="An alternative URL of that API, for a lab.")
+    endpoint: Endpoint | None = Field(default=None, description="Another URL of the provider's API, for a lab.")
     takes: Duration = Field(default="15s", description="How long the provider needs to move the address, at most.")
     command: ShellCommand | None = Field(
-        default=None, description="Or: shell command that directs traffic to the host on which it runs."
+        default=None, description="Instead of `provider`: a shell command that directs traffic to its own host."
     )
     is_here: ShellCommand | None = Field(
         default=None, description="Shell command that exits with 0 if traffic comes to this host, and with 1 if not."
     )
     dry_run: ShellCommand | None = Field(
-        default=None, description="Shell command that changes nothing, and fails when the key no longer works."
+        default=None, description="Shell command that changes nothing, and fails when `key` no longer works."
     )
     packages: tuple[PackageName, ...] = Field(default=(), description="Debian packages that the commands need.")
-    dns: Address | None = Field(default=None, description="Or: the primary name server of all your domains.")
-    key: str = Field(default="", description="File beside this one with the provider's token, or the TSIG key.")
+    dns: Address | None = Field(default=None, description="Instead of `provider`: your domains' primary name server.")
+    key: str = Field(
+        default="", description="File beside the cluster file, with the provider's token or the TSIG key."
+    )
 
     @property
     def takes_s(self) -> int:
@@ -56,17 +58,19 @@ class Announce(Section):
     @model_validator(mode="after")
     def _is_complete(self) -> Self:
         if sum(map(bool, (self.provider, self.command, self.dns))) != 1:
-            raise FieldError("must have one of provider, command and dns")
+            raise FieldError("must have exactly one of `provider`, `command` and `dns`")
         if self.provider and not self.key:
-            raise FieldError("must have a key for the provider", "name a file with an API token that may write")
+            raise FieldError(
+                "must have a `key` for `provider`", "name a file with an API token that has write access"
+            )
         if self.endpoint and not self.provider:
-            raise FieldError("must have a provider for its endpoint")
+            raise FieldError("must have a `provider` for its `endpoint`")
         if self.endpoint and self.endpoint.startswith("http:") and self.endpoint != LAB_ENDPOINT:
-            raise FieldError("must have an endpoint with https://", "the token would travel unencrypted")
+            raise FieldError("must have an `endpoint` with https://", "otherwise the token would travel unencrypted")
         if bool(self.command) != bool(self.dry_run):
-            raise FieldError("must have command and dry_run together", "the dry run detects an expired key")
+            raise FieldError("must have `command` and `dry_run` together", "the dry run detects an expired key")
         if self.is_here and not self.command:
-            raise FieldError("must have a command for is_here")
+            raise FieldError("must have a `command` for `is_here`")
         if self.dns and not self.key:
-            raise FieldError("must have a key for dns", "tsig-keygen writes such a file")
+            raise FieldError("must have a `key` for `dns`", "name a file with a TSIG key; tsig-keygen writes one")
         return self

@@ -10,7 +10,8 @@ from holdfast.model.task import Task
 
 # The folder in which every server keeps an encrypted copy of the cluster's state.
 STATE_FOLDER = "/var/lib/holdfast/state"
-# The reason why a rotation does not replace the backup encryption key.
+# The reason why a rotation does not replace the backup encryption key, and what to do if that key has leaked. The
+# text is printed after the name of the key.
 KEY_NOT_ROTATED_REASON = (
     "all backups are encrypted with it. It is useless without access to them: replace the credentials of any storage "
     "outside the cluster"

@@ -89,7 +89,7 @@ def state_upload_problem(repository: str, upload: Mapping[str, Any]) -> str:
         # have one, so the advice is to reinstall them first.
         return (
             f"{repository} has the backups and the state of another vault, which are left alone: to keep using them, "
-            "reinstall the servers and run holdfast join in a fresh folder; to start over, use another repository"
+            "reinstall the servers and run `holdfast join` in a fresh folder; to start over, use another repository"
         )
     reason = upload.get("why")
     return f"{repository} lacks the cluster's state, which holds the backup key: {reason}" if reason else ""

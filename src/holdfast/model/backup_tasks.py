@@ -18,7 +18,14 @@ def data_task(
     done once that time has reached ``requested_at``.
     """
     return Task(
-        member, argv, description, reason, "", until_done(member, fact, requested_at), DATA_TIMEOUT_S, low_priority
+        member,
+        argv,
+        description,
+        reason,
+        interruption="",
+        pending=until_done(member, fact, requested_at),
+        timeout_s=DATA_TIMEOUT_S,
+        low_priority=low_priority,
     )
 
 
@@ -30,7 +37,7 @@ def backup_task(member: Member, argv: Argv, description: str, reason: str, reque
 def restore_test_task(member: Member, argv: Argv, database: str, requested_at: datetime) -> Task:
     """Return the task that runs a restore test now."""
     description = f"a backup is restored on {member.host} beside {database}, read, and removed"
-    reason = "only a restore shows that a backup works; this host serves no writes"
+    reason = "only a restore shows that a backup works; a host that serves no writes is preferred for the test"
     return data_task(member, argv, description, reason, "proven", requested_at, low_priority=True)
 
 
@@ -43,12 +50,12 @@ def partial_restore_task(
     optionally followed by the name of a table. For ``fact``, see `data_task`.
     """
     description = f"{'.'.join(filter(None, part))} is restored into the running {database} on {member.host}"
-    reason = "it is taken from a temporary copy beside the database; nothing is overwritten"
+    reason = "the data is taken from a temporary copy beside the database; nothing is overwritten"
     return data_task(member, argv, description, reason, fact, requested_at, low_priority=False)
 
 
 def open_copy_task(member: Member, argv: Argv, database: str, fact: str, requested_at: datetime) -> Task:
     """Return the task that restores a copy of the database for inspection. For ``fact``, see `data_task`."""
     description = f"a copy of {database} is restored on {member.host}, beside the database"
-    reason = "it does not affect production or its backups; it is removed after a week, or when a new one is made"
+    reason = "the copy affects neither production nor backups; it is removed after a week, or when a new one is made"
     return data_task(member, argv, description, reason, fact, requested_at, low_priority=False)

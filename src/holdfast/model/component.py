@@ -58,6 +58,7 @@ class Need:
     - ``scope``: where the service must run. "any" means any host of the member's own site, "here" means the member's
       own host, and "other site" means any host of the other site.
     - ``starts_first``: whether the service must start before the member.
+    - ``optional``: whether the design is valid even if no member offers the service.
     - ``connects``: whether the member connects to the service. If not, it only reads the service's terms.
     - ``account``: the member's account name at the service, if the member keeps data of its own there.
     """
@@ -75,6 +76,7 @@ class Need:
 class Peer:
     """A connection that members of one component make among themselves.
 
+    - ``reason``: what the connection is for, such as "replication".
     - ``twice``: whether each small packet is sent twice, for messages that cannot wait for a TCP retransmission.
     - ``sender``: if it is set, only the packets of this system user are sent twice.
     - ``transient``: whether diagnostics must not probe the port, because a test connection has side effects. For
@@ -233,13 +235,13 @@ class Drain:
 
 @dataclass(frozen=True, slots=True)
 class Neighbour:
-    """Another member on the same host, as seen by a component that supervises it.
+    """Another member on the same host, as seen by a component that monitors it.
 
     - ``vital``: whether customers depend on the member.
     - ``services``: the member's systemd services; empty for a system component.
-    - ``roles`` and ``standby_roles``: as in `Leading`.
+    - ``roles`` and ``standby_roles``: as in `Leading` of `model/contract.py`.
     - ``switchover``: the task that makes another member the leader; None if no other member could take over.
-    - ``drain_host``: as in `Component`.
+    - ``drain_host``: the commands to run before and after the host is patched; None if there are none.
     - ``application``: the name of the member's layer, if the member is an application.
     """
 

@@ -72,7 +72,7 @@ class Leading:
     - ``violations``: unsafe states of the group as a whole, such as two leaders.
     - ``irreplaceable_reason``: given the readings of all other members, the reason why a member cannot be replaced
       by an empty one now (the quorum or the last copy of the data would be lost); "" if it can.
-    - ``begin_term``: the command that tells one host which site is in charge from now on.
+    - ``begin_term``: the command that tells one host the new term, and thus which site is in charge from now on.
     - ``open_gate``: the command that lets a host serve without waiting for other hosts to confirm that its site is in
       charge. It is run when the other site is removed from the cluster.
 
@@ -103,7 +103,7 @@ class Membership:
     - ``expel(context, host)``: the idempotent command by which a member removes a host from the group.
     - ``forget(context, host)``: the idempotent command that lifts a member's block, such as a fence, against a host
       that has since been removed. The command must work although the member is stopped.
-    - ``rebuild``: the idempotent command by which a non-leader quarantines its data and copies it from the others.
+    - ``rebuild``: the idempotent command by which a non-leader quarantines its data and gets a copy from the others.
       The command may exit before the copy is complete, provided that the member is not reported healthy until then.
       It is empty for a member that only votes.
     - ``survive``: how the last remaining member continues alone; None if it only needs a new configuration for that.
@@ -265,7 +265,8 @@ class Component:
     - ``vital``: whether customers depend on it. A non-vital component makes a cluster degraded at worst, never down,
       and blocks neither an apply nor a drill.
     - ``system``: whether it is set up before all other components on every host.
-    - ``drain(context, server)``: how it takes a server out of use during a change; None if it does not.
+    - ``drain(context, server)``: the commands by which it stops and resumes sending traffic to the member ``server``,
+      while that member is changed; None if it sends none there.
     - ``drain_host``: the commands to run before and after its own host is patched. Both must be idempotent.
     """
 

@@ -124,9 +124,9 @@ def check_package(value: str) -> str:
         return value
     name = re.sub("[=:].*", "", value.strip().lower()).rstrip("-!,;")
     if re.search("[ ,]", name):
-        hint = "a name has no spaces or commas; apt search finds it, and several go into packages: [one, two]"
+        hint = "a name has no spaces or commas; find it with `apt search`, and list several as `packages: [one, two]`"
     elif "/" in value or not re.fullmatch(PACKAGE, name):
-        hint = "lower-case letters, digits, + - and . only"
+        hint = "use only lower-case letters, digits and the characters + - ."
     else:
         hint = "Python's packages go into requirements.txt" if "==" in value else f"write {name}"
     raise FieldError(f"must be the name of a Debian package, not {quote_input(value)}", hint)
@@ -146,7 +146,7 @@ def check_app_domain(value: str) -> str:
     if re.fullmatch(rf"(?=.{{1,253}}$)(\*\.(?=.*\.))?{DOMAIN}", value):
         return value.lower()
     if value == "_":
-        raise FieldError("must be a DNS name that visitors use, not '_'", "leave domains out to answer to any name")
+        raise FieldError("must be a DNS name that visitors use, not '_'", "leave `domains` out to answer to any name")
     if "*" in value:
         hint = "a wildcard looks like *.example.org"
     else:
@@ -197,7 +197,7 @@ def _check_program(program: str, arguments_placeholder: str) -> None:
 
     Hints show ``arguments_placeholder`` instead of the real arguments, which may contain a password.
     """
-    example = "for example: command: python3 -m shop"
+    example = "for example, write `command: python3 -m shop`"
     if not re.search("[A-Za-z]", program) or program[0] == "#" or not (program.isascii() or program[0] == "/"):
         raise FieldError("must begin with a program", example)
     if program[0] in _SYSTEMD_PREFIXES:
@@ -207,7 +207,7 @@ def _check_program(program: str, arguments_placeholder: str) -> None:
     if program.endswith("/") or re.fullmatch("/[^/]*/(s?bin|local|local/s?bin)|/(s?bin|etc|opt|usr|var)", program):
         raise FieldError(f"must begin with a program; {quote_input(program)} is a directory", example)
     if "=" in program:
-        raise FieldError("must begin with a program, not with an assignment", "variables belong in environment")
+        raise FieldError("must begin with a program, not with an assignment", "variables belong in `environment`")
     if program in _BUILTINS:
         raise FieldError(f"must begin with a program; {program!r} is a shell builtin", "write a script: sh start.sh")
     if "/" in program and not program.startswith("/"):
@@ -275,7 +275,7 @@ def check_sub_folder(value: str) -> str:
     if folder := _normalize_relative_path(value):
         return folder
     relative = _normalize_relative_path(re.sub("^/var/lib/app(-[^/]+)?/", "", value))
-    hint = f"write {relative}" if relative else "give a relative path of letters, digits and . _ -, without .."
+    hint = f"write {relative}" if relative else "give a relative path of letters, digits and . _ -, without `..`"
     raise FieldError(
         f"must be a directory below that of the application, such as uploads, not {quote_input(value)}", hint
     )
@@ -286,7 +286,7 @@ def check_document_root(value: str) -> str:
     root = next((prefix for prefix in ("/usr/share/", "/var/lib/") if value.startswith(prefix)), "")
     if folder := _normalize_relative_path(value.removeprefix(root)):
         return root + folder
-    hint = "name the folder with index.php: public or . in a source, /usr/share/NAME for a package"
+    hint = "name the folder with index.php, such as `public` or `.` inside `source`, or /usr/share/NAME for a package"
     raise FieldError(f"must be the site's document root, not {quote_input(value)}", hint)
 
 
@@ -325,12 +325,13 @@ SubFolder = Annotated[str, AfterValidator(check_sub_folder)]
 DataFolders = Annotated[
     tuple[SubFolder, ...],
     Field(
-        description="Directories that it writes to, relative to /var/lib/app (or /var/lib/app-NAME). They are backed "
-        "up, and all hosts share them if there is a layer of kind files. `.` backs up all, and is never shared."
+        description="Directories that the application writes to, relative to /var/lib/app (or /var/lib/app-NAME). "
+        "They are backed up, and all hosts share them if there is a layer with `kind: files`. The entry `.` stands "
+        "for the whole directory, which is backed up but never shared."
     ),
 ]
 LocalFolders = Annotated[
-    tuple[SubFolder, ...], Field(description="Those of `files` that are not shared: each host has its own.")
+    tuple[SubFolder, ...], Field(description="The directories in `files` that are not shared: each host has its own.")
 ]
 Server = Annotated[
     str,

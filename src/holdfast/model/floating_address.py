@@ -5,8 +5,8 @@ from ipaddress import IPv4Address, IPv4Network
 from holdfast.model.spec import Spec
 
 _UNREACHABLE_HINT = (
-    "choose an unused address in it; for a public block, give the edge hosts their public addresses or name the "
-    "interface; for a provider's address, set announce"
+    "choose an unused address in that network; for an address in a public block, give the edge hosts their `public` "
+    "addresses or set `interface`; for a provider's address, set `announce`"
 )
 
 
@@ -14,11 +14,11 @@ def find_vip_error(site: Spec) -> tuple[str, str] | None:
     """Return an error message and a hint if the site's floating address is invalid; otherwise None."""
     vip = site.edge.vip
     if not _is_reachable(site):
-        return f"vip {vip} lies outside the network {site.network}", _UNREACHABLE_HINT
+        return f"`vip: {vip}` lies outside the network {site.network}", _UNREACHABLE_HINT
     if vip in (str(site.network.network_address), str(site.network.broadcast_address)):
-        return f"vip {vip} is the network or broadcast address", "choose an unused one"
+        return f"`vip: {vip}` is the network or broadcast address", "choose an unused host address"
     if owner := next((host.name for host in site.hosts if vip in (host.address, host.public)), ""):
-        return f"vip {vip} is the address of host {owner}", "the floating address must be one that no host owns"
+        return f"`vip: {vip}` is the address of host {owner}", "the floating address must be one that no host owns"
     return None
 
 

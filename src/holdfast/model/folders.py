@@ -27,7 +27,8 @@ class SharedFolderOptions(Options):
     write_behind: bool = Field(
         default=False,
         description="Collects small writes, which makes large uploads many times as fast. A failed write may then be "
-        "reported only by `close`, so **every application must check that**, as Python and Node do. Not with PHP.",
+        "reported only by `close`, so **every application must check the result of `close`**, as Python and Node do. "
+        "PHP does not, so the option is refused for a folder that PHP writes to.",
     )
 
 

@@ -15,13 +15,16 @@ ADDRESS = "[A-Za-z0-9][A-Za-z0-9._+=-]*@[A-Za-z0-9][A-Za-z0-9.-]*"
 MailAddress = Annotated[str, matching(ADDRESS, "a mail address such as web@example.org")]
 MailMode = Annotated[
     Literal["send", "catch"],
-    Field(description="How its mail is handled. catch: it never leaves the host; `holdfast mail list` shows it."),
+    Field(
+        description="How the application's mail is handled. With `catch`, mail never leaves the host, and "
+        "`holdfast mail list` shows it."
+    ),
 ]
 MailDomains = Annotated[
     tuple[Domain, ...],
     Field(
-        description="Domains that it may use in From. By default those of `mail.domains` that it serves, or all of "
-        "them if no other application sends mail."
+        description="Domains that the application may use in the From header. By default these are the domains in "
+        "`mail.domains` that it serves, or all of `mail.domains` if no other application sends mail."
     ),
 ]
 
@@ -30,22 +33,24 @@ class MailService(Section):
     """The mail service that delivers for all applications, and for alerts."""
 
     server: Server = Field(
-        examples=["smtp.example.org"], description="Its SMTP server: NAME for port 587, or NAME:PORT."
+        examples=["smtp.example.org"], description="The service's SMTP server: NAME for port 587, or NAME:PORT."
     )
     sender: MailAddress = Field(
         examples=["web@example.org"], description="The address that mail comes from, and that bounces go to."
     )
     user: Annotated[str, matching("[!-~]*", "one word")] = Field(
-        default="", description="The login. With one, TLS and a valid certificate are required."
+        default="", description="The login name. If it is set, the server must offer TLS with a valid certificate."
     )
-    password: str = Field(default="", description="File beside this one with the password.")
-    ca: str = Field(default="", description="File with the certificate (PEM) of the CA of a server of your own.")
+    password: str = Field(default="", description="File beside the cluster file, with the password.")
+    ca: str = Field(default="", description="For a mail server of your own: file with its CA's certificate (PEM).")
     domains: tuple[Domain, ...] = Field(
         default=(),
         description="Domains that the service lets you send from. Any other From address is replaced by `sender`.",
     )
     per_hour: int = Field(
-        default=200, ge=1, description="Recipients per hour, for each application on each host. More mail is held."
+        default=200,
+        ge=1,
+        description="Limit on recipients per hour, for each application on each host. Mail beyond the limit is held.",
     )
 
     @property

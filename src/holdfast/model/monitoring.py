@@ -19,11 +19,11 @@ class Page(Section):
     """Settings of the web console."""
 
     users: tuple[UserName, ...] = Field(
-        default=("admin",), min_length=1, description="Who may see the page; each gets a password."
+        default=("admin",), min_length=1, description="The users of the console; each gets a password."
     )
     public: bool = Field(
         default=False,
-        description="Whether it can be reached on port 8443 of the floating address, with its login. Otherwise only "
+        description="Whether users can log in to the console on port 8443 of the floating address. Otherwise only "
         "`holdfast show console` opens it, over SSH.",
     )
 
@@ -39,7 +39,7 @@ class MonitoringOptions(Options):
     runbook_url: PageUrl = Field(
         default="",
         description="Where you have published the output of `holdfast runbook --html`; alerts link to it. By default "
-        "they link to the console, if that is public.",
+        "they link to the console, if `page.public` is set.",
     )
 
     @property

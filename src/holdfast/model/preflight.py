@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-# The folders for temporary files; the first one is on a disk.
+# The folders for temporary files. The first one is on a disk, whereas the second may be in memory.
 TEMPORARY_FOLDERS = ("/var/tmp", "/tmp")  # noqa: S108
 
 

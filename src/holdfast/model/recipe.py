@@ -27,7 +27,7 @@ class Recipe:
       variables are hidden, because dependencies run commands of their own while they are installed.
     - ``on_server``: whether the commands run as root on the server itself. This is for commands that create their own
       clean system, such as the build of a container image.
-    - ``what``: a description of the kind of project that was detected in the directory.
+    - ``what``: the kind of project that was detected in the application's directory, for display.
 
     The name of a release is a digest that covers these field names, so renaming a field would rename every release.
     """

@@ -69,7 +69,8 @@ class TargetSearch:
         version_errors = ("No module named", "There is no subcommand", "ImportError", "main() takes")
         if output.exit_code and any(message in output.stderr for message in version_errors):
             raise NoRecoveryTargetError(
-                "its programs are from another version of Holdfast; nothing was changed. Run holdfast apply first. "
-                "If the database is down or half restored, restore it with the version that applied it last"
+                "this host's programs are from another version of Holdfast; nothing was changed. Run holdfast apply "
+                "first. If the database is down or half restored, restore it with the version of Holdfast that ran "
+                "the last apply"
             )
         return self.read(output)

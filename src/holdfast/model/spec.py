@@ -63,30 +63,30 @@ class EdgeOptions(Options):
     """
 
     vip: Address | None = Field(default=None, description="Floating address of the cluster; one edge host holds it.")
-    interface: Interface = Field(default="", description="Interface that carries it; by default taken from routes.")
+    interface: Interface = Field(default="", description="Interface for `vip`; by default found from the routes.")
     announce: Announce | None = Field(
         default=None,
-        description="Redirects traffic where the network cannot: `{provider, key}` moves the address at `hetzner` or "
-        "`digitalocean`, `{command, is_here, dry_run, packages, key}` at any other provider; `takes` is the time "
-        "that they need (15s). `{dns, key}` points your domains to the site in charge.",
+        description="For networks in which a host cannot take over `vip` by itself. `{provider, key}` moves the "
+        "address at `hetzner` or `digitalocean`. `{command, is_here, dry_run, packages, key}` moves it at any other "
+        "provider. `takes` is how long a move needs (15s). `{dns, key}` points your domains to the site in charge.",
     )
     acme: str = Field(
         default="",
         pattern=r"^([^@\s]+@[^@\s]+)?$",
-        description="Your mail address. With it, one certificate for all domains comes from Let's Encrypt and "
-        "renews itself; you agree to its terms.",
+        description="Your mail address for Let's Encrypt. If it is set, one certificate for all domains is obtained "
+        "and renewed automatically. By setting it, you accept the terms of Let's Encrypt.",
     )
     acme_server: str = Field(
-        default="", pattern=r"^(https://\S+)?$", description="The ACME directory URL of another authority."
+        default="", pattern=r"^(https://\S+)?$", description="ACME directory URL of a CA other than Let's Encrypt."
     )
     acme_dns: AcmeDns | None = Field(
         default=None,
-        description="Proves the domains by DNS instead of port 80, as wildcards require: `{server, key}` for a name "
-        "server that accepts updates, `{command, packages, key}` for a provider's API.",
+        description="Validates the domains through DNS instead of port 80, which wildcards require. Use `{server, "
+        "key}` for a name server that accepts updates, or `{command, packages, key}` for a provider's API.",
     )
     max_body_size: BodySize = Field(
         default="64m",
-        description="Largest request body (upload): 512k, 16m, 2g; 0 for any. A larger one is answered with 413.",
+        description="Largest request body (upload), such as 16m or 2g; 0 for no limit. Larger ones get status 413.",
     )
 
     @property
@@ -117,8 +117,8 @@ class ApplicationOptions(Options):
     local: LocalFolders = ()
     cache: str = Field(
         default="",
-        description="The cache layer to use, or none. By default it uses all. Other applications cannot reach its "
-        "data, unless the cache is sharded.",
+        description="Cache layer that the application uses, or `none`. By default it uses all cache layers. Other "
+        "applications cannot reach its cached data, unless the cache is sharded.",
     )
     mail: MailMode = "send"
     mail_domains: MailDomains = ()
@@ -130,7 +130,7 @@ class ApplicationOptions(Options):
         return hosts
 
     def shared_files(self, spec: "Spec") -> dict[str, str]:
-        """Map each directory that all hosts share to the layer of kind files that stores it."""
+        """Map each directory that all hosts share to the layer of kind ``files`` that stores it."""
         shareable = [folder for folder in self.files if folder not in (*self.local, ".")]
         return {folder: layer.name for layer in spec.of_kind("files") for folder in shareable}
 
@@ -247,7 +247,7 @@ class SitePromises:
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A directory or file beside the spec that is part of the design, identified by the digest of its content."""
+    """A directory or file beside the cluster file that is part of the design. ``digest`` identifies its content."""
 
     name: str
     path: str
@@ -352,7 +352,7 @@ class Spec:
         return tuple(sorted((first, *sorted(others, key=lambda host: self.host(host).zone == zone)[:1])))
 
     def spread_over_zones(self, chosen: Iterable[str], others: Iterable[str], count: int) -> tuple[str, ...]:
-        """Add hosts of ``others`` to ``chosen`` until there are ``count``, preferring unused zones; sorted."""
+        """Return ``chosen``, filled up to ``count`` hosts from ``others`` and sorted. Unused zones are preferred."""
         selected = set(chosen)
         candidates = set(others) - selected
         while len(selected) < count and (unselected := candidates - selected):

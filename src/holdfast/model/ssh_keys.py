@@ -20,7 +20,7 @@ def parse_public_key(line: str) -> str:
     """Return a key's type and data, without its comment. Raises FieldError, which never quotes the input."""
     key = " ".join(line.split()[:2])
     if re.search(r"\S\s+(ssh|ecdsa|sk)-\S+ AAAA", line.strip().partition("\n")[0]):
-        raise FieldError("must be a key without options such as from=", "remove everything before the key type")
+        raise FieldError("must be a key without options such as `from=`", "remove everything before the key type")
     try:
         if not _DSA.fullmatch(key):
             load_ssh_public_key(key.encode())

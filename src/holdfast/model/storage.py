@@ -34,12 +34,12 @@ class OffsiteStorage(Section):
 class S3(OffsiteStorage):
     """A bucket of any object storage that speaks the S3 protocol."""
 
-    endpoint: Server = Field(description="Its HTTPS endpoint: s3.eu-central-1.amazonaws.com, or NAME:PORT.")
+    endpoint: Server = Field(description="HTTPS endpoint, such as s3.eu-central-1.amazonaws.com or NAME:PORT.")
     bucket: Bucket = Field(description="The bucket. It must exist; backups are in a folder with the cluster's name.")
-    region: Word = Field(default="us-east-1", description="Its region; most self-hosted stores ignore it.")
+    region: Word = Field(default="us-east-1", description="The bucket's region; most self-hosted stores ignore it.")
     access_key: Word = Field(description="The name of the access key.")
-    secret_key: str = Field(min_length=1, description="File beside this one that holds the secret of that key.")
-    ca: str = Field(default="", description="File with the certificate (PEM) of the CA of a store of your own.")
+    secret_key: str = Field(min_length=1, description="File beside the cluster file with the access key's secret.")
+    ca: str = Field(default="", description="For a self-hosted store: the file with its CA certificate (PEM).")
 
     @property
     def location(self) -> str:
@@ -55,12 +55,12 @@ class S3(OffsiteStorage):
 class Sftp(OffsiteStorage):
     """A directory on a server elsewhere, reached over SSH."""
 
-    server: Server = Field(description="Its name or address; NAME:PORT when SSH does not answer on port 22.")
+    server: Server = Field(description="The server's name or address; NAME:PORT if its SSH port is not 22.")
     user: Word = Field(description="The user to log in as.")
-    path: Folder = Field(description="The directory. It must exist, and belong to that user.")
-    key: str = Field(min_length=1, description="File beside this one with the private SSH key, without a passphrase.")
+    path: Folder = Field(description="The directory for the backups. It must exist, and belong to `user`.")
+    key: str = Field(min_length=1, description="File beside the cluster file with an unencrypted private SSH key.")
     known_hosts: str = Field(
-        min_length=1, description="File beside this one with its host keys (ssh-keyscan SERVER)."
+        min_length=1, description="File beside the cluster file with the server's host keys (`ssh-keyscan SERVER`)."
     )
 
     @property
@@ -75,13 +75,13 @@ class Sftp(OffsiteStorage):
 
 
 class BackupDestination(Section):
-    """One item of ``to``: hosts of this file, or somewhere else."""
+    """One item of ``to``: hosts of the cluster, or an off-site storage."""
 
     hosts: tuple[str, ...] = Field(
-        default=(), description="Hosts of this file; each keeps a complete set of backups."
+        default=(), description="Hosts of the cluster; each keeps a complete set of backups."
     )
-    s3: S3 | None = Field(default=None, description="Or: a bucket of an object storage.")
-    sftp: Sftp | None = Field(default=None, description="Or: a directory on a server elsewhere.")
+    s3: S3 | None = Field(default=None, description="A bucket of an object storage, instead of `hosts`.")
+    sftp: Sftp | None = Field(default=None, description="A directory on an SFTP server, instead of `hosts`.")
 
     @property
     def offsite(self) -> OffsiteStorage | None:
@@ -94,8 +94,8 @@ class BackupOptions(Options):
 
     to: tuple[BackupDestination, ...] = Field(
         default=(),
-        description="Repositories, each with a complete set of backups. By default two hosts of the layer, if "
-        "possible spare ones, else those with a database.",
+        description="Repositories, each with a complete set of backups. By default two hosts of the layer keep "
+        "them. Hosts that run no database and serve no visitors are preferred, then the database hosts.",
     )
     keep: Days = Field(
         default=DEFAULT_RETENTION, description="Retention: how far back point-in-time recovery reaches."

@@ -17,7 +17,8 @@ class Task:
 
     - ``description``: the action, naming the member.
     - ``reason``: why the action is needed, and why it is done in this way.
-    - ``interruption``: the effect on clients; "" for none. The operator sees these three texts before the task runs.
+    - ``interruption``: the effect on clients; "" for none. The operator sees it before the task runs, together with
+      ``description`` and ``reason``.
     - ``pending``: returns the members of ``member``'s component whose readings do not yet show the task's result. If
       there are none, the task is done: it is not run (again), and the next task may begin.
     - ``timeout_s``: the command is ended after this time.

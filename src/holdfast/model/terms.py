@@ -51,7 +51,7 @@ class LockTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class CacheTerms(Terms):
-    """A cache with one primary. ``secret``: the name of the password.
+    """A cache with one primary. ``secret``: the name of the secret with the password.
 
     ``checks`` identify the primary. Each is a pair of a request, which is sent over TLS, and the start of the
     response that the primary gives to it.

@@ -22,11 +22,11 @@ def tls_files(
         File(
             f"{folder}/{name}",
             value_mark(source),
-            owner,
-            group,
-            mode,
-            unit,
-            Effect.RELOAD,
+            owner=owner,
+            group=group,
+            mode=mode,
+            unit=unit,
+            effect=Effect.RELOAD,
             sensitive=name == "host.key",
         )
         for name, source, mode in sources

@@ -8,7 +8,7 @@ from holdfast.model.grouping import group_by_key
 PASSWORD_LOGIN = "SSH accepts passwords, which attackers can guess"  # noqa: S105
 # The remedy for password logins. sshd uses the first value that it reads, so the file has a name that sorts first.
 KEYS_ONLY_REMEDY = (
-    "write PasswordAuthentication no into /etc/ssh/sshd_config.d/00-keys.conf, then systemctl reload ssh"
+    "write `PasswordAuthentication no` into /etc/ssh/sshd_config.d/00-keys.conf, then run systemctl reload ssh"
 )
 
 
@@ -76,8 +76,7 @@ class Code(Enum):
     BACKUP_OVERDUE = "the newest backup is too old"
     BACKUP_TIMER_STALLED = "the program that makes backups has not run for too long"
     BACKUP_SHRUNK = "the newest backup of an application has far fewer files than an earlier one"
-    # This is about sparse files, whose apparent size can exceed the size of the disk that holds them.
-    BACKUP_INCOMPLETE = "backups of an application leave out a file that is larger than its disk"
+    BACKUP_INCOMPLETE = "backups of an application leave out a sparse file whose apparent size exceeds the whole disk"
     ARCHIVING_FAILING = "a repository is not receiving the database's WAL or binlog"
     RESTORE_TEST_FAILED = "a backup failed its restore test"
     DATA_QUARANTINED = "damaged files were moved aside, and the service runs without them"

@@ -97,7 +97,7 @@ def read_dump_contents(source: InputFile, database: Database) -> DumpContents:
     """Read a whole dump. Raises DumpError when it cannot be loaded into a database."""
     if not database.dumps.recognizes(source.first_piece()):
         problem = f"{source.path} is not a dump for layer {database.layer}"
-        raise DumpError(f"{problem}. That takes {database.dumps.format_description}")
+        raise DumpError(f"{problem}. That layer accepts {database.dumps.format_description}")
     sizes = list[int]()
 
     def measure_pieces() -> Iterator[bytes]:
@@ -124,8 +124,8 @@ async def require_free_space(fleet: Fleet, database: Database, dump_bytes: int) 
             continue
         used, available = map(int, result.stdout.split()[-2:])
         if (free_bytes := (used + available) * DISK_NEARLY_FULL_PERCENT // 100 - used) < needed_bytes:
-            demand = f"with indexes and log the dump takes about {needed_bytes / 1e6:,.0f} MB"
-            sizes = f"{demand}, and {host} has room for {max(free_bytes, 0) / 1e6:,.0f} MB"
+            demand = f"the import needs about {needed_bytes / 1e6:,.0f} MB, including indexes and the database's log"
+            sizes = f"{demand}, but {host} has room for {max(free_bytes, 0) / 1e6:,.0f} MB"
             raise DumpError(f"{sizes}; nothing was changed. Make room on that disk, or get a larger one")
 
 
@@ -169,9 +169,9 @@ class Access:
             address = await run_script(session, _query_server_address(self.database.dumps))
         host, port = self.database.servers[address]
         if host not in self.fleet.wires:
-            raise WireError(f"{host} leads the database, and does not answer. {NOTHING_CHANGED}")
+            raise WireError(f"{host} has the database's leader, but does not answer. {NOTHING_CHANGED}")
         wire, terms, password = self.fleet.wires[host], self.database.terms, secrets.token_hex(24)
-        advice = f"{NOTHING_CHANGED}; after an update of Holdfast, run holdfast apply first"
+        advice = f"{NOTHING_CHANGED}. If you have updated Holdfast, run holdfast apply first"
         try:
             result = await wire.run((*terms.import_account, "create", name), password.encode(), ACCOUNT_TIMEOUT_S)
             if result.exit_code:
@@ -230,7 +230,7 @@ async def run_script(session: BulkSession, script: SqlScript[T], advice_if_lost:
             if not query.may_fail:
                 script.throw(DumpError(f"{_describe_location(query)}the database refuses it: {error}"))
         except UnansweredError as error:
-            reason = f"the session with the database was lost ({error}), as when another server takes over"
+            reason = f"the session with the database was lost ({error}), perhaps because the leader changed"
             raise WireError(f"{reason}. {advice_if_lost}") from error
 
 

@@ -19,7 +19,7 @@ FRESHNESS_TIMEOUT_S = 60.0
 
 
 class Entry(NamedTuple):
-    """A file, a folder or a link. ``modified_s``: its Unix time, in whole seconds."""
+    """A file, a folder or a link. ``modified_s``: its modification time, in whole seconds since 1970."""
 
     is_file: bool
     size_bytes: int

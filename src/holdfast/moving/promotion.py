@@ -67,7 +67,7 @@ def read_listing(text: str) -> Listing:
     except ValueError as error:
         raise RunError(f"the copy's list of files cannot be read: {error}") from None
     if len(listing.current) > MAX_SOURCE_FILES:
-        raise RunError(f"the copy has more than {MAX_SOURCE_FILES} files: is a folder missing under files?")
+        raise RunError(f"the copy has more than {MAX_SOURCE_FILES} files: is a data folder missing from `files`?")
     return listing
 
 
@@ -96,10 +96,10 @@ def _find_exclusion_reason(name: str, digests: Iterable[str], size_bytes: int) -
     if parts[-1].lower() == VENV_MARKER:
         return "editors would take its folder for a Python environment, and run what is in it"
     if IGNORED_NAMES.intersection(parts):
-        return "no release has such a folder"
+        return "it is in a folder that releases leave out, such as node_modules"
     if not 0 <= size_bytes <= FILE_BYTES_MAX:
-        return f"it has more than {FILE_BYTES_MAX >> 20} MB"
-    return "" if all(DIGEST.fullmatch(digest) for digest in digests if digest) else "it is no plain file"
+        return f"it is larger than {FILE_BYTES_MAX >> 20} MB"
+    return "" if all(DIGEST.fullmatch(digest) for digest in digests if digest) else "it is not a regular file"
 
 
 def find_conflicts(source: Path, changes: Sequence[Change], private_files: FileIds, is_built: bool) -> Iterator[str]:
@@ -121,11 +121,11 @@ def find_conflicts(source: Path, changes: Sequence[Change], private_files: FileI
         ):
             yield f"{change.name}: its path passes through a link or a file"
         elif any((folder / VENV_MARKER).exists() for folder in path.parents if folder.is_relative_to(source)):
-            yield f"{change.name}: that is in a Python environment, which would run it on this computer"
+            yield f"{change.name}: it is in a Python environment, which would run it on this computer"
         elif path.is_dir() and not removed_paths.issuperset(entry for entry in path.rglob("*") if not entry.is_dir()):
             yield f"{change.name}: you have a folder of that name"
         elif path.is_file() and (path.stat().st_dev, path.stat().st_ino) in private_files:
-            yield f"{change.name}: that is the cluster file, or one of its keys"
+            yield f"{change.name}: it is the cluster file, or a key file that the cluster file names"
         elif (local_digest := _local_digest(path)) not in (change.old_digest, change.new_digest) and (
             local_digest or not is_built
         ):
@@ -141,7 +141,7 @@ def require_free_space(source: Path, changes: Sequence[Change]) -> None:
     """Raise RunError if the changes are too large to be code, or would take over half of the free disk space."""
     size_bytes = sum(change.size_bytes for change in changes)
     if size_bytes > min(ALL_BYTES_MAX, shutil.disk_usage(source).free // 2):
-        raise RunError(f"the changes have {size_bytes >> 20:,} MB, which is too much: name the folders that you want")
+        raise RunError(f"the changes are too large ({size_bytes >> 20:,} MB): name only the folders to promote")
 
 
 async def receive(lines: AsyncIterable[str], changes: Sequence[Change], folder: Path) -> None:

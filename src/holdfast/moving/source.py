@@ -74,7 +74,7 @@ def _open_only_member(file: IO[bytes]) -> Iterator[IO[bytes]]:
         # Ignore directories, and the metadata that macOS adds.
         names = [name for name in archive.namelist() if not name.endswith("/") and not name.startswith("__MACOSX/")]
         if len(names) != 1:
-            raise DumpError(f"the archive has {len(names)} files: unpack it, and give the one with the dump")
+            raise DumpError(f"the archive has {len(names)} files: unpack it, and import only the dump")
         with archive.open(names[0]) as content:
             yield content
 
@@ -85,7 +85,7 @@ def _open_with_zstd(file: IO[bytes]) -> Iterator[IO[bytes]]:
     try:
         process = subprocess.Popen(("zstd", "-dcq"), stdin=file, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     except OSError as error:
-        raise DumpError("it needs the program zstd, which is not on this computer: install it") from error
+        raise DumpError("the file is compressed with zstd: install that program on this computer") from error
     with process:
         assert process.stdout
         try:

@@ -73,8 +73,8 @@ async def require_space(fleet: Fleet, imports: Sequence[tuple[UploadFolder, File
             needed_bytes = sum(changed_tree.size.size_bytes for changed_tree in changes)
         if needed_bytes > available_bytes:
             raise RunError(
-                f"the new files have {needed_bytes / 1e6:,.0f} MB, and {host} has room for "
-                f"{available_bytes / 1e6:,.0f} MB beside its present ones; nothing was changed. Make room on that "
+                f"the new files need {needed_bytes / 1e6:,.0f} MB, but {host} has room for "
+                f"{available_bytes / 1e6:,.0f} MB beside the existing files; nothing was changed. Make room on that "
                 "disk, or get a larger one"
             )
 

@@ -61,7 +61,7 @@ class Size:
 
 @dataclass(frozen=True, slots=True)
 class Upload:
-    """One file; ``open`` returns its content."""
+    """One file of the old site. ``open`` opens it for reading."""
 
     name: str
     size_bytes: int
@@ -146,12 +146,12 @@ class UploadFolder:
 
 
 def find_upload_folders(design: Design, application: str, folder: str) -> tuple[UploadFolder, ...]:
-    """Return ``folder`` on each host; "" selects the only shared one. Raises UsageError if it is ambiguous."""
+    """Return ``folder`` on each host; "" selects the only shared folder. Raises UsageError if that is ambiguous."""
     options = ApplicationOptions.of(design.spec.layers[application])
     all_folders = options.files
     if not all_folders:
-        hint = "write `files: [uploads]` there, and holdfast apply"
-        raise UsageError(f"layer {application} has no folder of files: {hint}")
+        hint = "add `files: [uploads]` to it in the cluster file, then run holdfast apply"
+        raise UsageError(f"layer {application} has no folder for files: {hint}")
     candidates = tuple(options.shared_files(design.spec)) or all_folders
     if folder not in all_folders and (folder or len(candidates) > 1):
         raise UsageError(f"which folder of {application}? --into takes one of: {', '.join(all_folders)}")
@@ -219,13 +219,13 @@ def measure_archive(path: Path) -> Size:
 
 def _list_files(path: Path) -> tuple[Listing, tuple[str, ...]]:
     """Return the files, and the names of the skipped entries."""
-    links: list[str] = []
-    with _open_entries(path, links.append) as entries:
+    skipped: list[str] = []
+    with _open_entries(path, skipped.append) as entries:
         listing = [(_split_name(entry.name), entry.size_bytes) for entry in entries]
     if not listing:
-        hint = f", only links such as {links[0]}: pack what they lead to (tar --dereference)" if links else ""
+        hint = f", only links such as {skipped[0]}: pack their targets instead (tar --dereference)" if skipped else ""
         raise DumpError(f"{path} has no file{hint}")
-    return listing, tuple(links)
+    return listing, tuple(skipped)
 
 
 def _find_common_prefix(listing: Listing) -> tuple[str, ...]:
@@ -346,7 +346,7 @@ def open_file_tree(old_files: OldUploads, scratch_parent: Path) -> Iterator[File
     make_private_folder(scratch_parent)
     if shutil.disk_usage(scratch_parent).free < old_files.size.size_bytes:
         raise UsageError(
-            f"{scratch_parent} has no space to unpack {old_files.path}: unpack it elsewhere, and import that"
+            f"{scratch_parent} has no space to unpack {old_files.path}: unpack it elsewhere, and import the folder"
         )
     with files.temporary_folder(scratch_parent) as scratch:
         with open_uploads(old_files) as entries:
@@ -370,7 +370,7 @@ async def find_distinct_folders(fleet: Fleet, folders: tuple[UploadFolder, ...])
     mark, distinct_folders = secrets.token_hex(8), list[UploadFolder]()
     for folder in folders:
         if folder.member.host not in fleet.wires:
-            raise WireError(f"{fleet.unreachable[folder.member.host]}: its files would be missing there")
+            raise WireError(f"{fleet.unreachable[folder.member.host]}; that host would miss the imported files")
     try:
         for folder in folders:
             if await _run_script(fleet.wires[folder.member.host], folder, _MARK_SCRIPT, mark):

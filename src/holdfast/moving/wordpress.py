@@ -24,12 +24,13 @@ from holdfast.moving import wp_config
 from holdfast.moving.addresses import Relocation
 from holdfast.moving.source import InputFile
 
+# Two comments in the generated cluster file. They mark it as generated, and as the file of a rehearsal.
 HEADING = "# Written by `holdfast app move`."
 REHEARSAL = "# A rehearsal: WordPress's cron rests."
 # The layer's name, its source folder beside the cluster file, and the path of its live release on servers.
 LAYER, SOURCE, LIVE_RELEASE = "app", "site", "/opt/holdfast/app/current"
 CONFIG, DATABASE_DROP_IN, OBJECT_CACHE = "wp-config.php", "wp-content/db.php", "wp-content/object-cache.php"
-MANUAL_ADVICE = "docs/how-to/move-in.md shows how to move it step by step"
+MANUAL_ADVICE = "docs/how-to/move-in.md shows how to move the site by hand"
 _EXAMPLE = Path(__file__).parents[1] / "demo-files/wordpress"
 # Files in which WordPress and its plugins store the site's path.
 _SETTINGS_FILE = re.compile(r"(wp-content/)?[^/]+\.php|(.*/)?(\.htaccess|\.user\.ini|php\.ini)")
@@ -127,7 +128,7 @@ class MoveOptions:
     - ``servers``: the real servers, or None for a lab.
     - ``host``: the site's new address.
     - ``acme``: the mail address for ordering a public certificate.
-    - ``mail``: the options of its mail service.
+    - ``mail``: the options of the site's mail service.
     - ``is_rehearsal``: whether the old site still runs. The new site's cron is then off, as it always is in a lab.
     """
 
@@ -159,7 +160,7 @@ def read_old_site(folder: Path) -> OldSite:
             elif path.is_file():
                 names.append(path.relative_to(folder).as_posix())
     if "wp-settings.php" not in names or not any(name.startswith("wp-content/") for name in names):
-        raise KnownError(f"{folder} is no WordPress folder, with wp-settings.php and wp-content/: {MANUAL_ADVICE}")
+        raise KnownError(f"{folder} lacks WordPress's wp-settings.php or wp-content/: {MANUAL_ADVICE}")
     if CONFIG not in names:
         raise KnownError(f"{folder} has no {CONFIG}: copy it there. The old server may keep it one folder up")
     text = _read_latin1(folder / CONFIG)

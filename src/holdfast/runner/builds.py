@@ -32,8 +32,8 @@ class BuildInputs:
 
     - ``source``: the application's files.
     - ``secret_variables``: secret variables for the build commands, such as the password of a registry.
-    - ``known_pieces``: the pieces (see `onhost/pieces.py`) of the application's earlier releases. The server need not
-      send these back.
+    - ``known_pieces``: the pieces of the application's earlier releases, which the server need not send back. A
+      *piece* is a large file, or a bundle of small ones, that is sent separately; see `onhost/pieces.py`.
     """
 
     release: str

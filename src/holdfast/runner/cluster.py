@@ -51,8 +51,8 @@ from holdfast.runner.transition import ConnectFormerHost, Transition, forget_lay
 from holdfast.runner.vault import Vault
 from holdfast.runner.version import OBSOLETE_VERSION, refuse_newer
 
-NO_ALERTS = "this cluster sends no alerts: add metrics: {} under layers, and apply"
-NO_ALERT_RECEIVER = "alerts have no receiver: add one under alerts in the metrics layer, and apply"
+NO_ALERTS = "this cluster sends no alerts: add `metrics: {}` under `layers`, then run holdfast apply"
+NO_ALERT_RECEIVER = "alerts have no receiver: add one under `alerts` in the metrics layer, then run holdfast apply"
 # The timeout of a test alert. It is long because alerts wait to be grouped, and a receiver may be slow to reject one.
 ALERT_TIMEOUT_S = 90.0
 # Once the lock is held, a plan is normally made again and compared with the confirmed one. That is skipped for a plan
@@ -111,8 +111,8 @@ class Cluster:
 
         With ``thorough``, the servers are searched for causes even if all members are healthy.
         """
-        # Rendering the console's picture and runbook is slow. A status does not need their contents, because it finds
-        # drift by the digests in the servers' ledgers.
+        # Rendering the console's diagram and runbook is slow. A status does not need their contents, because it finds
+        # drift by the digests in each server's ledger, which records the files that Holdfast wrote there.
         values = replace(self, render_local_values=lambda: {PICTURE: "", RUNBOOK: ""})._values
         async with self.open_fleet() as fleet:
             readings = await survey(self.design, fleet)
@@ -378,6 +378,6 @@ class Cluster:
                 raise RunError(f"{host} was last applied by {OBSOLETE_VERSION}")
             if host_state.ledger["vault"] not in ("", self.vault.id):
                 raise RunError(
-                    f"{host} was set up with other secrets than those in {self.vault.path} (new ones would lock "
-                    "everybody out of the old data): holdfast join gets them from the servers"
+                    f"{host} was set up with other secrets than those in {self.vault.path}. Replacing them would "
+                    "lock everybody out of the existing data. Run holdfast join to fetch the servers' secrets"
                 )

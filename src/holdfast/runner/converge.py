@@ -217,7 +217,7 @@ def find_pending_once_parts(
 async def _run_once_parts(
     ctx: RunContext, pending_once: Mapping[Member, list[Once]], changes: Mapping[Member, Iterable[Change]]
 ) -> None:
-    """Run Once parts before any member changes. The member that runs them stays in use, with its units untouched."""
+    """Run `Once` parts before any member changes. The member that runs them stays in use, with unchanged units."""
     keys = {(member, change.key) for member in pending_once for change in changes[member]}
     parts = {
         member: [
@@ -339,7 +339,7 @@ async def restart(ctx: RunContext, component: str) -> None:
     readings = await observe_members(ctx, members)
     for member in sorted(members, key=lambda member: _change_order(ctx.design, member, readings)):
         units = [part for part in ctx.design.parts[member] if isinstance(part, Unit) and part.running]
-        changes = [Change(member, key_of(unit), "~", Effect.RESTART, "asked for") for unit in units]
+        changes = [Change(member, key_of(unit), "~", Effect.RESTART, description="asked for") for unit in units]
         await _change_alone(ctx, member, changes)
 
 
@@ -373,7 +373,7 @@ async def switch_over(ctx: RunContext, member: Member) -> bool:
 
 
 async def _finish(ctx: RunContext, plan: Plan) -> None:
-    """Remove files and units that the design no longer has, and write the design's digest into every ledger."""
+    """Remove files and units that the design no longer has, and record the design's digest on every host."""
 
     def request(host: str) -> dict[str, Any]:
         removed = [

@@ -21,7 +21,7 @@ NETWORK_FAILED = "{host} kept running but could not reach the other hosts: its n
 WAS_FROZEN = "{host} was frozen for {seconds} s, then resumed"
 LOST_POWER = "{host} went down without warning (power loss or kernel crash), and started again at {start_time}"
 RESTARTED = "{host} was shut down cleanly, and started again at {start_time}"
-SILENT = "{host} has been silent since: it is off or unreachable"
+SILENT = "{host} has been silent since then: it is off or unreachable"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,10 +45,12 @@ def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near_time: d
     cause, reports = min(outages, key=lambda outage: abs(outage[0].event.at - near_time))
     others = [report for report in reports if report is not cause and not _is_explained(report, cause)]
     return Diagnosis(
-        cause.event,
-        tuple(report.event for report in others if report.rank < Rank.SILENCE),
-        tuple(report.event for report in others if report.rank >= Rank.SILENCE and report.rank is not Rank.NOTICED),
-        tuple(report.event for report in reports if report.rank is Rank.NOTICED),
+        first_cause=cause.event,
+        other_failures=tuple(report.event for report in others if report.rank < Rank.SILENCE),
+        consequences=tuple(
+            report.event for report in others if report.rank >= Rank.SILENCE and report.rank is not Rank.NOTICED
+        ),
+        customer_effects=tuple(report.event for report in reports if report.rank is Rank.NOTICED),
     )
 
 

@@ -30,7 +30,7 @@ from holdfast.runner.preflight.system import explain_failure
 from holdfast.wire.base import Wire, WireError
 
 OUTDATED_WARNING = "it runs an older version than the one installed: holdfast apply restarts it, one member at a time"
-UNVERIFIED_RELEASE_WARNING = "an earlier version of Holdfast unpacked its release: holdfast apply checks the files"
+UNVERIFIED_RELEASE_WARNING = "an earlier version of Holdfast unpacked this release: holdfast apply checks its files"
 
 T = TypeVar("T")
 Connect = Callable[[str], Awaitable[Wire]]
@@ -218,7 +218,7 @@ def mark_outdated_members(
             readings[member],
             state=max(readings[member].state, State.DEGRADED, key=SEVERITY.index),
             reason="; ".join(filter(None, ("it does not run the live release", readings[member].reason))),
-            remedy="unless a release is under way, holdfast apply brings it up to date",
+            remedy="unless a release is under way, holdfast apply brings the member up to date",
         )
         for member in outdated
     }
@@ -237,7 +237,10 @@ def with_release_check(reading: Reading, path: str, state: Data) -> Reading:
     reason = "; ".join(filter(None, (f"{path} differs from its release ({state['reason']})", reading.reason)))
     worst_state = max(reading.state, State.DEGRADED, key=SEVERITY.index)
     return replace(
-        reading, state=worst_state, reason=reason, remedy="holdfast apply unpacks it again, one host at a time"
+        reading,
+        state=worst_state,
+        reason=reason,
+        remedy="holdfast apply unpacks the release again, one host at a time",
     )
 
 

@@ -72,7 +72,7 @@ def refuse_unknown_leader(readings: Mapping[Member, Reading], roles: tuple[str, 
     if candidates := possible_leaders(readings, roles):
         raise UnreachableError(
             f"cannot tell whether {candidates[0].name} leads: {readings[candidates[0]].reason}. "
-            "Try again; if it hangs, stop it on its host first"
+            "Try again. If that member hangs, stop it on its host first"
         )
 
 
@@ -136,7 +136,7 @@ def _raise_if_disconnected(fleet: Fleet, awaited_hosts: set[str]) -> None:
     if awaited_hosts and all(host in fleet.wires and fleet.wires[host].is_lost() for host in awaited_hosts):
         raise GateError(
             f"lost the connection to {', '.join(sorted(awaited_hosts))}. "
-            "Run this command again when holdfast status shows that it is back"
+            "Run this command again when holdfast status shows that the connection is back"
         )
 
 
@@ -185,8 +185,8 @@ async def wait_for_standbys(ctx: RunContext, component: str, count: int) -> None
     def pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
         if len(members_in_roles(readings, leading.standby_roles)) >= count:
             return ()
-        in_role = members_in_roles(readings, leading.standby_roles + leading.roles)
-        return tuple(member for member in readings if member not in in_role)
+        leader_and_standbys = members_in_roles(readings, leading.standby_roles + leading.roles)
+        return tuple(member for member in readings if member not in leader_and_standbys)
 
     if count:
         await wait_for(ctx, ctx.design.members_of(component), pending)

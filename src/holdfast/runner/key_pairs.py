@@ -62,8 +62,8 @@ def _refuse_duplicate_keys(answers: Mapping[str, Mapping[str, str]]) -> None:
         for key in " ".join(host_keys.values()).split():
             if owners.setdefault(key, host) != host:
                 raise RunError(
-                    f"{owners[key]} and {host} have the same key, {key}: one is a copy of the other's disk, or "
-                    "impersonates it. Reinstall its operating system"
+                    f"{owners[key]} and {host} have the same key, {key}: one of these hosts was cloned from the "
+                    "other, or impersonates it. Reinstall the operating system of the clone or impostor"
                 )
 
 

@@ -15,7 +15,7 @@ from holdfast.runner.vault import LAB_KEY_FILE, make_private_folder
 HOST_KEYS, LAYOUT = "known_hosts.json", "layout.json"
 # The subfolder into which the state of a removed lab is moved.
 FORMER_LAB = "former-lab"
-LAB_COPY_HINT = "a lab needs a folder of its own: holdfast lab copy FOLDER"
+LAB_COPY_HINT = "a lab needs a folder of its own, which holdfast lab copy FOLDER creates"
 # A run of these commands does not show that real servers were changed, because the commands only observe.
 _OBSERVING_VERBS = ("audit", "drill", "load", "prove")
 # These folders stay when a lab is removed: reports and vulnerability lists hold no secret and are never deployed.

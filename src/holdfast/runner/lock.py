@@ -72,7 +72,7 @@ def measurement_lock(cluster_file: Path, command: str) -> Iterator[None]:
         except BlockingIOError as error:
             file.seek(0)
             raise LockedError(
-                f"{_describe_owner(file.read())}; an interrupted drill first undoes its faults"
+                f"{_describe_owner(file.read())}. An interrupted drill holds the lock until it has undone its faults"
             ) from error
         file.truncate(0)
         file.write(json.dumps(_owner_record(command)))
@@ -102,7 +102,7 @@ def _describe_owner(owner: str) -> str:
         operator = f"{record['user']} on {record['machine']}"
         activity = f"'holdfast {respell_command(record['command'])}' since {record['since']}"
         if "what" in record:
-            advice = "run the same command to follow it, or systemctl stop holdfast-task on that host to stop it"
+            advice = "run the same command to follow the step, or stop it with systemctl stop holdfast-task there"
             step = record["what"]
             return f"locked: {operator} began {activity}, and its last step is still running ({step}): {advice}"
         return f"locked: {operator} runs {activity}"

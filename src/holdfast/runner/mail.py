@@ -20,7 +20,7 @@ from holdfast.wire.base import WireError
 
 # The timeout for a relay's commands. It must allow for a test mail to a mail service that does not answer.
 TIMEOUT_S = 180.0
-NO_MAIL = "no application of this cluster has mail: name your mail service under mail in the cluster file, and apply"
+NO_MAIL = "this cluster sends no mail: name your mail service under `mail` in the cluster file, and apply"
 # A host, and a mail in its queue.
 HostMail = tuple[str, QueuedMail]
 
@@ -104,8 +104,8 @@ async def find_mail_left_behind(plan: Plan, fleet: Fleet) -> list[str]:
 async def _describe_unsent(relays: Relays) -> list[str]:
     counts = Counter(host for host, mail in await relays.list_queued() if mail.state is not MailState.CAUGHT)
     return [
-        f"{host} has mail in its queue ({count}) that would never be sent. With the previous file, run "
-        "holdfast mail list, then mail retry or mail drop"
+        f"{host} has mail in its queue ({count}) that would never be sent. With the previous cluster file, run "
+        "holdfast mail list, then holdfast mail retry or holdfast mail drop"
         for host, count in sorted(counts.items())
     ]
 
@@ -117,7 +117,7 @@ def _hosts_with_relay(design: Design) -> tuple[str, ...]:
 
 def _failure_reason(output: Output) -> str:
     if output.exit_code == NOT_FOUND:
-        return "it has no relay yet: holdfast apply installs it"
+        return "this host has no relay yet: holdfast apply installs one"
     if not output.exit_code:
         return ""
     return output.stderr.strip() or f"exit code {output.exit_code}"

@@ -29,7 +29,10 @@ def is_on_servers(part: Part) -> bool:
 
 
 def serialize_for_look(part: Part, values: Mapping[str, str]) -> Data:
-    """Serialize a part for a ``look`` request. A file normally carries only the digest of its content."""
+    """Serialize a part for a ``look`` request, in which the server only compares it with what is installed.
+
+    A file normally carries only the digest of its content.
+    """
     data = _serialize(part)
     if isinstance(part, File):
         data |= _content_digests(part, values)
@@ -44,7 +47,7 @@ def serialize_for_look(part: Part, values: Mapping[str, str]) -> Data:
 
 
 def serialize_for_act(part: Part, values: Mapping[str, str]) -> Data:
-    """Serialize a part for an ``act`` request, with its full content."""
+    """Serialize a part with its full content for an ``act`` request, in which the server applies it."""
     data = _serialize(part)
     if isinstance(part, File):
         data |= {"content": render_content(part, values), "certificates": server_side_values(part, values)}

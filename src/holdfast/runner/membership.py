@@ -1,4 +1,8 @@
-"""Add members to a running cluster and remove them. Every action is idempotent, as an apply can stop anywhere."""
+"""Add members to a running cluster and remove them. Every action is idempotent, as an apply can stop anywhere.
+
+Members join and leave in phases; a `Phase` is one step from one design to the next. A component is *regrouped* in a
+phase if it is replicated and gains or loses a member.
+"""
 
 import asyncio
 from collections.abc import Iterable, Iterator, Mapping
@@ -32,7 +36,8 @@ async def join(ctx: RunContext, phase: Phase) -> None:
     design = ctx.design
     start_order = [name for stage in design.stages for name in stage]
     for stage in design.stages:
-        # Apply a stage's system components together: one may be healthy only once another has set up the tunnel.
+        # A stage is a group of components in the start order. Its system components are applied together, because
+        # one of them may become healthy only after another has set up the WireGuard tunnel.
         if system_components := [name for name in stage if design.components[name].system]:
             await converge.apply_component(ctx, *system_components)
     running_members = (
@@ -61,7 +66,10 @@ async def join(ctx: RunContext, phase: Phase) -> None:
 async def _announce_new_members(
     ctx: RunContext, members: Iterable[Member], regrouped_components: tuple[str, ...]
 ) -> None:
-    """Announce new members to running ones, with reloads only, so that peers admit them and routers find them."""
+    """Tell the running ``members`` about the new ones, so that peers admit them and routers find them.
+
+    Only the changes that need at most a reload are applied.
+    """
     ctx.report("introducing the new members to the running ones")
     changes = await converge.fetch_current_changes(
         ctx, tuple(member for member in members if member.host in ctx.fleet.wires)

@@ -16,7 +16,7 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.gate import is_leader, members_in_roles, refuse_unknown_leader
 from holdfast.runner.plan import Plan
 
-NO_BACKUPS = "this cluster has no backups: add backup: {} under layers, and apply"
+NO_BACKUPS = "this cluster has no backups: add `backup: {}` under `layers`, and apply"
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,7 +229,7 @@ def pick_least_busy_host(design: Design, hosts: Iterable[str], readings: Mapping
     """Return the host that is best able to take on extra work, such as a restore test.
 
     The host with the fewest database leaders is chosen, because a database leader refuses a restore test. Among
-    equals, we prefer a host whose databases are healthy, then one that leads nothing else, such as a cache.
+    equals, a host whose databases are healthy is preferred, and then a host without any leader, not even of a cache.
     """
 
     def rank(host: str) -> tuple[int, bool, bool, str]:
@@ -253,8 +253,9 @@ def plan_restore(
 ) -> tuple[RecoveryTarget, Operation]:
     """Return the chosen target, and the operation that restores all members of a component and then backs them up.
 
-    ``release_steps`` adjust the applications that use the data. The first of ``targets`` that still has work to do is
-    chosen. The target of an interrupted restore is listed first, so it takes precedence over a new one.
+    ``release_steps`` adjust the applications that use the data. The first of ``targets`` whose restore or backup is
+    not finished yet is chosen. The caller lists the target of an interrupted restore first, so that it takes
+    precedence over a new one.
     """
     recovery = design.components[component].recovery
     contexts = tuple(
@@ -302,5 +303,5 @@ def refuse_takeovers(plan: Plan, has_consent: bool) -> None:
     if unstoppable:
         raise RunError(f"{listing}\nthis is not a systemd service, so stop it yourself; nothing was changed")
     if plan.takeovers and not has_consent:
-        remedy = "if it may be stopped and its data is safe, run apply --take-over"
+        remedy = "if that service may be stopped and its data is safe, run apply --take-over"
         raise RunError(f"{listing}\nnothing was changed; {remedy}")

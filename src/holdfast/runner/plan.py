@@ -69,7 +69,10 @@ class Change:
 
     @property
     def is_intrusive(self) -> bool:
-        """Whether clients could notice the change. ``release`` refuses such a change to another component."""
+        """Whether clients could notice the change.
+
+        A release of an application is refused if it would make such a change to another component.
+        """
         return self.effect >= Effect.RESTART or self.is_migration
 
     def as_json(self) -> dict[str, Any]:

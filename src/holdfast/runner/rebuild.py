@@ -70,13 +70,13 @@ def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Readi
         engine.membership.rebuild(context),
         description=f"rebuild {member.name} from the other members",
         reason="its current data is moved to quarantine on that host, if the disk can hold both copies",
-        interruption="nothing, but there is one copy fewer until it is done",
+        interruption="nothing, but the cluster has one copy of the data fewer until the rebuild is done",
         pending=lambda current: [] if _has_healthy_copy(current[member]) else [member],
         timeout_s=DATA_TIMEOUT_S,
         always_runs=True,
     )
     if readings[member].is_full_copy and Code.DATA_CORRUPT not in readings[member].warnings:
-        explanation = "it is receiving data already; run the command again afterwards if it needs a new copy"
+        explanation = "it is already receiving a full copy; if it needs another one afterwards, run the command again"
         copy_task = replace(copy_task, argv=("true",), description=f"wait for {member.name}", reason=explanation)
     return Operation(f"replace {member.host} --layer {context.layer.name}", (*steps, copy_task))
 

@@ -147,7 +147,7 @@ class Releases:
             raise RunError(f"release {release[:12]} is not in {self.folder / 'releases'}") from None
 
     def history(self, layer: str) -> tuple[str, ...]:
-        """Return the digests of a layer's releases that went live, oldest first; the last one is live now."""
+        """Return the names of a layer's releases that went live, oldest first; the last one is live now."""
         record = _read_record(release_file(self.folder, layer))
         return () if record.get(TRIED_KEY) else _history_of(record)
 
@@ -188,11 +188,11 @@ class Releases:
         return recorded_history if recorded_history[:-1] == history else history
 
     def begin_rollback(self, layer: str) -> None:
-        """Record where a rollback starts, so that repeating the command does not go back further."""
+        """Record the history before a rollback, so that repeating an unfinished one does not go back further."""
         self._write(self.folder / f"{ROLLBACK_PREFIX}{layer}", {"line": self.history_before_rollback(layer)})
 
     def end_rollback(self, layer: str) -> None:
-        """Remove the record of a rollback's start, if there is one."""
+        """Remove the record that `begin_rollback` has written, if there is one."""
         remove(self.folder.resolve() / f"{ROLLBACK_PREFIX}{layer}")
 
     def mark_live(self) -> None:
@@ -271,7 +271,7 @@ def split_tree(tree: Tree, folder: Path) -> SplitTree:
     separate_files = [remaining_files.pop(name) for name, size in sizes.items() if size >= LARGE_BYTES]
     for name, members in group_into_bundles(sizes).items():
         bundle_path = folder / PurePath(name).name
-        # Uncompressed: most bundles are written only to find out that they have not changed.
+        # Bundles are not compressed here, because most are written only to compute their hash, and have not changed.
         with tarfile.open(bundle_path, "w") as tar:
             _add_to_tar([remaining_files.pop(member) for member in members], tar)
         separate_files.append((name, bundle_path, 0o644))

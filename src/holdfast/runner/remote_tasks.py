@@ -44,7 +44,7 @@ async def run_once(ctx: RunContext, member: Member, part: Once) -> None:
 
 async def follow(ctx: RunContext, host: str, task: Data) -> None:
     """Wait for a task that an interrupted run of the same operation left running on a host. Raises RunError."""
-    ctx.report(f"{host}: an interrupted run started this at {task['since']}, and it is still running: {task['what']}")
+    ctx.report(f"{host}: an interrupted run began a task at {task['since']}, and it is still running: {task['what']}")
     await _run_task(ctx, host, task["what"], ())
 
 
@@ -69,8 +69,8 @@ async def _run_task(ctx: RunContext, host: str, description: str, argv: tuple[st
     except HelperError as error:
         raise RunError(f"{host}: {error}") from error
     except WireError as error:
-        hint = f"still running there. Run the same command to follow it, or add --without {host} for a dead server"
-        raise WireError(f"{error}\n{description}: {hint}") from error
+        hint = f"Run the same command to follow it, or add --without {host} if that server is dead"
+        raise WireError(f"{error}\n{description}: still running on {host}. {hint}") from error
     if answer["exit_code"]:
         await ctx.fleet.wires[host].run(RESET_FAILED_ARGV)
         raise RunError(f"{description} failed: {without_secrets(ctx, answer['summary'])}")

@@ -62,8 +62,11 @@ def describe_release_match(
     history: tuple[str, ...],
     keep_release: bool,
 ) -> str:
-    """Describe which releases went live after ``target_time``, and which release matches the restored data."""
-    migration_note = "its before_release runs again where needed"
+    """Describe which releases went live after ``target_time``, and which release matches the restored data.
+
+    ``migration_times`` maps each release to the time of its migration, which is taken as the time it went live.
+    """
+    migration_note = "its `before_release` command runs again where needed"
     releases = sorted(migration_times, key=lambda release: migration_times[release])
     later_releases = [release for release in releases if target_time and migration_times[release] > target_time]
     if not later_releases:
@@ -80,5 +83,5 @@ def describe_release_match(
         return f"{prefix}: {migration_note}"
     return (
         f"{prefix}: {layer} goes back to {matching_release[:12]}, which matches the data "
-        f"({KEEP_RELEASE_FLAG}: it stays, and {migration_note})"
+        f"(with {KEEP_RELEASE_FLAG}, the current release stays, and {migration_note})"
     )

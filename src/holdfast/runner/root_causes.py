@@ -50,7 +50,7 @@ async def with_root_causes(
     readings: Mapping[Member, Reading],
     thorough: bool = False,
 ) -> dict[Member, Reading]:
-    """Return the readings, with the causes added to those of unhealthy members.
+    """Return the readings, after adding the root causes to the reading of each unhealthy member.
 
     If all members are healthy, the servers are queried only if ``thorough`` is set. ``values`` returns the secrets
     and other values that fill the placeholders in the design's files.
@@ -265,13 +265,13 @@ def describe_blocked_connections(blocked: Iterable[BlockedConnection]) -> tuple[
     targets = {connection.target for connection in connections}
     if len(sources) == 1 and len(targets) > 1:
         ports = _format_list(sorted({connection.port for connection in connections}))
-        return (f"{_format_list(sources)} cannot reach {_format_list(sorted(targets))} at {ports}",)
+        return (f"{_format_list(sources)} cannot reach {_format_list(sorted(targets))} at port {ports}",)
     sentences = []
     for target in sorted(targets):
         to_target = [connection for connection in connections if connection.target == target]
         ports = _format_list(sorted({connection.port for connection in to_target}))
         source_names = _format_list(sorted({connection.source for connection in to_target}))
-        sentences.append(f"{target} cannot be reached at {ports} by {source_names}")
+        sentences.append(f"{target} cannot be reached at port {ports} by {source_names}")
     return tuple(sentences)
 
 

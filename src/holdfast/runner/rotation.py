@@ -95,9 +95,9 @@ def list_unrotated_secrets(cluster: Cluster) -> Iterator[tuple[str, str]]:
         if secret.no_rotation_reason:
             yield secret.name, secret.no_rotation_reason
         elif secret.file:
-            yield secret.file, "it is your own file. If it holds a secret, put a new one in, then holdfast apply"
+            yield secret.file, "it is your own file. If it holds a secret, replace that and run holdfast apply"
     for layer, names in cluster.design.spec.secret_variables.items():
         for name in names:
-            yield name, f"you supplied it. Get a new one, then holdfast secret set {name} --app {layer}"
+            yield name, f"you supplied it. Get a new value, then run holdfast secret set {name} --app {layer}"
     for name in cluster.vault.unused_secrets(cluster.design):
-        yield name, "nothing uses it now. If its layer comes back, rotate again"
+        yield name, "nothing uses it now. If you add its layer again, run another rotation"

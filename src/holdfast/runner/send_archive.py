@@ -36,7 +36,7 @@ async def send_pieces(
         file = piece_path(piece)
         await send_for_unpacking(wire, file, path=path, piece=piece)
         sent_bytes += file.stat().st_size
-        message = f"{host}: sent part {number} of {len(to_send)} of the release, {sent_bytes / 1e6:.0f} MB so far"
+        message = f"{host}: sent piece {number} of {len(to_send)} of the release, {sent_bytes / 1e6:.0f} MB so far"
         on_event(Event(message, is_progress=True))
 
 

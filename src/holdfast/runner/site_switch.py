@@ -57,7 +57,7 @@ def plan_site_switch(
     other_site = next(site.name for site in design.spec.sites if site.name != target_site)
     if 2 * len(new_site) <= len(design.spec.at(target_site).hosts):
         raise RunError(
-            f"most hosts of {target_site} must answer for it to take over; holdfast status says what is wrong"
+            f"{target_site} can take over only if a majority of its hosts answers; holdfast status says what is wrong"
         )
     current_term = newest_term(keeper_readings)
     # If the current term already names the target site, this command repeats an earlier one and continues its term.
@@ -118,7 +118,9 @@ def list_removal_obstacles(design: Design, site: str, readings: Readings) -> Ite
     """Yield the reasons why a site cannot be removed now. The other site must be in charge and have taken over."""
     other_site = next(site_spec.name for site_spec in design.spec.sites if site_spec.name != site)
     term = newest_term(readings)
-    hint = f"With the previous file, run holdfast site switch {other_site}; add --lost {site} if {site} is gone"
+    hint = (
+        f"With the previous cluster file, run holdfast site switch {other_site}; add --lost {site} if {site} is gone"
+    )
     other_keepers = (member for member in find_term_keepers(design.at(other_site)) if member in readings)
     if term.site == site:
         yield f"site {site} is in charge, and has the newest data. {hint}"
@@ -180,7 +182,7 @@ def find_replicated_until(readings: Readings) -> dict[str, datetime]:
 def _describe_data_loss(new_site: Readings, old_site: Readings, new_name: str, old_name: str) -> str:
     warning = (
         f"Data that only {old_name} has is lost. If {old_name} still runs but neither {new_name} "
-        "nor this computer reaches it, both sites will write: make sure that it is off"
+        f"nor this computer reaches it, both sites will take writes: make sure that {old_name} is off"
     )
     if find_site_in_charge(new_site) == new_name:
         return warning
@@ -188,7 +190,7 @@ def _describe_data_loss(new_site: Readings, old_site: Readings, new_name: str, o
     for layer, until in complete_times.items():
         time_text = f"{until:%Y-%m-%d %H:%M:%S}.{until.microsecond // 1000:03} UTC"
         age_s = (datetime.now(UTC) - until).total_seconds()
-        sentences.append(f"{new_name} has {layer} until {time_text}, {age_s:.0f} s ago")
+        sentences.append(f"{new_name} has all writes to {layer} up to {time_text}, {age_s:.0f} s ago")
     new_counts = _highest_by_layer(new_site, site_state.TRANSACTIONS_PREFIX)
     old_counts = _highest_by_layer(old_site, site_state.TRANSACTIONS_PREFIX)
     for layer in complete_times:

@@ -85,7 +85,7 @@ class TwoSiteTransition(Transition):
         return () if is_current else ("record the layout of each site",)
 
     def record_layout(self, layout: Layout) -> None:
-        """Record the layout, noting the excluded hosts that have missed a change of hosts."""
+        """Record the layout. Excluded hosts are marked as outdated if they have missed members joining or leaving."""
         outdated_hosts = self.excluded_hosts.intersection(
             layout.host_names if self.phases else self.current_layout.outdated_hosts
         )
@@ -100,7 +100,7 @@ class SiteAddition(Transition):
     target: Design
 
     async def check_and_describe(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
-        """Raise RunError if a new host belonged to a removed site, since it could take charge with old data."""
+        """Raise RunError if a new host belonged to a removed site: that host could take charge with old data."""
         refuse_unsafe_change(find_returning_hosts(self.current_layout.host_names, self.target, host_states))
         return ()
 
@@ -137,7 +137,7 @@ class SiteRemoval(Transition):
         write_layout(self.folder, layout_during_removal(self.clearing_phase, layout))
 
     async def check_and_describe(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
-        """Describe the removal. Raises RunError if it is unsafe now, UnreachableError if an old host is silent."""
+        """Describe the removal. Raises RunError if it is unsafe now, UnreachableError if an old host is down."""
         phase = self.clearing_phase
         if not phase.start.removed_site and not fleet.unreachable:
             async with self._combined_transition._connect_former_hosts(fleet) as former_wires:

@@ -106,7 +106,7 @@ def refuse_stale(stamps: Iterable[Mapping[str, Any]], folder: Path) -> None:
     if newest.has_changes_beyond(read_stamp(folder)):
         raise RunError(
             f"{newest.by} changed the cluster at {newest.at} (holdfast {respell_command(newest.command)}), "
-            "and this folder lacks that change: holdfast join brings it up to date"
+            "and this folder lacks that change: holdfast join brings the folder up to date"
         )
 
 
@@ -222,9 +222,11 @@ async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_Copy]:
     # must happen only if every server has confirmed that it has no state.
     if host_errors := {**fleet.unreachable, **failures}:
         raise RunError(
-            "\n".join(("no reachable server has the cluster's state, but these may:", *host_errors.values()))
+            "\n".join(
+                ("no reachable server has the cluster's state; these could not be asked:", *host_errors.values())
+            )
         )
-    raise NoStateError("no server has the cluster's state: it was never applied")
+    raise NoStateError("no server has the cluster's state: the cluster file was never applied to these servers")
 
 
 async def _read_sealed_file(wire: Wire, name: str) -> bytes:
@@ -304,7 +306,7 @@ def _select_newest(copies: Sequence[_Copy]) -> CurrentFile:
 def _warn_about_copies(copies: Sequence[_Copy], stamp: Stamp) -> Iterator[str]:
     for copy in copies:
         if not copy.current:
-            yield f"this recovery key does not open the state on {copy.location}: it has another key, or was changed"
+            yield f"this recovery key does not open the state on {copy.location}: it needs another key or was altered"
         elif copy.claimed_stamp.number > stamp.number:
             yield f"{copy.location} claims a newer state than it has: check that server for a compromise"
 
@@ -342,7 +344,7 @@ def _refuse_other_origin(current: CurrentFile, folder: Path) -> None:
     with _unpack_temporarily(current.archive, folder) as temp_dir:
         is_real = has_changed_real_servers(temp_dir)
     if is_real and has_lab(folder):
-        raise RunError(f"that is the state of real servers, and {folder} belongs to a lab: join in another folder")
+        raise RunError(f"that is the state of real servers, and {folder} belongs to a lab: use another folder")
     if not is_real and has_changed_real_servers(folder):
         raise RunError(f"that is the state of a lab, and {folder} belongs to real servers: nothing was changed")
 
@@ -357,7 +359,7 @@ async def _fetch_verified_release(copies: Sequence[_Copy], key: str, checksum: s
         except (agent.HelperError, WireError) as error:
             reasons.append(f"{copy.location}: {error}")
     if reasons:
-        raise RunError("\n".join(("no server delivered a release; run this again:", *reasons)))
+        raise RunError("\n".join(("a release could not be read from any server; run the command again:", *reasons)))
     return None
 
 

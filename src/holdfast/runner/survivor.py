@@ -37,7 +37,7 @@ from holdfast.runner.transition import write_layout
 from holdfast.wire.base import WireError
 
 ASSESS_TIMEOUT_S = 3600.0
-# Takes an address and ports, and prints the ports that accept a connection.
+# This script takes an address and ports as its arguments, and prints the ports that accept a connection.
 OPEN_PORTS_SCRIPT = (
     'for port; do socat -u /dev/null "TCP:$0:$port,connect-timeout=5" 2>/dev/null && echo "$port" & done; wait'
 )
@@ -112,7 +112,7 @@ async def _refuse_live_hosts(cluster: Cluster, ctx: RunContext, phase: Phase) ->
     answers = await asyncio.gather(*map(partial(_is_alive, cluster, ctx, phase), phase.released))
     if live_hosts := [host.name for host, answer in zip(phase.released, answers, strict=True) if answer]:
         raise RunError(
-            f"still answering: {', '.join(live_hosts)}; nothing was changed. Newer data may be there: "
+            f"still answering: {', '.join(live_hosts)}; nothing was changed. These hosts may have newer data: "
             "repair the cluster (holdfast diagnose), or switch off every host that you want to give up"
         )
 
@@ -193,10 +193,10 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
                     member,
                     survival.detach_argv,
                     description,
-                    "",
-                    "",
-                    lambda _readings: (),
-                    DATA_TIMEOUT_S,
+                    reason="",
+                    interruption="",
+                    pending=lambda _readings: (),
+                    timeout_s=DATA_TIMEOUT_S,
                     always_runs=True,
                 )
                 await remote_tasks.carry_out(ctx, task)

@@ -29,15 +29,15 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.lock import heartbeats
 from holdfast.wire.base import Wire, WireError
 
-# How often a copy is repeated if files vanish during it. Engines delete files only every few hours, so a few passes
-# are enough.
+# The maximum number of passes of a copy, which is repeated if files vanish during it. Engines delete files only every
+# few hours, so a few passes are enough.
 MAX_PASSES = 5
 # flock(1) holds the lock of a history for as long as this script runs. The script reads the operator's heartbeats
 # from standard input, and exits a minute after the last one.
 HOLD_LOCK_SCRIPT = "echo locked; while read -r -t 60; do :; done"
 REPORT_EVERY_BYTES = 100_000_000
-GAP_ADVICE = "Its backups may have a gap: run holdfast backup run after this apply"
-# File name → [size in bytes, modification time in ns].
+GAP_ADVICE = "The backups there may have a gap: run holdfast backup run after this apply"
+# Maps each file name to [size in bytes, modification time in ns].
 Listing = dict[str, list[int]]
 
 
@@ -91,7 +91,7 @@ async def abandon_partial_copies(ctx: RunContext, start_layout: Layout, transfer
             for _, history in _list_histories(ctx, component, host):
                 store = HistoryStore(host, ctx.fleet.wires[host], history)
                 if moved_to := (await store.ask("abandon", patterns=history.files)).get("moved_to"):
-                    ctx.report(f"{host} starts without history. The part that had arrived is now in {moved_to}")
+                    ctx.report(f"{host} starts with an empty history. Its partial copy was moved to {moved_to}")
 
 
 def warn_of_dead_targets(ctx: RunContext, start_layout: Layout, transfers: Sequence[Transfer]) -> None:
@@ -197,7 +197,7 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
                 )
                 async with old_store.locked(), new_store.locked():
                     for name in await copy_missing_files(ctx, old_store, new_store):
-                        ctx.report(f"{name} on {new_store.host} has other keys and cannot catch up. {GAP_ADVICE}")
+                        ctx.report(f"{name} on {new_store.host} cannot catch up: its keys differ. {GAP_ADVICE}")
             if is_forward and history.backfill_argv:
                 ctx.report(f"{transfer.component} on {old_store.host} sends its history to {new_store.host}")
                 async with new_store.locked():

@@ -107,7 +107,7 @@ def refuse_tunnel_switch(layout: Layout | None, design: Design) -> None:
     """Raise RunError if a design would switch the WireGuard tunnel of a running cluster on or off."""
     if layout and layout.wireguard != design.spec.wireguard:
         raise RunError(
-            f"wireguard cannot be switched {'off' if layout.wireguard else 'on'} in a running cluster: all hosts "
+            f"`wireguard` cannot be switched {'off' if layout.wireguard else 'on'} in a running cluster: all hosts "
             "would change their addresses at once. Nothing was changed. "
             "Undo the edit, or see docs/how-to/wireguard.md"
         )
@@ -163,7 +163,7 @@ class Transition:
         )
         return [
             f"{member.name} must be healthy while others join or leave, and is {reading.state}: {reading.reason}. "
-            "Repair it with the previous file first, or switch its host off and remove it as dead"
+            "Repair it with the previous cluster file first, or switch its host off and remove that host as dead"
             for member, reading in sorted((await observe(first_phase.before, fleet, required_members)).items())
             if reading.state is not State.OK
         ]
@@ -199,8 +199,9 @@ class Transition:
         if not first_phase.start.unsettled_members:
             unlisted_names = find_unlisted_backups(first_phase.before, self.excluded_hosts, inventories)
         return [
-            f"no remaining repository has a backup of {name}. Run holdfast backup run with the previous file first"
-            + ("; if it is new, add it with another apply" if name in unlisted_names else "")
+            f"no remaining repository has a backup of {name}. "
+            "Run holdfast backup run with the previous cluster file first"
+            + (f"; if {name} is new, add it in a separate apply" if name in unlisted_names else "")
             for name in sorted({*unlisted_names, *(inventory.database for inventory in inventories)} - backed_up)
         ]
 
@@ -343,7 +344,7 @@ def find_returning_hosts(known_hosts: set[str], target: Design, host_states: Map
     """
     new_hosts = (host for host in target.spec.hosts if known_hosts.isdisjoint((host.name, host.address)))
     return [
-        f"{host.name} is new, but still has members of this cluster from before. Reinstall its operating system"
+        f"{host.name} is new, but still has members from an earlier time in this cluster. Reinstall Debian on it"
         for host in new_hosts
         if host.name in host_states and host_states[host.name].ledger["units"]
     ]

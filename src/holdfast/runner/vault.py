@@ -154,7 +154,7 @@ class Vault:
         )
         values: dict[str, str] = {}
         rotating_names = purposes if self.phase.overlaps else {}
-        old_authorities = {name: pair for name in rotating_names if (pair := self._pair(old_value_name(name)))}
+        old_authorities = {name: pair for name in rotating_names if (pair := self._stored_pair(old_value_name(name)))}
         for name, old_ca in old_authorities.items():
             values[f"{name}.crt"] = old_ca.certificate + self._values[new_value_name(f"{name}.crt")]
         for certificate in certificates:
@@ -174,11 +174,11 @@ class Vault:
         return Phase(self._values.get(PHASE_KEY, ""))
 
     def advance_rotation(self, design: Design, now: datetime) -> None:
-        """Go to the next phase of a rotation (in memory). Every server must have finished the present one."""
+        """Enter the next phase of a rotation (in memory). Every server must have finished the current phase."""
         phase, values = self.phase.next_phase, self._values
         values[PHASE_KEY] = phase.value
         if phase is Phase.ACCEPT:
-            for name, text in self._successors(design, now).items():
+            for name, text in self._generate_successors(design, now).items():
                 values |= {old_value_name(name): values[name], new_value_name(name): text}
         elif phase is Phase.SWITCH:
             values[old_value_name(f"{BROWSER_CA}.crt")] = values[f"{BROWSER_CA}.crt"]
@@ -198,14 +198,14 @@ class Vault:
         """
         self._values[GENERATION] = secrets.token_hex(8)
 
-    def _successors(self, design: Design, now: datetime) -> dict[str, str]:
+    def _generate_successors(self, design: Design, now: datetime) -> dict[str, str]:
         """Return new passwords, and a successor for every CA in the vault.
 
         Unused CAs are included, because their layer may be added again later.
         """
         successors = {secret.name: _generate_password(secret.length) for secret in design.secrets() if secret.rotates}
         for name in (key.removesuffix(".key") for key in self._values if key.startswith((f"{CA}.", f"{CA}/"))):
-            if old_ca := self._pair(name):
+            if old_ca := self._stored_pair(name):
                 new_ca = new_successor_authority(old_ca, now)
                 successors |= {f"{name}.crt": new_ca.certificate, f"{name}.key": new_ca.key}
         return successors
@@ -244,7 +244,7 @@ class Vault:
             self._values[f"{LOST_HOST_PREFIX}{now:.0f}/{host}"] = records.to_json(lost_host)
 
     def record_import(self, layer: str) -> None:
-        """Record a finished import, so that the next apply opens an application with `closed_until_import`."""
+        """Record a finished import. If the application has `closed_until_import` set, the next apply opens it."""
         self._values[f"{IMPORTED_PREFIX}{layer}"] = "yes"
 
     def forget_imports(self) -> None:
@@ -261,7 +261,7 @@ class Vault:
         return {name: text for name, text in self._values.items() if name.startswith(f"{PUBLIC_KEY_PREFIX}/")}
 
     def operator_secrets_of(self, layer: str, names: tuple[str, ...]) -> dict[str, str]:
-        """Return variables that operators have set for a layer. Raises VaultError when one is missing."""
+        """Return the operator-supplied values of the variables ``names``. Raises VaultError if one is unset."""
         variables = {name: self._values.get(f"{OPERATOR_SECRET_PREFIX}/{layer}/{name.lower()}", "") for name in names}
         if missing := next((name for name, text in variables.items() if not text), ""):
             raise VaultError(f"{missing}: is missing, see: holdfast secret set {missing} --app {layer}")
@@ -323,19 +323,19 @@ class Vault:
             raise VaultError(f"{path} {error.message}") from error
 
     def _authority(self, name: str, cluster: str, purpose: str, now: datetime) -> CertifiedKey:
-        pair = self._pair(name)
+        pair = self._stored_pair(name)
         authority = renew_authority(pair, now) if pair else new_authority(cluster, now, purpose)
         self._store_pair(name, authority)
         return authority
 
     def _issuer(self, certificate: Certificate, authority: CertifiedKey, now: datetime) -> CertifiedKey:
-        pair = self._pair(certificate.issuer)
+        pair = self._stored_pair(certificate.issuer)
         if pair is None or not can_renew(pair, certificate, authority):
             pair = new_issuer(authority, certificate, now)
             self._store_pair(certificate.issuer, pair)
         return pair
 
-    def _pair(self, name: str) -> CertifiedKey | None:
+    def _stored_pair(self, name: str) -> CertifiedKey | None:
         if f"{name}.crt" not in self._values:
             return None
         return CertifiedKey(self._values[f"{name}.crt"], self._values[f"{name}.key"])

@@ -36,7 +36,7 @@ def headline(audit: Audit) -> str:
     breakdown = ", ".join(f"{counts[severity]} {severity.label}" for severity in sorted(counts, reverse=True))
     summary = f"{counted(len(audit.findings), 'finding')} ({breakdown})" if audit.findings else "nothing was found"
     return (
-        f"{summary}; {counted(len(audit.incomplete_checks), 'thing')} could not be checked"
+        f"{summary}; {counted(len(audit.incomplete_checks), 'check')} could not be completed"
         if audit.incomplete_checks
         else summary
     )
@@ -114,10 +114,10 @@ def _report_blocks(audit: Audit) -> Iterator[str]:
     incomplete_rows = ((check.check, format_hosts(check.hosts), check.reason) for check in audit.incomplete_checks)
     yield table(("what", "where", "why"), incomplete_rows) or "Nothing: all checks ran."
     yield "## What was checked"
-    yield table(("what", "how much"), ((check.name, check.scope) for check in audit.checks))
+    yield table(("check", "scope"), ((check.name, check.scope) for check in audit.checks))
     yield "## Who may log in"
     login_rows = ((login.user, login.method, format_hosts(login.hosts)) for login in audit.logins)
-    yield table(("user", "by", "where"), login_rows) or "Nobody."
+    yield table(("user", "method", "where"), login_rows) or "Nobody."
     yield "## What the severities mean"
     yield table(("severity", "meaning"), SEVERITY_MEANINGS)
 

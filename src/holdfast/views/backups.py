@@ -29,7 +29,7 @@ def backups_lines(backups: Iterable[BackupListing], canaries: Iterable[Canary] =
     """
     repositories = tuple(backups)
     if not repositories:
-        return Page((make_line(("✖ there are no backups", "bold red"), ": add backup: {} under layers"),))
+        return Page((make_line(("✖ there are no backups", "bold red"), ": add `backup: {}` under `layers`"),))
     lines: list[Line] = []
     for database in unique(repo.database for repo in repositories):
         database_repos = [repo for repo in repositories if repo.database == database]

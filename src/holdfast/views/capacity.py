@@ -40,7 +40,9 @@ def tally_lines(tally: Tally, workload: str, limit_s: float) -> Page:
 def _result_lines(capacities: tuple[Capacity, ...], conditions: str) -> Iterator[Line]:
     baseline, *degraded_capacities = capacities
     yield make_line((f"{baseline.rate_per_s:.0f} requests a second", "bold"), f" are served in time ({conditions})")
-    yield make_line(f"each request takes {baseline.request_ms:.1f} ms of processor time on all servers", indent=2)
+    yield make_line(
+        f"a request takes {baseline.request_ms:.1f} ms of processor time, summed over all hosts", indent=2
+    )
     yield from _bottleneck_lines(baseline)
     for capacity in degraded_capacities:
         yield BLANK

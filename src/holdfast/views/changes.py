@@ -74,8 +74,8 @@ def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
     return Page(
         (
             make_line((f"{design.spec.name} stops serving, and is removed from {format_list(hosts)}.", "bold red")),
-            make_line("Its firewall, configuration, releases and keys are removed. Replaced files are restored."),
-            make_line("Packages, users and backups outside the cluster stay, and so does this data:"),
+            make_line("Its firewall, configuration, releases and keys are removed. Files it replaced are restored."),
+            make_line("Packages, users and off-site backups stay, and so does this data:"),
             *columns(rows, indent=2),
         )
     )
@@ -112,7 +112,7 @@ def _member_lines(
 
 
 def _summary_rows(changes_by_member: Mapping[Member, Sequence[Change]]) -> Iterable[Sequence[Text]]:
-    """Yield the summary rows. Members of a component share a row if their counts of parts and effect are equal."""
+    """Yield the summary rows. Members of a component share a row if they have the same part counts and effect."""
     rows = group_by_key(
         ((member.component, count_part_kinds(changes), max(change.effect for change in changes)), member.host)
         for member, changes in changes_by_member.items()

@@ -10,12 +10,11 @@ from holdfast.views.status import problem_report
 from holdfast.views.text import clean
 
 EVIDENCE_LENGTH = 200
-NO_ACTION_NEEDED, SEE_ABOVE = (
-    "  nothing: the cluster healed itself",
-    "  first fix the current problems, as described above",
-)
-IF_IT_RECURS = "  nothing, if the cluster is healthy again; should it recur:"
-NO_ERRORS = "  the logs of that time show no failed request"
+# One of the next three lines opens the section "What to do".
+NO_ACTION_NEEDED = "  nothing: the cluster healed itself"
+SEE_ABOVE = "  first fix the current problems, as described above"
+IF_IT_RECURS = "  nothing, if the cluster is healthy again. If the outage happens again:"
+NO_FAILED_REQUESTS = "  the logs of that time show no failed request"
 
 
 def current_problem_lines(status: Status) -> Page:
@@ -51,7 +50,7 @@ def diagnosis_lines(diagnosis: Diagnosis, since: datetime, until: datetime, is_h
         _section_lines("What else went wrong", diagnosis.other_failures),
         _section_lines("What followed", diagnosis.consequences),
         _section_lines("What customers noticed", diagnosis.customer_effects)
-        or [make_line(("What customers noticed", "bold")), make_line(NO_ERRORS)],
+        or [make_line(("What customers noticed", "bold")), make_line(NO_FAILED_REQUESTS)],
     ]
     remedies = dict.fromkeys(
         event.remedy for event in (diagnosis.first_cause, *diagnosis.other_failures) if event.remedy

@@ -18,7 +18,7 @@ IMPACTS = {
     Impact.EVERYBODY: "the service is unreachable",
 }
 READS_NOTICE = (
-    "While the database has no leader, reads fail too. Only those sent to DATABASE_REPLICA_URL may still succeed."
+    "While the database has no leader, reads fail too. Only reads sent to DATABASE_REPLICA_URL may still succeed."
 )
 
 
@@ -28,7 +28,7 @@ def failure_lines(single_costs: Sequence[Cost], double_costs: Sequence[Cost], re
         make_line(("When one thing fails", "bold")),
         *_group_lines(single_costs),
         BLANK,
-        make_line(("When two fail at once, besides what each costs alone", "bold")),
+        make_line(("When two things fail at once (in addition to what each failure costs alone)", "bold")),
         *_group_lines(additional_costs(single_costs, double_costs)),
     ]
     if any(Impact.DATABASE in cost.impact_durations_s for cost in single_costs):

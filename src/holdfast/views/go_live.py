@@ -93,17 +93,17 @@ def _check_design(facts: ChecklistFacts) -> Outcome:
 
 
 def _check_patching(facts: ChecklistFacts) -> Outcome:
-    return _require(bool(facts.subject.spec.patch_every), "the file has no schedule")
+    return _require(bool(facts.subject.spec.patch_every), "the cluster file has no schedule under `patch`")
 
 
 def _check_operators(facts: ChecklistFacts) -> Outcome:
     count = len({key for key in facts.subject.spec.ssh.operators.values() if not ssh_keys.find_key_weakness(key)})
-    return _require(count > 1, f"the file lists {counted(count, 'operator')} with a strong key of their own")
+    return _require(count > 1, f"the cluster file lists {counted(count, 'operator')} with a strong key of their own")
 
 
 def _check_heartbeat(facts: ChecklistFacts) -> Outcome:
     layers = facts.subject.spec.layers.values()
-    return _require(any(MonitoringOptions.of(layer).has_heartbeat for layer in layers), "the file has no heartbeat")
+    return _require(any(MonitoringOptions.of(layer).has_heartbeat for layer in layers), "`heartbeat` is not set")
 
 
 def _check_applied(facts: ChecklistFacts) -> Outcome:
@@ -134,7 +134,7 @@ def _check_certificate(facts: ChecklistFacts) -> Outcome:
     return _make_outcome((finding.message for finding in tls.judge_handshakes(handshakes, facts.now)), errors)
 
 
-_NO_STORAGE = Outcome(Result.OPEN, "the file names no off-site storage")
+_NO_STORAGE = Outcome(Result.OPEN, "the cluster file names no off-site storage")
 
 
 def _check_off_site(facts: ChecklistFacts, find_problem: Callable[[BackupListing], str]) -> Outcome:
@@ -146,7 +146,7 @@ def _check_off_site(facts: ChecklistFacts, find_problem: Callable[[BackupListing
         return _NO_STORAGE
     problems, doubts, expected_names = list[str](), list[str](), facts.expected_backups()
     if not expected_names:
-        return Outcome(Result.OPEN, "nothing is backed up: the file names no database, and no folder under files")
+        return Outcome(Result.OPEN, "nothing is backed up: there is no database, and no folder under `files`")
     for storage in facts.subject.offsite_locations:
         repos = [repo for repo in facts.backups() if repo.location == storage and repo.database in expected_names]
         problems += [f"{repo.database} on {storage}: {reason}" for repo in repos if (reason := find_problem(repo))]
@@ -161,13 +161,13 @@ def _check_backup(facts: ChecklistFacts) -> Outcome:
             return repo.unrestorable_reason or repo.newest_backup_problem
         ended_at = repo.backups[-1].ended
         is_overdue = (facts.now - ended_at).total_seconds() > OVERDUE_AFTER_S
-        return f"the newest is from {ended_at:%Y-%m-%d}" if is_overdue else ""
+        return f"the newest backup is from {ended_at:%Y-%m-%d}" if is_overdue else ""
 
     return _check_off_site(facts, find_problem)
 
 
 def _check_restore(facts: ChecklistFacts) -> Outcome:
-    untested_reason = f"no test has passed within {MAX_AGE.days} days"
+    untested_reason = f"no restore test has passed within {MAX_AGE.days} days"
     return _check_off_site(
         facts,
         lambda repo: repo.problem if repo.tested_at and facts.now - repo.tested_at < MAX_AGE else untested_reason,
@@ -215,13 +215,13 @@ def _check_last_run(
 
 def _check_alerts(facts: ChecklistFacts) -> Outcome:
     if not facts.subject.has_alert_receiver:
-        return Outcome(Result.OPEN, "the file names no receiver")
+        return Outcome(Result.OPEN, "the cluster file names no receiver of alerts")
     return _check_last_run(facts, "alert test")
 
 
 def _check_mail(facts: ChecklistFacts) -> Outcome:
     if not facts.subject.spec.mail:
-        return Outcome(Result.MANUAL, "the file names no mail service; that is fine if no application needs one")
+        return Outcome(Result.MANUAL, "no mail service is configured; that is fine if no application needs one")
     return _check_last_run(facts, "mail test")
 
 
@@ -258,7 +258,7 @@ ITEMS = (
     Item(
         "design",
         "The design has no known weakness",
-        "`holdfast check` names a remedy for each.",
+        "`holdfast check` names a remedy for each weakness.",
         "real-servers.md",
         _check_design,
     ),
@@ -272,7 +272,7 @@ ITEMS = (
     Item(
         "operators",
         "A second operator can log in",
-        "List two people's keys under `ssh.operators`, and have the other one run `holdfast join`.",
+        "List two people's keys under `ssh.operators`, and have the second person run `holdfast join`.",
         "people.md",
         _check_operators,
     ),
@@ -286,7 +286,7 @@ ITEMS = (
     Item(
         "certificate",
         "Browsers trust the certificate",
-        "Set `domains` and `acme`, or bring your own. Let's Encrypt needs DNS to point here, or `acme_dns`.",
+        "Set `domains` and `acme`, or supply a certificate. `acme` needs DNS to point at the cluster, or `acme_dns`.",
         "certificates.md",
         _check_certificate,
     ),
@@ -300,14 +300,14 @@ ITEMS = (
     Item(
         "restore",
         "The off-site backup has passed a restore test",
-        "Run `holdfast backup prove` once for each repository: they take turns. Files are verified automatically.",
+        "Run `holdfast backup prove` once per repository; each run tests the next. Files are verified automatically.",
         "backups.md",
         _check_restore,
     ),
     Item(
         "ransomware",
         "An intruder cannot delete the off-site backup",
-        "Use S3 with versioning, and a key that cannot delete versions. With SFTP, turn on snapshots and skip this.",
+        "Use versioned S3 and a key that cannot delete versions. With SFTP, turn on snapshots and skip this item.",
         "backups.md",
         _check_ransomware,
     ),
@@ -329,21 +329,21 @@ ITEMS = (
     Item(
         "alerts",
         "Receivers accept alerts",
-        "List them under `alerts` in the `metrics` layer, apply, and run `holdfast alert test`.",
+        "List the receivers under `alerts` in the `metrics` layer, apply, and run `holdfast alert test`.",
         "alerts.md",
         _check_alerts,
     ),
     Item(
         "mail",
         "Applications can send mail",
-        "Name your service under `mail`, apply, and run `holdfast mail test me@example.org`.",
+        "Name your mail service under `mail`, apply, and run `holdfast mail test me@example.org`.",
         "mail.md",
         _check_mail,
     ),
     Item(
         "audit",
         "The audit finds nothing serious",
-        "Run `holdfast check security`, and fix every finding above low.",
+        "Run `holdfast check security`, and fix every finding of medium or higher severity.",
         "audit.md",
         _check_audit,
     ),
@@ -362,13 +362,13 @@ ITEMS = (
     Item(
         "capacity",
         "The servers can carry your busiest hour",
-        "Compare it with what `holdfast drill load` measures, and leave room for a server that is down.",
+        "Compare its traffic with what `holdfast drill load` measures, and leave room for a server that is down.",
         "load-tests.md",
     ),
     Item(
         "dns",
         "Your domains lead to the cluster",
-        "Lower their TTL a day ahead. Point the A records here, and remove AAAA records of the old site.",
+        "Lower their TTL a day ahead. Point the A records at the cluster, and remove the old site's AAAA records.",
         "move-in.md",
     ),
 )

@@ -21,6 +21,7 @@ ROW_PITCH = 88
 GUTTER = 26
 CARD_WIDTH = BOX_WIDTH + 2 * GUTTER
 CARD_GAP = 18
+# A HEAD is the height of the heading of a card or a zone.
 CARD_HEAD = 64
 ZONE_PAD, ZONE_HEAD, ZONE_GAP = 14, 34, 24
 TITLE_HEIGHT, ENTRY_HEIGHT = 118, 104

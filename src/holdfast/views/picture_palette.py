@@ -72,6 +72,7 @@ DARK = Theme(
         State.UNKNOWN: ("#bda6d0", "#2d2638"),
     },
 )
+# The number of hues in each theme.
 HUES = len(LIGHT.hues)
 
 # Symbols 10 px wide, centred on the origin. Each state is recognizable by its shape alone.

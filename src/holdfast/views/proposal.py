@@ -20,6 +20,8 @@ from holdfast.views.text import capitalize_first, counted, join_names, unique
 # An answer may contain a remark that starts with these words. The remark is shown as a condition of the plan.
 CONDITION_PREFIX = "only if "
 FREE_TEXT_KEYS = ("software", "name", "notes")
+# The columns hold an alternative's name, its price and hours of work per month, the outage when a server dies, the
+# downtime per year, and the goals that it misses.
 ALTERNATIVE_COLUMNS = ("alternative", "a month", "work", "a server dies", "down a year", "misses")
 
 
@@ -73,7 +75,7 @@ def _suggest_hosting(proposal: Proposal) -> Iterator[str]:
     yield (
         f"You may not need Holdfast: {cheapest.name} meets the goals that you gave, for about "
         f"{prices.format_price(cheapest.monthly_price)} a month, "
-        f"or {prices.format_price(cheapest.monthly_with_wages(prices))} with wages.{caveat}"
+        f"or {prices.format_price(cheapest.monthly_with_wages(prices))} including wages.{caveat}"
     )
 
 

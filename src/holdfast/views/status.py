@@ -40,7 +40,7 @@ class StatusView:
     status: Status
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        """Yield the lines, for rich."""
+        """Yield the page of lines. The library rich calls this method to render the view."""
         grid = _grid_lines(self.status)
         grid_fits = max(line.text.cell_len for line in grid) <= options.max_width
         overview = grid if grid_fits else _component_summary(self.status)
@@ -155,8 +155,8 @@ def list_problems(status: Status) -> tuple[Problem, ...]:
     lost_hosts = [subject.removeprefix(_HOST_PREFIX) for subject in subjects if subject.startswith(_HOST_PREFIX)]
     if lost_hosts:
         # A remedy that recommends `holdfast apply` gets a --without option for each unreachable host.
-        # A problem without a known remedy is probably caused by such a host and will end with the failover, so the
-        # operator only has to watch.
+        # A problem without a known remedy is probably caused by an unreachable host, and will end with the failover.
+        # So the operator is only told to watch the status.
         apply_command = " --without ".join((APPLY_REMEDY, *lost_hosts))
         all_problems = [
             replace(problem, remedy=problem.remedy.replace(APPLY_REMEDY, apply_command) or _WATCH_COMMAND)

@@ -41,7 +41,7 @@ _HEALTH_STATE: Mapping[str, State] = {
 
 
 def topology_svg(design: Design, status: Status | None = None) -> str:
-    """Return the picture of a design as an SVG document; ``status`` colours it."""
+    """Return the picture of a design as an SVG document. With ``status``, the picture shows each member's state."""
     layout = lay_out(design)
     readings = dict(status.members) if status else {}
     return _document(design, layout, [*_heading(design, layout, status), *_body(design, layout, status, readings)])
@@ -136,13 +136,13 @@ def _entry_point(design: Design, layout: PictureLayout, status: Status | None) -
     box, holder = layout.entry_point, status.vip_holder if status else ""
     for host in sorted(unique(member.host for member in public_members), key=lambda name: name == holder):
         yield _entry_arrow(box, layout.host_boxes[host], host, host == holder)
-    kinds = {
+    ports_by_kind = {
         kind: numbers
         for member in public_members
         for kind, numbers in offered_ports(design, member.component).items()
     }
     port_summary = "; ".join(
-        f"{kind}: port {format_list([str(port) for port in numbers])}" for kind, numbers in kinds.items()
+        f"{kind}: port {format_list([str(port) for port in numbers])}" for kind, numbers in ports_by_kind.items()
     )
     yield group(
         rect(box, "door", 25),
@@ -275,6 +275,7 @@ def _draw_state_symbol(x: float, y: float, state: State) -> str:
 
 
 def _draw_chip(member: Member, box: Box, reading: Reading | None) -> str:
+    """Draw the member of a system component, which every host has, as a small rounded label (a chip)."""
     state = f" {reading.state_label}" if reading else ""
     return group(
         rect(box, f"chip{state}", box.height / 2),

@@ -19,7 +19,7 @@ def truncate(content: str, limit: int) -> str:
 def tag(name: str, content: str = "", **attributes: str | float) -> str:
     """Return one element. ``content`` and the values of the attributes must be escaped already.
 
-    In the name of an attribute, a trailing underscore is dropped (``class_``) and any other becomes a hyphen.
+    In the name of an attribute, a trailing underscore is dropped (``class_``). Other underscores become hyphens.
     """
     attribute_text = "".join(
         f' {key.rstrip("_").replace("_", "-")}="{_format_value(value)}"' for key, value in attributes.items()

@@ -47,7 +47,10 @@ def _result_cell(result: str) -> Text:
 
 
 def explain_lines(rows: Iterable[Setting]) -> RenderableType:
-    """Return a table of all effective settings. Each description appears once. The user's values are highlighted."""
+    """Return a table of all effective settings, in which the values from the cluster file are highlighted.
+
+    If several settings have the same description, only the first of them shows it.
+    """
     shown_docs: set[str] = set()
     lines = [heading_row("key", "origin", "value")]
     for row in rows:

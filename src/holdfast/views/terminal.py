@@ -55,10 +55,10 @@ def print_event(event: Event) -> None:
 
 
 def confirm(question: str, yes: bool) -> None:
-    """Ask for confirmation unless ``yes``. Raises KnownError if the answer is no or there is no terminal.
+    """Ask for confirmation unless ``yes``. Raises KnownError if the operator declines or has no terminal.
 
     Call this before making any change, local or remote, because its errors tell the operator that nothing was
-    changed. That includes the StoppedError that is raised on Ctrl-C at the prompt.
+    changed. Ctrl-C at the prompt raises a StoppedError that says the same.
     """
     if yes:
         return

@@ -36,7 +36,7 @@ def _title(design: Design) -> str:
 
 
 def format_spread(design: Design) -> str:
-    """Format the number of hosts, and of zones if the cluster file names any."""
+    """Return text such as ``3 hosts in 2 zones``. The zones are omitted if the cluster file names none."""
     hosts = counted(len(design.spec.hosts), "host")
     has_named_zones = any(host.zone != host.name for host in design.spec.hosts)
     return f"{hosts} in {counted(len(list_zones(design)), 'zone')}" if has_named_zones else hosts

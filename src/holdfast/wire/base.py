@@ -41,9 +41,9 @@ class Address:
     - ``key_file``: the private key file to log in with, if the operator has named one.
     - ``known_keys_file``: the file of previously seen host keys.
     - ``keepalive_timeout_s``: the connection is dropped after this long without a response.
-    - ``allowed_keys``: public keys. If there are any, only the private keys that match them are used to log in.
+    - ``allowed_keys``: the operators' public keys. If any are given, only their private keys are used to log in.
     - ``ssh_name``: the SSH destination, if it differs from ``address``.
-    - ``jump_host``: the jump host, if any.
+    - ``jump_host``: the SSH jump host through which the machine is reached, if any.
     - ``host_key``: the fingerprint that the host key must have, if the cluster file gives one.
     - ``in_lab``: whether this is a lab machine, to which ``~/.ssh/config`` does not apply.
     """
@@ -79,17 +79,17 @@ class Wire(Protocol):
     def lines(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[str]:
         """Run a command and yield its standard output line by line, while standard input is fed from ``stdin``.
 
-        Raises WireError, also when the command fails.
+        Raises WireError if the connection breaks or the command fails.
         """
 
     def pipe(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[bytes]:
         """Like `lines`, but yield the bytes of standard output as they arrive."""
 
     def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
-        """Send a request to a command that answers one request after another, and yield the lines of its response.
+        """Write ``request`` to a command's standard input, and yield the lines of its response.
 
-        An empty line ends the response, and the process may be reused for the next request. Raises WireError, also
-        when the command fails.
+        The command must end each response with an empty line. Its process may then be reused for the next request.
+        Raises WireError if the connection breaks or the command fails.
         """
 
     async def forward(self, port: int, address: str = "127.0.0.1") -> int:

@@ -37,7 +37,7 @@ class CacheSession(Protocol):
         """Set a key that expires after ``expire_s``."""
 
     async def keys(self, prefix: str, *, timeout_s: float) -> frozenset[str]:
-        """Return all keys that begin with a prefix (of letters, digits, ``:``, ``_`` and ``-``)."""
+        """Return all keys that begin with ``prefix``, which may contain only letters, digits and ``:_-``."""
 
     async def remove(self, keys: frozenset[str], *, timeout_s: float) -> None:
         """Delete keys."""

@@ -58,8 +58,8 @@ class HttpClient:
     another machine.
 
     - ``ca``: the CA certificate with which the server is verified.
-    - ``renewal_s``: the minimum time between two such replacements. Without it, an overloaded machine would get a
-      new TLS handshake for every failed request, and would stay overloaded.
+    - ``renewal_s``: the minimum time between two replacements of the connections. Without it, an overloaded machine
+      would get a new TLS handshake for every failed request, and would stay overloaded.
     - ``host_header``: the Host header, for when the address alone does not identify the website.
     - ``max_connections``: the limit for concurrent connections; 0 means no limit.
     """
@@ -89,7 +89,7 @@ class HttpClient:
         """Send one request; see `HttpRequester.ask`. ``timeout_s`` covers the whole exchange."""
         async with self._borrow_session() as session:
             try:
-                # The timeout includes reading the body: a partial response counts as none.
+                # The timeout includes reading the body: a partial response counts as no response.
                 async with (
                     asyncio.timeout(timeout_s),
                     session.request(method, path, json=data, headers=headers, allow_redirects=False) as response,

@@ -15,7 +15,7 @@ MAX_LINE_BYTES = 16 * 2**20
 
 
 class LocalWire:
-    """A `Wire` to this computer. Each command gets its own session, so Ctrl-C at the terminal does not reach it."""
+    """A `Wire` to this computer. Each command runs in a new process session, so Ctrl-C does not reach it."""
 
     async def run(self, argv: Sequence[str], stdin: bytes = b"", timeout_s: float = 60.0) -> Output:
         """Run a command to completion; see `Wire.run`. The exit code is 127 if it cannot be started."""

@@ -24,7 +24,7 @@ _SQLSTATES = {
     1062: "23505",  # Duplicate key.
     4025: "23514",  # A check constraint failed.
 }
-# These errors come from the driver itself, and mean that no response arrived.
+# Errors with these numbers come from the driver itself, and mean that no response arrived.
 _CLIENT_ERROR_CODES = range(2000, 3000)
 _UNKNOWN_SQLSTATE = "HY000"
 
@@ -35,7 +35,7 @@ class _Session:
         self._pending_statement: asyncio.Task[Rows] | None = None
 
     async def ask(self, statement: LiteralString, values: Sequence[Any] = (), *, timeout_s: float) -> Rows:
-        """Run one statement; see `SqlSession.ask`. A write returns its LAST_INSERT_ID, if it set one, as a row."""
+        """Run one statement; see `SqlSession.ask`. If a write sets LAST_INSERT_ID, that ID is returned as a row."""
         self._pending_statement = task = asyncio.create_task(self._run(statement, values))
         try:
             await asyncio.wait({task}, timeout=timeout_s)

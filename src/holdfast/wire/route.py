@@ -25,7 +25,7 @@ _UNATTENDED_OPTIONS = ("-o", "BatchMode=yes", "-o", "ControlMaster=no")
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """The host, port and user of an SSH connection. ``proxy`` is the command that carries it, if any."""
+    """The host, port and user of an SSH connection. ``proxy`` is its ProxyCommand as an argument vector, if any."""
 
     hostname: str
     port: int
@@ -46,7 +46,7 @@ def find_route(address: Address) -> Route:
     """
     if address.in_lab:
         return Route(address.destination, address.port, address.user or "root")
-    config = _read_ssh_config(address, address.user, 0)
+    config = _read_ssh_config(address, address.user, port=0)
     port, user = int(config.get("Port") or address.port), str(config.get("User") or "root")
     # Read the configuration again with the final user and port, because a ProxyCommand may refer to them.
     config = _read_ssh_config(address, user, port)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, LiteralString, Protocol
 
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 
-# Imported lazily: loading the driver takes longer than designing a cluster, and only drills need it.
+# The driver is imported lazily. Loading it takes longer than computing a Design, and most commands do not need it.
 if TYPE_CHECKING:
     import psycopg
 
@@ -110,7 +110,7 @@ class _Session:
         """Run statements verbatim; see `BulkSession.run_script`."""
         import psycopg
 
-        # Errors are raised; keep the driver from printing them as well.
+        # This method reports errors as exceptions, so keep the driver from logging them as warnings too.
         logging.getLogger("psycopg").setLevel(logging.ERROR)
         try:
             async with self._connection.cursor() as cursor:
@@ -142,7 +142,8 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
 
     try:
         async with asyncio.timeout(timeout_s):
-            # With client-side binding and the simple protocol, a statement reported as complete is committed.
+            # AsyncClientCursor binds values on the client and uses the simple query protocol. With that protocol, the
+            # server reports a statement as complete only after it has committed the statement.
             connection = await psycopg.AsyncConnection.connect(
                 **_connection_parameters(address), autocommit=True, cursor_factory=psycopg.AsyncClientCursor
             )
@@ -155,7 +156,8 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
 
 def _connection_parameters(address: SqlAddress) -> dict[str, Any]:
     return {
-        # The certificates of all members and routers are valid for the loopback address.
+        # The port is forwarded over SSH to a member or a router. Verifying its certificate succeeds, because the
+        # certificates of all members and routers are valid for the loopback address.
         "host": "127.0.0.1",
         "port": address.port,
         "dbname": address.database,

@@ -18,8 +18,8 @@ from holdfast.wire.route import ProxyError, Route, dial, find_identity_files, fi
 LOGIN_TIMEOUT_S = 15.0
 KEEPALIVE_S = 5.0
 _OPERATOR_KEYS_HINT = (
-    "only keys in ssh.operators are tried, so that you cannot lock yourself out: list the key that you use now, "
-    "or ask a colleague to apply your new one"
+    "only keys in `ssh.operators` are tried, so that you cannot lock yourself out: add the key that the servers "
+    "accept now to that list, or ask a colleague to apply the cluster file with your new key"
 )
 _KEY_EXCHANGE = ["curve25519-sha256"]
 # A server has several host keys. Operators compare and pin the Ed25519 key, but asyncssh prefers another type.
@@ -218,16 +218,16 @@ async def connect(address: Address) -> SshWire:
         )
         if route.port != address.port:
             await asyncio.wait_for(_refuse_other_port(address, connection), LOGIN_TIMEOUT_S)
-        return SshWire(address.host, connection, route.user != "root", stack.pop_all())
+        return SshWire(address.host, connection, sudo=route.user != "root", transport=stack.pop_all())
 
 
 async def _refuse_other_port(address: Address, connection: asyncssh.SSHClientConnection) -> None:
-    """Raise WireError if the connection arrived at an sshd port that the firewall would close."""
+    """Raise WireError unless the connection arrived at ``address.port``, the only SSH port the firewall opens."""
     port = _decode((await connection.run("printenv SSH_CONNECTION")).stdout).strip().rpartition(" ")[2]
     if port != str(address.port):
         raise WireError(
             f"{address}: ~/.ssh/config leads to port {port or 'unknown'} of its sshd, and the firewall opens only "
-            f"{address.port}: set ssh.port in the cluster file to the port on which sshd listens"
+            f"{address.port}: set `ssh.port` in the cluster file to the port on which sshd listens"
         )
 
 
@@ -318,7 +318,7 @@ async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncs
         # interactive.
         tunnel=None,
         request_pty=False,
-        # Forward nothing of the operator's to a server: no agent, display, variables or Kerberos ticket.
+        # Do not forward the operator's SSH agent, X11 display, environment variables or Kerberos ticket to a server.
         agent_forwarding=False,
         x11_forwarding=False,
         env=None,
@@ -330,7 +330,8 @@ async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncs
         login_timeout=LOGIN_TIMEOUT_S,
         keepalive_interval=KEEPALIVE_S,
         keepalive_count_max=max(int(address.keepalive_timeout_s / KEEPALIVE_S), 1),
-        # Fixed modern algorithms: one round trip less, and little CPU; every OpenSSH since 7.4 has them.
+        # Offer only these modern algorithms. That saves one round trip, and they need little CPU time. Every OpenSSH
+        # since version 7.4 supports them.
         kex_algs=_KEY_EXCHANGE,
         encryption_algs=["aes128-gcm@openssh.com", "chacha20-poly1305@openssh.com"],
         compression_algs=None,

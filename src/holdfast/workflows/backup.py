@@ -23,7 +23,7 @@ def resolve_source_folder(cluster: Cluster, source: str) -> str:
         return ""
     spec = cluster.design.spec
     if not offsite_folder_of(spec):
-        raise UsageError("--from needs s3 or sftp in the backup layer: backups on hosts are local to their site")
+        raise UsageError("--from needs `s3` or `sftp` in the backup layer: backups on hosts are local to their site")
     names = [site.name for site in spec.sites]
     if source not in names and not source.isdecimal():
         raise UsageError(f"--from takes {' or '.join((*names, 'the number of a removed site, such as 1'))}")

@@ -26,8 +26,9 @@ def apply_plan(
     command: str = "apply",
     skip_preflight: bool = False,
 ) -> None:
-    """Show a plan, confirm it and apply it. Raises UnreachableError if a host did not answer, or UnfitError.
+    """Show a plan, confirm it and apply it.
 
+    Raises UnreachableError if a host did not answer, and UnfitError if the preflight refuses a new server.
     ``command`` is the command that requested the plan, as the history records it. After an interruption, the operator
     is told to run that command again.
     """
@@ -146,11 +147,12 @@ def remove_from_servers(cluster: Cluster, yes: bool) -> None:
     require_all_hosts(plan, "nothing was removed; --without leaves a host out")
     if plan.moves:
         raise RunError(
-            f"{file} lists different hosts from the cluster's: apply it or undo the edit; nothing was removed"
+            f"{file} lists different hosts than the running cluster has: "
+            "run holdfast apply, or undo your edit of the file; nothing was removed"
         )
     show(removal_lines(design, cluster.excluded_hosts))
     confirm(f"Stop cluster {design.spec.name} and remove it from its servers?", yes)
     with on_interrupt("run holdfast remove again to continue, or holdfast apply to start the cluster again"):
         asyncio.run(cluster.remove())
     say(f"done: cluster {design.spec.name} was removed from its servers")
-    say(f"Keep {cluster.vault.path.parent}: it has the passwords of the data and the key of the backups")
+    say(f"Keep {cluster.vault.path.parent}: it has the passwords for the remaining data and the key of the backups")

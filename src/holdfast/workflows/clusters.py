@@ -61,8 +61,8 @@ def cluster_of(
 ) -> Cluster:
     """Return the Cluster for a cluster file and its design. ``without`` names hosts that are not contacted.
 
-    Raises VaultError. Raises UsageError if ``without`` names an unknown host or all hosts, or if a lab would use the
-    state or services of production, or the reverse.
+    Raises VaultError. Raises UsageError if ``without`` names an unknown host or all hosts, if a lab would use the
+    state or services of production, or if production would use the state of a lab.
     """
     if is_lab(file):
         refuse_real_state(state_folder(file))
@@ -183,8 +183,8 @@ def is_lab(file: Path) -> bool:
 def addresses_outside_lab(file: Path, spec: Spec) -> tuple[str, ...]:
     """Return the public and floating addresses in a lab's cluster file that lead to real servers.
 
-    Returns no addresses if the file has no lab. Raises LabError if the lab simulates a provider and this process is
-    not in the lab's "outside" network namespace.
+    Returns no addresses if the file has no lab, or if the lab simulates a hosting provider. In the second case,
+    raises LabError unless this process is in the network namespace that stands for the lab's internet.
     """
     if not is_lab(file) or uses_public_addresses(file.resolve().parent):
         return ()
@@ -202,7 +202,8 @@ def refuse_real_addresses(file: Path, spec: Spec) -> None:
     if real_addresses := addresses_outside_lab(file, spec):
         raise UsageError(
             f"{file}: this folder has a lab, but {', '.join(real_addresses)} would lead to real servers; "
-            "after holdfast lab down, simulate their provider (holdfast lab up --network), or use a holdfast lab copy"
+            "either run holdfast lab down and then holdfast lab up --network, which simulates the servers' provider, "
+            "or work on a copy made by holdfast lab copy"
         )
 
 
@@ -210,8 +211,8 @@ def refuse_outside_services(file: Path, spec: Spec) -> None:
     """Raise UsageError if the machines of a lab would use a service outside it, such as a storage or a provider."""
     if lab_exits := tuple(find_lab_exits(spec, lambda name: read_small_text(file.parent / name), OUTSIDE_ADDRESS)):
         raise UsageError(
-            f"{file}: in a lab, {', and '.join(lab_exits)}: remove that, or use a holdfast lab copy; "
-            "before you go on to real servers, run holdfast lab down"
+            f"{file}: in a lab, {', and '.join(lab_exits)}: remove that from the file, or use a holdfast lab copy. "
+            "If the file is now meant for real servers, first run holdfast lab down"
         )
 
 

@@ -37,7 +37,7 @@ MAX_PROGRESS_WIDTH = 72
 def run_demo(file: Path, design: Design, timeout_s: float) -> DemoResult:
     """Start the lab, set the cluster up, and cut the power of the database's leader. Raises RunError, LabError."""
     if not design.spec.edge.vip:
-        raise RunError(f"{file}: the demo connects to the floating address; give the edge layer a vip")
+        raise RunError(f"{file}: the demo connects to the floating address; give the edge layer a `vip`")
     lab = new_lab(file, design)
     say(f"1/3 starting {counted(len(design.spec.hosts), 'machine')}")
     lab.up()
@@ -49,7 +49,7 @@ def run_demo(file: Path, design: Design, timeout_s: float) -> DemoResult:
 
 
 def _apply_quietly(cluster: Cluster) -> None:
-    """Apply the design, showing only the latest event. The run's journal keeps them all."""
+    """Apply the design, showing only the latest event. All events are still written to the run's journal."""
     progress = Progress(sys.stderr)
 
     def show_event(event: Event) -> None:

@@ -47,7 +47,7 @@ def environment_of(file: Path, design: Design) -> Environment:
     refuse_real_addresses(file, design.spec)
     lab = find_lab(file, design)
     if lab is None and not design.spec.drills_allowed and is_lab(file):
-        raise RunError(lab_obstacle() or "the lab has no machines: holdfast lab up")
+        raise RunError(lab_obstacle() or "the lab has no machines: run holdfast lab up")
     if lab is None and not design.spec.drills_allowed:
         raise RunError(
             f"{file}: these are real servers, and the file does not allow drills on them; "

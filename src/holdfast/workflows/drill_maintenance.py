@@ -87,7 +87,9 @@ class _RoundTrip:
         design = self.cluster.design
         readings = await self.cluster.observe(find_term_keepers(design))
         if self.original_site not in ("", find_site_in_charge(readings)):
-            await self.cluster.carry_out(plan_site_switch(design, self.original_site, False, readings))
+            await self.cluster.carry_out(
+                plan_site_switch(design, self.original_site, is_other_lost=False, readings=readings)
+            )
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +106,7 @@ class _ApplicationMaintenance:
         return "the same application, released once more"
 
     async def release_broken_version(self, on_start: ChangeCallback) -> str:
-        """Release a version that lacks the application. Raises RunError if it passes the health gate nevertheless."""
+        """Release a version without the application's files. Raises RunError if it passes the health gate."""
         await self._require_applied()
         try:
             broken_design = self._design_with_sources(_write_truncated_build)
@@ -144,7 +146,7 @@ class _ApplicationMaintenance:
 
     async def _require_applied(self) -> None:
         if not (await _make_complete_plan(cluster_of(self.file, self.design))).is_empty:
-            raise RunError("there are other changes to make first: holdfast apply")
+            raise RunError("there are other changes to make first: run holdfast apply")
 
     async def _apply_design(
         self, design: Design, verb: str, on_start: ChangeCallback = lambda: None, timeout_s: float = RESTART_TIMEOUT_S

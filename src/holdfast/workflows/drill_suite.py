@@ -35,7 +35,8 @@ from holdfast.views.terminal import read_answer, show
 from holdfast.workflows.drill_environment import engine_versions, record_experiment
 
 INTERRUPT_MESSAGE = (
-    "the drill's faults are undone, at the latest by their timers; check the cluster with holdfast status"
+    "the drill's faults are undone now, or at the latest when their timers expire; "
+    "check the cluster with holdfast status"
 )
 
 # Every report states what it does not prove.
@@ -51,7 +52,9 @@ def run_single_drill(file: Path, environment: Environment, scenario: Scenario, s
         raise RunError(f"{scenario.name}: {reason}")
     proof = _make_empty_proof(environment, "drill", seed, _format_drill_command(file, scenario, seed))
     with record_experiment(file, "drill", environment.design.digest, INTERRUPT_MESSAGE) as run:
-        (record,) = asyncio.run(_run_drills(file, environment, run, proof, [(scenario, seed)], False)).drills
+        (record,) = asyncio.run(
+            _run_drills(file, environment, run, proof, [(scenario, seed)], shows_each_drill=False)
+        ).drills
     return record, run.folder
 
 
@@ -80,7 +83,7 @@ def confirm_by_name(
     if not sys.stdin.isatty():
         raise RunError(f"{consequence}. These are real servers, and there is no terminal to confirm on: add --yes")
     name = environment.design.spec.name
-    if read_answer(f"{consequence}. Type its name ({name}) to continue") != name:
+    if read_answer(f"{consequence}. Type the cluster's name ({name}) to continue") != name:
         raise RunError("the name does not match; nothing was done")
 
 
@@ -172,7 +175,7 @@ def exit_code_for(verdict: Verdict) -> Exit:
 def run_suite(
     file: Path, environment: Environment, name: str, selected: tuple[Scenario, ...], seed: int, shows_each_drill: bool
 ) -> tuple[Proof, Path]:
-    """Run those of the selected drills that are possible here. Return the proof and the folder of its reports."""
+    """Run those of the selected drills that are possible here. Return the report's data and its folder."""
     scenarios_with_seeds, unsupported_drills = [], list(unsupported_faults(environment.design))
     for scenario in selected:
         if reason := find_obstacle(scenario, environment):

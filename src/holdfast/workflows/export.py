@@ -30,7 +30,7 @@ def export_application(cluster: Cluster, app: str, folder: Path) -> None:
     database = find_database(design, layer) if has_database(design, layer) else None
     folders = ApplicationOptions.of(design.spec.layers[layer]).files
     if not database and not folders:
-        raise UsageError(f"layer {layer} has neither a database nor files: there is nothing to export")
+        raise UsageError(f"layer {layer} has neither a database nor `files`: there is nothing to export")
     if folder.exists() and any(folder.iterdir()):
         raise UsageError(f"{folder} is not empty: name a new folder")
     cluster = without_standby(cluster)
@@ -40,7 +40,7 @@ def export_application(cluster: Cluster, app: str, folder: Path) -> None:
         if folders:
             _export_files(cluster, layer, folders, scratch_folder / FILES_FILE)
         files.move(scratch_folder, folder.resolve())
-    say(f"done: {folder}/ has the data of {layer}. Its code is not included: take that from your source")
+    say(f"done: {folder}/ has the data of {layer}. The application's code is not included")
 
 
 def _export_database(cluster: Cluster, database: Database, target: Path) -> None:
@@ -65,7 +65,7 @@ def _export_files(cluster: Cluster, layer: str, folders: Sequence[str], target: 
         folder for folder in folders if not find_upload_folders(cluster.design, layer, folder)[0].is_shared
     ]
     if unshared_folders and locations[1:]:
-        say(f"each host has its own {format_list(unshared_folders)}: these are the files of {host}")
+        say(f"each host has its own {format_list(unshared_folders)}: the export has the files of host {host}")
 
 
 async def _download(cluster: Cluster, commands: Mapping[str, Sequence[str]], target: Path) -> str:

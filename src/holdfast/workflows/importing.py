@@ -125,7 +125,7 @@ def import_site(
 ) -> None:
     """Import a dump, uploads or both. ``into`` is the uploads' target folder. Raises the errors of `run_import`.
 
-    With ``plan``, only print the steps for moving the site in, and load the dump as a trial that is removed again.
+    With ``plan``, only print the steps of the move, load the dump as a trial, and remove the trial's data again.
     """
     design = open_design(file)
     layer = resolve_application(file, design.spec, app)
@@ -154,7 +154,7 @@ def run_import(
     replace: bool,
     yes: bool,
 ) -> None:
-    """Confirm, import, and open the application. Raises UsageError, DumpError, RunError and WireError."""
+    """Confirm, import, and open the application to visitors. Raises UsageError, DumpError, RunError, WireError."""
     design = cluster.design
     old_data = asyncio.run(_inspect_target(cluster, dump_import, files))
     if old_data.descriptions and not replace:
@@ -167,7 +167,9 @@ def run_import(
     if not yes and len(asyncio.run(_inspect_target(cluster, dump_import, files)).descriptions) > len(
         old_data.descriptions
     ):
-        raise RunError(f"{layer} has got data meanwhile; nothing was changed. Run the same command to see which")
+        raise RunError(
+            f"{layer} has got data meanwhile; nothing was changed. Run the command again to list that data"
+        )
     with on_interrupt(RESUME_HINT), record_run(cluster.file, COMMAND, design.digest) as run:
         if dump_import and old_data.tables and design.spec.of_kind("backup"):
             _back_up_database(without_standby(cluster), dump_import.database.layer)
@@ -187,7 +189,7 @@ def run_import(
             say(f"{layer} stays closed until its database is imported")
     if files and design.spec.of_kind("backup"):
         # Imported rows are archived at once in the WAL or binlog, but files would wait for the next hourly backup.
-        say("everything has arrived, and is now backed up; if this is interrupted, run holdfast backup run")
+        say("everything has arrived; backing up the files now. If this is interrupted, run holdfast backup run")
         _back_up_files(without_standby(open_cluster(cluster.file)), layer)
     say("done: everything was imported. Next: check the site")
 
@@ -209,7 +211,7 @@ def _open_to_visitors(cluster: Cluster, layer: str, yes: bool) -> None:
 def _dry_run(file: Path, design: Design, dump_import: DumpImport | None, files: Sequence[FilesImport]) -> None:
     """Try the import without putting anything in place. Raises the same errors as a real import."""
     if read_layout(file.resolve().parent / FOLDER) is None:
-        say("Only the database can tell whether it takes every statement: run this again after holdfast apply")
+        say("Only the database can tell whether it accepts the whole dump: run this again after holdfast apply")
         return
     cluster = cluster_of(file, design)
     old_data = asyncio.run(_inspect_target(cluster, dump_import, files))
@@ -220,13 +222,13 @@ def _dry_run(file: Path, design: Design, dump_import: DumpImport | None, files: 
         with on_interrupt("the application's data was not changed"):
             loaded = asyncio.run(_import_dump(cluster, dump_import, bool(old_data.tables), trial=True)).load_result
         _report_result(dump_import, ImportResult(loaded))
-        say("the database took the whole dump in a trial, which is removed again")
+        say("the database took the whole dump in a trial; the trial's data is removed again")
 
 
 def _warn_of_dropped_tables(old_data: ExistingData) -> None:
     if old_data.tables_not_in_dump:
         names = ", ".join(old_data.tables_not_in_dump)
-        say(f"not in the dump, so --replace deletes them and nothing takes their place: {names}")
+        say(f"these tables are not in the dump, so --replace deletes them and nothing takes their place: {names}")
 
 
 def _sizes(dump_import: DumpImport | None, files: Sequence[FilesImport]) -> tuple[int, int]:
@@ -389,6 +391,6 @@ def _report_result(dump_import: DumpImport | None, result: ImportResult) -> None
     for statement in result.load_result.refused_parts:
         say(f"the database rejected this statement, and imported the rest: {statement}")
     if sent_rows != loaded_rows:
-        raise RunError("the tables have other numbers of rows than the dump; do its triggers add or remove some?")
+        raise RunError("the tables have other numbers of rows than the dump; do triggers add or remove rows?")
     if any(size != actual for size, actual in result.files.values()):
-        raise RunError("the counts differ from what was sent; is the application writing already?")
+        raise RunError("the file counts differ from what was sent; is the application already writing files?")

@@ -70,9 +70,13 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
     if text:
         _write_cluster_file(file, text, answers, given_servers)
     elif is_user_file:
-        say(f"{file} was edited or applied, so it stays as it is. This plan is for its hosts.")
+        say(f"{file} was edited or applied, so it stays as it is. The plan above is for its hosts.")
     else:
-        say(f"{file} stays as it is, from earlier answers." if file.exists() else "No cluster file is written.")
+        say(
+            f"{file} stays as it is; it reflects your earlier answers."
+            if file.exists()
+            else "No cluster file is written."
+        )
     return not proposal.refusals
 
 
@@ -106,7 +110,7 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
         "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= MAX_LAB_HOSTS else "holdfast show design"
     )
     if not servers and answers is not DEFAULT_ANSWERS:
-        say("It uses lab addresses. To name real servers: holdfast init ADDRESS... (docs/how-to/plan.md)")
+        say("The file uses lab addresses. To name real servers: holdfast init ADDRESS... (docs/how-to/plan.md)")
     say(f"Next: holdfast check; {'holdfast plan' if servers else commands_without_servers}")
 
 

@@ -42,7 +42,8 @@ def join_cluster(file: Path, backup_folder: Path | None) -> None:
             say(f"fetched the cluster's state as {state.stamp.by} left it at {state.stamp.at}. Next: holdfast plan")
             return
     raise WrongKeyError(
-        f"{problem}\nset {KEY_VARIABLE} to what holdfast secret recovery-key prints for the last operator"
+        f"{problem}\nset {KEY_VARIABLE} to the output of holdfast secret recovery-key "
+        "on the computer that last changed the cluster"
     )
 
 
@@ -58,7 +59,7 @@ def _trust_host_keys(file: Path, spec: Spec) -> None:
         if host_address.address not in keys:
             raise UsageError(
                 f"{HOST_KEYS_VARIABLE} has no key for {host_address}: run holdfast plan on your own "
-                "computer, and set it to your .holdfast/known_hosts.json again"
+                "computer, and set the variable to the content of your .holdfast/known_hosts.json again"
             )
         KnownKeys(host_address.known_keys_file).store(host_address.address, keys[host_address.address])
 

@@ -20,23 +20,23 @@ from holdfast.workflows.clusters import is_lab, refuse_outside_services, state_f
 
 
 def check_topology(file: Path, spec: Spec, topology: Topology) -> None:
-    """Raise UsageError if the file would not work on this topology, or would reach the real provider."""
+    """Raise UsageError if the cluster would not work on the lab's network topology, or would call a real provider."""
     if topology is Topology.PUBLIC and not spec.wireguard:
         raise UsageError(f"{file}: --network public has no private addresses: add `wireguard: true`")
     if topology is not Topology.PUBLIC and spec.wireguard:
-        raise UsageError(f"{file}: with wireguard, hosts have public addresses only: use --network public")
+        raise UsageError(f"{file}: with `wireguard`, hosts have public addresses only: use --network public")
     announce = spec.edge.announce
     # `announce` says how the floating address is moved. The lab can imitate a provider's API, unless its topology is
-    # plain. Any other command, name server or API that `announce` names is the real one.
+    # PLAIN. It cannot imitate any other command, name server or API, so `announce` would use the real one.
     if announce and (topology is Topology.PLAIN or not announce.provider):
         addresses = (announce.dns, *(site.edge.vip for site in spec.by_site), *(host.public for host in spec.hosts))
         if real_addresses := [address for address in addresses if address and IPv4Address(address).is_global]:
             raise UsageError(
-                f"{file}: {real_addresses[0]} is a real address, and announce would divert customers from the real "
+                f"{file}: {real_addresses[0]} is a real address, and `announce` would divert customers from the real "
                 "servers: use a holdfast lab copy"
             )
     if topology is not Topology.PLAIN and announce and announce.provider and announce.endpoint != ENDPOINT:
-        raise UsageError(f"{file}: the lab would call the real provider: add `endpoint: {ENDPOINT}` to announce")
+        raise UsageError(f"{file}: the lab would call the real provider: add `endpoint: {ENDPOINT}` to `announce`")
 
 
 def new_lab(file: Path, design: Design, bare: bool = False, topology: Topology | None = None) -> Lab:

@@ -97,7 +97,7 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
 
 
 async def _hold_rate(visitors: Visitors, rate_per_s: float, duration_s: float) -> Tally:
-    """Hold a request rate. On Ctrl-C, print the failed and late requests so far."""
+    """Send requests at a fixed rate. On Ctrl-C, print how many requests have failed or were late so far."""
     say(f"{rate_per_s:g} requests a second for {duration_s:g} s")
     try:
         return await visitors.run_fixed_rate(rate_per_s, duration_s)

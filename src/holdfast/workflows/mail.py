@@ -1,4 +1,4 @@
-"""Find queued mail on the hosts, and act on it."""
+"""Find the mail that is queued in the hosts' mail relays, and show, retry or drop it."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Container, Sequence

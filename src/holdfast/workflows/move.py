@@ -75,7 +75,7 @@ def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replac
     else:
         say("the site is open already, so its data stays as it is; --replace imports the dump and the uploads")
     if wordpress.REHEARSAL in file.read_text():
-        say(f"this is a rehearsal, so WordPress's cron is disabled: see schedule in {file}")
+        say(f"this is a rehearsal, so WordPress's cron is disabled: see `schedule` in {file}")
 
 
 def host_of_url(url: str) -> str:
@@ -99,7 +99,9 @@ def _read_old_site(folder: Path, file: Path) -> OldSite:
     """Read the old site's folder. Raises KnownError if the move would write into it, or overwrite other files."""
     source = file.parent / SOURCE
     if file.resolve().is_relative_to(folder.resolve()) or folder.resolve().is_relative_to(source.resolve()):
-        raise UsageError(f"{folder} must stay as it is, and the move writes {file} and {source}/: run it elsewhere")
+        raise UsageError(
+            f"{folder} must stay as it is, but the move would write {file} and {source}/: run it in another folder"
+        )
     if file.exists() and not file.read_text().startswith(wordpress.HEADING):
         raise KnownError(f"{file} already exists: run this in an empty folder, or see docs/how-to/move-in.md")
     if source.exists() and not wordpress.is_copy(source):
@@ -120,7 +122,8 @@ def _write_cluster_file(file: Path, site: OldSite, origin: Origin, options: Move
     )
     if old_text and options.servers != previous_options.servers and read_layout(file.resolve().parent / FOLDER):
         raise UsageError(
-            f"{file} runs on other servers. Omit the addresses, or remove its lab: sudo holdfast lab down"
+            f"the cluster of {file} already runs on other servers. Omit the addresses, "
+            "or, if those servers are a lab, remove it: sudo holdfast lab down"
         )
     if options.servers and not options.host:
         options = replace(options, host=origin.hosts[0].partition(":")[0])
@@ -162,7 +165,7 @@ def _ask_password(path: Path, user: str) -> None:
 
 def _copy_site_code(site: OldSite, origin: Origin, source: Path) -> None:
     if source.exists():
-        say(f"{source}/ already exists. If the old site's code has changed, delete it and run {RERUN_HINT}")
+        say(f"{source}/ already exists. If the old site's code has changed, delete this folder and run {RERUN_HINT}")
         return
     changed_files = wordpress.copy_code(site, origin, source)
     say(f"{source}/ has the site's code, with new settings in {', '.join(changed_files)}")
@@ -172,7 +175,7 @@ def _copy_site_code(site: OldSite, origin: Origin, source: Path) -> None:
         say(f"left out, as they look like backups; copy real downloads into {source}/: {format_list(site.backups)}")
     if site.tool_files:
         say(
-            "left out, as your tools might run them; "
+            "left out, as your development tools might run them; "
             f"copy what the site needs into {source}/: {format_list(site.tool_files)}"
         )
     if wordpress.OBJECT_CACHE in site.names:
@@ -213,4 +216,4 @@ def _import_data(file: Path, site: OldSite, dump_import: DumpImport, rewriter: D
     if rewriter.skipped_counts:
         values = counted(rewriter.skipped_counts.total(), "value")
         locations = format_list(tuple(rewriter.skipped_counts))
-        say(f"it was kept in {values} that a replacement would damage, in {locations}")
+        say(f"the old address or folder was kept in {values} that a replacement would damage, in {locations}")

@@ -120,7 +120,9 @@ async def _plan_patches(
             )
             updates = records.parse(PendingUpdates, answer)
         except records.MalformedError as error:
-            raise HelperError("its answer cannot be read; holdfast apply brings it up to date") from error
+            raise HelperError(
+                "its answer cannot be read; holdfast apply brings Holdfast's program there up to date"
+            ) from error
         _warn_of_exposure(host, updates, exposure)
         return updates
 
@@ -143,7 +145,7 @@ async def _plan_patches(
 
 
 async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
-    """Wait for hosts that are being patched already. Raises RunError if one fails, unless ``rollback`` is set."""
+    """Wait for patch runs that are already under way. Raises RunError if one fails, unless ``rollback`` is set."""
     secret_names = cluster.vault.secret_names()
 
     def report_event(event: Event) -> None:
@@ -153,7 +155,7 @@ async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
     async with cluster.open_fleet() as fleet:
         hosts = await patching.find_patching_hosts(fleet)
         if hosts:
-            say(f"patching is under way on {', '.join(hosts)}: following it first")
+            say(f"patching is under way on {', '.join(hosts)}: waiting for it to finish first")
         failures = await asyncio.gather(
             *(patching.follow(fleet, host, cluster.connect, report_event) for host in hosts)
         )
@@ -162,7 +164,10 @@ async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
 
 
 def _warn_of_exposure(host: str, pending: PendingUpdates, exposure: Mapping[str, Any]) -> None:
-    """Print a host's urgent vulnerabilities, which ``exposure`` lists by source package, and its held packages."""
+    """Print a host's urgent vulnerabilities, and the packages that apt keeps back.
+
+    ``exposure`` lists the vulnerabilities by source package.
+    """
     for kind, label in (("exploited", "known to be exploited"), ("remote", "reachable over the network")):
         if sources := [
             f"{source} ({format_list(names_by_kind[kind], limit=3)})"

@@ -35,7 +35,7 @@ def require_preflight_pass(cluster: Cluster, plan: Plan) -> None:
     if result.blocks_apply:
         raise UnfitError(
             "nothing was changed; fix the problems above, and verify with holdfast check servers. "
-            "If a refusal is wrong, apply and host replace take --skip-preflight"
+            "If a refusal is wrong, add --skip-preflight to holdfast apply or holdfast host replace"
         )
 
 

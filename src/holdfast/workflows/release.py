@@ -64,7 +64,9 @@ def _select_source(file: Path, spec: Spec, name: str) -> Source:
     """
     app_names = ", ".join(spec.sources)
     if not spec.sources:
-        raise RunError(f"{file}: no layer has a source directory; a package is released by apply")
+        raise RunError(
+            f"{file}: no layer has a source directory; to install an application's package, run holdfast apply"
+        )
     if name and name not in spec.sources:
         raise UsageError(f"{file}: no layer {name} has a source directory; choose from: {app_names}")
     if not name and len(spec.sources) > 1:
@@ -127,7 +129,7 @@ def _roll_out(
     subject = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"
     confirm(f"Put release {history[-1][:12]} of {subject} live?", yes)
     build_missing_artifacts(cluster)
-    with on_interrupt(f"{resume_hint}; a running before_release will finish"):
+    with on_interrupt(f"{resume_hint}; a running `before_release` command will finish"):
         try:
             asyncio.run(cluster.carry_out(Operation("release", (plan,), planned_at_s), select_release))
         except RunError as error:

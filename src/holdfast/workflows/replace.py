@@ -30,7 +30,7 @@ def replace_hosts(
         data_origin = "none of the old servers is left: the databases come from their backups"
     else:
         refuse_irreplaceable(design, hosts, cluster_of(cluster.file, design, cluster.gate_timeout_s, without=hosts))
-        data_origin = "their members rejoin the cluster and copy the data from the others"
+        data_origin = "the new members rejoin the cluster and copy the data from the other hosts"
     for host in hosts:
         address = address_of(cluster.file, design.spec, host)
         accept_host_key(address, asyncio.run(fetch_host_key(address)), fingerprints, yes)
@@ -39,8 +39,8 @@ def replace_hosts(
     if replaces_all:
         forget_layout(cluster.vault.path.parent)
     if set(hosts) & set(design.spec.hosts_of("edge")):
-        # A new generation makes the edge hosts replace the private key of the public certificate. An intruder on the
-        # old server may have read or changed that key.
+        # An intruder on the old server may have read or changed the private key of the public certificate. A new
+        # "generation" in the vault makes the edge hosts replace that key.
         cluster.vault.start_generation()
     plan = asyncio.run(cluster.plan())
     command = " ".join(("replace", *hosts))
@@ -64,12 +64,12 @@ def refuse_irreplaceable(design: Design, hosts: list[str], remaining_cluster: Cl
         # The whole standby site is rebuilt as a copy of the site in charge.
         return
     if reasons := [reason for host in hosts for reason in replacement_obstacles(design, host, readings)]:
-        hint = "bring the other members back first, or the old machine; nothing was changed"
+        hint = "bring the other members back first, or start the old machine again; nothing was changed"
         raise RunError("\n".join((f"{', '.join(hosts)} cannot be replaced now:", *reasons, hint)))
 
 
 def refuse_without_backups(design: Design, vault: Vault) -> None:
-    """Raise RunError if new servers could not be restored: there are no off-site backups, or their key is missing."""
+    """Raise RunError if there are no off-site backups to restore to new servers, or if their key is missing."""
     if not design.state_copies():
         raise RunError(
             "none of the old servers would be left, and the file names no off-site storage that has their data"
@@ -94,7 +94,7 @@ def accept_host_key(address: Address, key: HostKey, fingerprints: list[str], yes
         return
     if not fingerprints and not address.host_key:
         say(f"the machine at {address.destination} shows the SSH host key {key.fingerprint}")
-        say("on its own console, for comparison: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
+        say("to compare, run this on the machine's console: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
         if yes:
             raise RunError(
                 f"--yes does not accept an unverified key: if it is the right one, add --host-key {key.fingerprint}"

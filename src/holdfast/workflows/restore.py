@@ -66,7 +66,7 @@ def restore_layer(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
     ):
         _restore_files(cluster, options, tasks, yes)
     elif options.missing_only:
-        raise UsageError(f"--missing is for files, and {layer} is not an application with files")
+        raise UsageError(f"--missing is for files, and {layer} is not an application with `files`")
     else:
         _restore_data(cluster, options, yes)
 
@@ -141,7 +141,7 @@ def _find_repositories(
     if not folder_repos:
         raise RunError(f"no server could list the folder {folder}: does holdfast plan show changes?")
     refuse_target_outside_backups(
-        moment, folder_repos, f"\nthat is in the folder {folder}: check what you gave to --from"
+        moment, folder_repos, f"\nthe backups were read from the folder {folder}: check the value of --from"
     )
     # Unlike this site's repositories, those in another site's folder do not reach up to the present.
     newest = max(repo.restorable_until for repo in folder_repos if repo.restorable_until)
@@ -155,7 +155,10 @@ def _find_repositories(
 def _restore_files(cluster: Cluster, options: RestoreOptions, tasks: tuple[Task, ...], yes: bool) -> None:
     layer, moment = options.layer, options.target_spec.partition("@")[0]
     if options.as_copy or options.table or options.database or moment == BEFORE_DROP:
-        raise UsageError(f"{layer} has files: use --to, --latest or --undo, and --missing if only some are gone")
+        raise UsageError(
+            f"{layer} has files, not a database: use --to, --latest or --undo; "
+            "add --missing to restore only the files that are gone"
+        )
     command = ("restore", "--layer", layer, *options.target_args, *(("--missing",) if options.missing_only else ()))
     target_time = None if moment in (LATEST, UNDO) else datetime.fromisoformat(moment)
     release_match_steps = release_steps(
@@ -192,6 +195,7 @@ def _restore_part(
     release_match_steps: tuple[MatchRelease, ...],
     yes: bool,
 ) -> None:
+    """Restore one database or one table. ``part`` is (database,) or (database, table)."""
     refuse_unfinished_restore(target)
     task = plan_partial_restore(cluster.design, engine, target, part, datetime.now(UTC), readings)
     say(f"recovery target: {describe_recovery_target(target)}")
@@ -267,11 +271,11 @@ def _find_gap_start(target_time: datetime | None, repository: BackupListing) -> 
 
 
 def refuse_irreversible(repositories: list[BackupListing]) -> None:
-    """Raise RunError if no repository has all the data of the running database."""
+    """Raise RunError if a restore could not be undone, because no repository has all of the database's data."""
     if all(repo.unrestorable_reason for repo in repositories):
         reasons = (f"{repo.location}: {repo.unrestorable_reason}" for repo in repositories)
         message = (
-            "the backups lack some of the present data, so --undo could not bring them back; nothing was changed"
+            "the backups lack some of the present data, so --undo could not bring that data back; nothing was changed"
         )
         raise RunError("\n".join((message, *reasons, "run holdfast backup run first, or add --without-undo")))
 

@@ -34,12 +34,12 @@ def rotate_secrets(file: Path, keep_recovery_key: bool, yes: bool, timeout_s: fl
         )
     pending_plan = asyncio.run(cluster.plan())
     require_all_hosts(
-        pending_plan, "nothing was changed: a host that missed a rotation could not rejoin. Start or replace it"
+        pending_plan, "nothing was changed: a host that missed a rotation could not rejoin. Start or replace the host"
     )
     if not pending_plan.is_empty:
         if is_new_rotation:
             raise RunError(f"the servers differ from {file}: run holdfast apply first; nothing was changed")
-        show(plan_lines(pending_plan, False))
+        show(plan_lines(pending_plan, diffs=False))
     show("\n".join(_describe_rotation(cluster, replaces_recovery_key)))
     confirm(f"Rotate the secrets of cluster {cluster.design.spec.name}?", yes)
     if replaces_recovery_key:
@@ -47,7 +47,7 @@ def rotate_secrets(file: Path, keep_recovery_key: bool, yes: bool, timeout_s: fl
         cluster.vault.forget_recovery_key()
         say(
             "from phase 1 on, only this folder has the new recovery key: "
-            "write it down then (holdfast secret recovery-key)"
+            "write the key down once that phase has begun (holdfast secret recovery-key)"
         )
 
     def cluster_for(design: Design) -> Cluster:
@@ -72,7 +72,7 @@ def _describe_rotation(cluster: Cluster, replaces_recovery_key: bool) -> Iterato
     for phase, components in rotation.list_restarts_by_phase(design).items():
         yield rotation.PHASE_DESCRIPTIONS[phase]
         if components:
-            yield f"  restarts one member at a time, a leader after a switchover: {', '.join(components)}"
+            yield f"  restarts one member at a time (a leader only after a switchover): {', '.join(components)}"
     yield from _describe_kept_secrets(cluster)
 
 
@@ -80,9 +80,9 @@ def _describe_kept_secrets(cluster: Cluster) -> Iterator[str]:
     for name, reason in dict(rotation.list_unrotated_secrets(cluster)).items():
         yield f"not replaced: {name}: {reason}"
     if operators := cluster.design.spec.ssh.operators:
-        yield f"not replaced: the SSH keys of {', '.join(operators)}: change ssh.operators, then holdfast apply"
+        yield f"not replaced: the SSH keys of {', '.join(operators)}: change `ssh.operators`, then holdfast apply"
     else:
-        yield "not replaced: SSH keys. Whoever can log in can read the new secrets: restrict that in ssh.operators"
+        yield "not replaced: SSH keys. Whoever can log in can read the new secrets: limit logins with `ssh.operators`"
 
 
 def _describe_result(cluster: Cluster, keep_recovery_key: bool) -> Iterator[str]:
@@ -90,7 +90,7 @@ def _describe_result(cluster: Cluster, keep_recovery_key: bool) -> Iterator[str]
     yield from _describe_kept_secrets(cluster)
     if any(certificate.for_browsers for certificate in cluster.design.certificates()):
         days, path = (LIFETIME - RENEW_BEFORE).days, authority_file(cluster.file)
-        yield f"Browsers that trust the old CA work for up to {days} more days: replace it there with {path}"
+        yield f"Browsers that trust the old CA work for up to {days} more days: give them the new CA, {path}"
     if not keep_recovery_key:
         yield "Write the recovery key on paper (holdfast secret recovery-key), and give it to colleagues and CI jobs"
     yield "Next, on the other operators' computers: holdfast join"

@@ -26,7 +26,7 @@ def switch_site(cluster: Cluster, new_site: str, other_site_lost: bool, yes: boo
     file, design, started_s = cluster.file, cluster.design, time.monotonic()
     layout = read_layout(cluster.vault.path.parent)
     if layout and layout.removed_site:
-        raise RunError(f"site {layout.removed_site} was removed: take it out of {file}, and finish holdfast apply")
+        raise RunError(f"site {layout.removed_site} was removed: take it out of {file}, and run holdfast apply")
     if layout and (layout.unsettled_members or layout.outdated_hosts) and not other_site_lost:
         # In a planned switch, the new site waits for the last commits of the old site's members, which it knows from
         # its configuration. If that configuration is outdated, the new site would miss a member that was added, or
@@ -48,7 +48,7 @@ def switch_site(cluster: Cluster, new_site: str, other_site_lost: bool, yes: boo
     say(f"since the command began: {timings}")
     if build_backup_start_commands(site_design := design.at(new_site)):
         if delayed_hosts := asyncio.run(start_backups(site_design, cluster.connect, unreachable_hosts)):
-            say(f"backups on {', '.join(delayed_hosts)} wait for their timers")
+            say(f"backups on {', '.join(delayed_hosts)} could not be started now, and wait for their timers")
         else:
             say(f"backups have started at {new_site}")
         say("the earliest recovery target after the switch is the end of the first backup: see holdfast backup list")

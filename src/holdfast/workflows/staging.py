@@ -61,7 +61,7 @@ def create_staging(file: Path, app: str, name: str, yes: bool) -> None:
         cluster, Operation(format_command(spec, layer, "create"), (task,) if plan.is_empty else (plan, task)), yes
     )
     if authority_file(file).read_text() != old_authority and not spec.edge.acme:
-        say(f"{authority_file(file)} covers the new name now: whoever has imported it must import it again")
+        say(f"the CA certificate {authority_file(file)} now covers the new name: browsers must import it again")
     say(
         f"done: https://{domain}/ serves the copy, once DNS points there. "
         f"Next: holdfast {format_command(spec, layer, 'login')}"
@@ -80,7 +80,7 @@ def promote_staging(file: Path, app: str, paths: Sequence[str], yes: bool, timeo
             f"nothing to promote in {', '.join(paths)}: see holdfast {format_command(spec, layer, 'status')}"
         )
     accepted_changes = [change for change in changes if not change.exclusion_reason]
-    show("\n".join(change_lines(changes) or ["the copy has no changes that are not promoted"]))
+    show("\n".join(change_lines(changes) or ["the copy has no unpromoted changes"]))
     recipe = recipe_of(file, spec, source)
     has_finish_step = bool(recipe and recipe.finish)
     conflicts = list(promotion.find_conflicts(folder, accepted_changes, private_files(file, spec), has_finish_step))
@@ -89,7 +89,7 @@ def promote_staging(file: Path, app: str, paths: Sequence[str], yes: bool, timeo
         raise RunError("\n  ".join((f"{problem}; name the paths that you want, or make a new copy:", *conflicts)))
     promotion.require_free_space(folder, accepted_changes)
     if release_of(file, spec, source) != source.digest:
-        say(f"{source.path} differs from the live release already: those changes are released, too")
+        say(f"{source.path} differs from the live release already: those differences will be released, too")
     if accepted_changes:
         confirm(f"Write these changes into {source.path}?", yes)
         with on_interrupt(f"run holdfast {format_command(spec, layer, 'promote')} again to continue"):
@@ -131,7 +131,7 @@ def _choose_domain(spec: Spec, layer: Layer, name: str) -> str:
     default_domain = f"staging.{domains[0].removeprefix('*.').removeprefix('www.')}" if domains else ""
     domain = name.lower() or (old_staging.domain if old_staging else default_domain)
     if not re.fullmatch(DOMAIN, domain) or not re.search("[a-z]", domain):
-        reason = f"{name!r} is not a DNS name" if name else f"{layer.name} has no domains"
+        reason = f"{name!r} is not a DNS name" if name else f"{layer.name} has no `domains`"
         raise UsageError(f"{reason}: name the copy, as in --name staging.example.org")
     other_spec = replace(spec, stagings={key: staging for key, staging in spec.stagings.items() if key != layer.name})
     # The edge rewrites every link that begins with a production domain into a link to the copy. So the copy's own
@@ -139,7 +139,7 @@ def _choose_domain(spec: Spec, layer: Layer, name: str) -> str:
     if domain in (*other_spec.domains, spec.edge.visitor_host_header) or domain.startswith(
         production_domains(spec, layer)
     ):
-        raise UsageError(f"{domain} is, or begins with, a name of production: give another --name")
+        raise UsageError(f"{domain} is, or begins with, a domain that production uses: give another --name")
     return domain
 
 

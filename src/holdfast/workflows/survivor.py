@@ -44,7 +44,7 @@ def continue_from_survivor(survivor: str, file: Path, timeout_s: float, yes: boo
         confirm(f"{survivor} is the only host already. Apply {file} to it, and make backups?", yes)
     perform(cluster, Operation(command, (plan,), time.monotonic()), yes=True)
     say(f"{survivor} takes writes again")
-    if backups := backup_tasks(cluster.design, datetime.now(UTC), frozenset()):
+    if backups := backup_tasks(cluster.design, datetime.now(UTC), excluded_hosts=frozenset()):
         perform(cluster, Operation(command, backups), yes=True)
     say(f"done: {survivor} is a cluster of one server. To grow, add two empty servers to {file}, and apply")
 
@@ -57,7 +57,9 @@ def _read_valid_layout(cluster: Cluster, survivor: str) -> Layout:
     if not layout:
         raise UsageError("this folder does not know the cluster's hosts: holdfast join gets them from the survivor")
     if spec.sites or layout.sites:
-        raise UsageError("with two sites, put the other one in charge: holdfast site switch SITE --lost SITE")
+        raise UsageError(
+            "with two sites, put the surviving site in charge instead: holdfast site switch SITE --lost SITE"
+        )
     addresses = {host.name: host.address for host in layout.hosts}
     host_names = [host.name for host in spec.hosts if addresses.get(host.name) == host.address]
     if survivor not in host_names:
@@ -106,7 +108,7 @@ def _describe_consequences(cluster: Cluster, phase: Phase) -> Iterator[str]:
     lost_hosts, design = {host.name for host in phase.released}, phase.after
     lost_archives = (name for name, hosts in phase.start.archives.items() if lost_hosts.issuperset(hosts))
     for layer in sorted({layer_of(design, name) for name in lost_archives if name in design.components}):
-        yield f"{layer}: its history was only on the lost hosts, and begins again"
+        yield f"{layer}: its history (backups, logs or metrics) was only on the lost hosts, and begins again"
     yield "Caches may lack their last changes. Queued mail and unshared files of the lost hosts are lost."
     if folder := offsite_folder_of(design.spec):
         yield (

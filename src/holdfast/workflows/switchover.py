@@ -58,6 +58,6 @@ def _find_switchover_engine(design: Design, layer: str) -> str:
             name for name in design.spec.layers if design.components[design.member_name_for(name)].leading.switchover
         ]
         raise RunError(
-            f"layer {layer} has no leader that can be switched over; these do: {', '.join(switchable_layers)}"
+            f"layer {layer} has no leader that can be switched over; these layers do: {', '.join(switchable_layers)}"
         )
     return engine

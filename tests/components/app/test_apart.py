@@ -107,7 +107,7 @@ def test_a_queue_in_a_cache_that_drops_any_key_is_foreseen(more: str, told: bool
         ("evicted_keys:7\nmaxmemory_policy:allkeys-lru\ncmdstat_set:calls=3", ""),
         ("evicted_keys:0\nmaxmemory_policy:allkeys-lru\ncmdstat_rpush:calls=3", ""),
         ("evicted_keys:7\nmaxmemory_policy:volatile-lru\ncmdstat_rpush:calls=3", ""),
-        ("used_memory:95\nmaxmemory:100\nmaxmemory_policy:noeviction", "95% of maxmemory is in use"),
+        ("used_memory:95\nmaxmemory:100\nmaxmemory_policy:noeviction", "95% of `maxmemory` is in use"),
         ("used_memory:85\nmaxmemory:100\nmaxmemory_policy:noeviction", ""),
         ("used_memory:95\nmaxmemory:100\nmaxmemory_policy:allkeys-lru", ""),
     ],

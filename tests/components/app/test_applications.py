@@ -132,17 +132,17 @@ def test_a_server_is_drained_for_one_application_only() -> None:
         ("[news.example.org]", "['*.org']", "'*.org'; a wildcard looks like *.example.org"),
         ("[news.example.org]", "['a.*.example.org']", "a wildcard looks like *.example.org"),
         ("[news.example.org]", "[*.example.org]", "write '*.example.org'"),
-        ("[news.example.org]", "[_]", "leave domains out to answer to any name"),
+        ("[news.example.org]", "[_]", "leave `domains` out to answer to any name"),
         ("[news.example.org]", "['a.org b.org']", "write each name as an item of its own"),
         ("[news.example.org]", "[müller.example]", "write xn--mller-kva.example"),
         ("path: /wiki", "path: wiki/", "path of layer wiki must be a path such as /wiki"),
         ("path: /wiki", "path: /..", "path of layer wiki must be a path such as /wiki"),
         ("kind: app, domains: [news", "kind: app, port: 8000, domains: [news", "port 8000 is taken by"),
         ("hosts: [a, b]", "secrets: [PORT]", "PORT is set by the layer itself; leave it out"),
-        ("hosts: [a, b]", "secrets: [KEY], environment: {KEY: a}", "KEY is already set in environment"),
+        ("hosts: [a, b]", "secrets: [KEY], environment: {KEY: a}", "KEY is already set in `environment`"),
         ("hosts: [a, b]", "environment: {LD_PRELOAD: /var/lib/app/a.so}", "may name only files below /usr"),
         ("hosts: [a, b]", "environment: {LD_LIBRARY_PATH: '/usr/lib:'}", "may name only files below /usr"),
-        (", command: miniflux,", ",", "command is missing; for example: command: miniflux"),
+        (", command: miniflux,", ",", "`command` is missing; for example: command: miniflux"),
         ("  news: {", "  rollback: {", "6:3: an application cannot be called rollback: holdfast release rollback"),
         ("  database: {}", "  postgres: {kind: database}", "kind database cannot be called postgres; choose"),
     ],
@@ -238,7 +238,7 @@ def test_a_php_site_needs_no_command() -> None:
     sessions = files["/etc/app/php/holdfast.ini"]
     assert "session.save_handler = redis\n" in sessions.content
     assert (sessions.mode, sessions.sensitive) == (0o640, True)
-    with pytest.raises(SpecError, match="both php and command are given"):
+    with pytest.raises(SpecError, match="both `php` and `command` are given"):
         build_spec(PHP.replace("php: public", "php: ., command: php x.php"))
 
 

@@ -174,7 +174,7 @@ def test_late_and_overlapping_runs_are_told(monkeypatch: pytest.MonkeyPatch) -> 
     assert late["late_s"] == 7 * 60
     end = late | end_record(late, "hourly", eleven) | {"result": "success", "status": "0", "host": "a"}
     assert read_single_workers(told(jobs={"clean": end})).warning == (
-        "job clean was still running when it was due at 2026-12-24 10:00 UTC; "
+        "job clean was still running when its next run was due at 2026-12-24 10:00 UTC; "
         "job clean started 7 min late, at 2026-12-24 09:07 UTC"
     )
     well = start_record(end, "hourly", datetime(2026, 12, 24, 10, 0, tzinfo=UTC))

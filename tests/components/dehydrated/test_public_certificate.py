@@ -188,7 +188,7 @@ def test_a_host_that_missed_an_apply_starts_no_race_of_orders(edges: Edges) -> N
 def test_a_new_name_that_leads_elsewhere_does_not_stop_the_renewal(edges: Edges) -> None:
     edges.give(bundle(SHOP, age_days=31))
     edges.want("abc", SHOP, "elsewhere.example.org")
-    assert edges.renew("a") == ["refused for elsewhere.example.org: it leads elsewhere"]
+    assert edges.renew("a") == ["the certificate was refused for elsewhere.example.org: it leads elsewhere"]
     assert edges.orders == [f"{SHOP} elsewhere.example.org", SHOP]
     assert edges.agree("abc")
 

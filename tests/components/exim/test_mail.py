@@ -137,7 +137,7 @@ def test_alerts_use_the_account_of_the_cluster() -> None:
     ("text", "words"),
     [
         (CLUSTER + ALERTS, "there is no server to send this mail"),
-        (CLUSTER + SERVICE.replace(", password: mail.key", ""), "a user needs a password"),
+        (CLUSTER + SERVICE.replace(", password: mail.key", ""), "both `user` and `password`"),
         (CLUSTER + SERVICE.replace("web@example.org", '"${run{id}}@example.org"'), "a mail address such as"),
         (CLUSTER + SERVICE.replace("smtp.example.org", "smtp.example.org:99999"), "a port from 1 to 65535"),
         (CLUSTER + "mail: {sender: nobody}\n", "a mail address such as"),

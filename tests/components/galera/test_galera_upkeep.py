@@ -71,7 +71,7 @@ def test_what_mariadb_takes_is_taken(name: str, value: Scalar, text: str) -> Non
         ("slow_query_log", "yes", "must be ON or OFF", ""),
         ("event_scheduler", "of", "must be OFF, ON", "did you mean 'OFF'?"),
         ("sql_mode", "ANSI,STRICT_TABLES", "does not accept 'STRICT_TABLES'", "did you mean"),
-        ("init_connect", "SET NAMES 'latin1'", "one line", 'write "'),
+        ("init_connect", "SET NAMES 'latin1'", "one line", "use double quotes"),
         ("init_connect", "a\nb", "one line", ""),
         ("binlog_format", "MIXED", "replication depends on it", "remove it"),
         ("wsrep_on", False, "replication depends on it", "remove it"),
@@ -81,7 +81,7 @@ def test_what_mariadb_takes_is_taken(name: str, value: Scalar, text: str) -> Non
         ("sync_binlog", 0, "lose their power", "remove it"),
         ("binlog_checksum", "NONE", "point-in-time recovery", "remove it"),
         ("log_slave_updates", False, "point-in-time recovery", "remove it"),
-        ("innodb_buffer_pool_size", "2G", "an option of its own", "as buffer_pool"),
+        ("innodb_buffer_pool_size", "2G", "an option of its own", "as `buffer_pool`"),
     ],
 )
 def test_what_it_refuses_or_the_cluster_suffers_from_is_told(

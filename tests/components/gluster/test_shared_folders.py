@@ -104,7 +104,7 @@ def test_its_owner_has_the_same_number_everywhere(design: Design) -> None:
         ("[a, b, c]}", "[a, b, c], write_behind: true, locking: true}", "would miss delayed writes"),
         ("command: app", "image: shop.tar", "a container cannot use the shared folder uploads"),
         ("[uploads, keys]", "[uploads, keys, uploads/old]", "uploads/old is inside the shared folder uploads"),
-        ("local: [keys]", "local: [key]", "key is not among the folders under files"),
+        ("local: [keys]", "local: [key]", "key is not among the folders under `files`"),
     ],
 )
 def test_what_cannot_be_shared_safely_is_refused(before: str, after: str, message: str) -> None:
@@ -225,7 +225,7 @@ def test_files_that_one_host_has_are_shared_at_its_start_and_none_is_lost(
     assert (place / "own/uploads.before-sharing/older").read_text() == "mine"
     for _ in range(2):
         sharing.main("tell", str(own))
-    assert capsys.readouterr().out.count("different files under 2 of its names, such as newer") == 1
+    assert capsys.readouterr().out.count("a different version of 2 of the files, such as newer") == 1
 
 
 def test_what_stands_in_the_place_of_a_note_fails_nothing(tmp_path: Path) -> None:

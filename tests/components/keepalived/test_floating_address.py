@@ -63,7 +63,7 @@ def test_adverts_stay_on_the_private_interface_wherever_the_address_lies(
 @pytest.mark.parametrize(
     ("edge", "said"),
     [
-        ("vip: 192.0.2.7", "for a provider's address, set announce"),
+        ("vip: 192.0.2.7", "for a provider's address, set `announce`"),
         ("vip: 203.0.113.3", "is the address of host b"),
         (PROVIDER % ", takes: 1min", "no visitor gets in for up to 63 s"),
     ],

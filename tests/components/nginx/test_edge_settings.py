@@ -181,9 +181,9 @@ def test_no_health_check_asks_for_a_star(domains: str, host: str) -> None:
     ("edge", "said"),
     [
         ("acme: o@example.org", "for *.example.org requires a DNS challenge"),
-        ("acme_dns: {command: x}", "acme_dns is given without acme"),
-        ("acme: o@example.org, acme_dns: {}", "must have either server or command"),
-        ("acme: o@example.org, acme_dns: {server: 10.5.0.9}", "must have a key for server"),
+        ("acme_dns: {command: x}", "`acme_dns` is given without `acme`"),
+        ("acme: o@example.org, acme_dns: {}", "must have either `server` or `command`"),
+        ("acme: o@example.org, acme_dns: {server: 10.5.0.9}", "must have a `key` for `server`"),
         ("proxy_protocol: true", "from trusted proxies only"),
     ],
 )

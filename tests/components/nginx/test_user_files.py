@@ -140,7 +140,7 @@ def test_what_is_no_file_is_never_waited_for(file: Path, kind: str, said: str) -
     [
         (certificate(OWN, begin_d=-9, end_d=-1), "the certificate expired on"),
         (certificate(OWN, end_d=5), "the certificate expires on"),
-        (certificate(OWN, begin_d=1), "the certificate is valid from"),
+        (certificate(OWN, begin_d=1), "the certificate becomes valid at"),
         (
             certificate(OWN, name="other.example.org"),
             "the certificate is for other.example.org, not for shop.example",

@@ -51,7 +51,7 @@ def test_starttls_is_asked_for_where_tls_does_not_begin_by_itself(server: str, s
 
 def test_somebody_is_told_in_one_way() -> None:
     both = TEXT.replace("{slack: slack.url}", "{slack: slack.url, teams: teams.url}")
-    with pytest.raises(SpecError, match="exactly one of mail, slack, teams and webhook"):
+    with pytest.raises(SpecError, match="exactly one of `mail`, `slack`, `teams` and `webhook`"):
         design(both)
 
 

@@ -29,7 +29,7 @@ def watched(made: Design) -> str:
 )
 def test_where_it_cannot_work_it_is_off_and_cannot_be_demanded(hosts: str, promises: str, lacks: str) -> None:
     assert watched(design(hosts, "", promises)) == watched(design(hosts, OFF, promises)) == ""
-    with pytest.raises(SpecError, match=f"early_failover needs {lacks}"):
+    with pytest.raises(SpecError, match=f"`early_failover` needs `?{lacks}"):
         design(hosts, WANTED, promises)
 
 

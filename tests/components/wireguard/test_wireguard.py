@@ -39,7 +39,7 @@ def test_only_the_tunnel_is_open_to_the_public_addresses_of_hosts() -> None:
     assert [line.split()[:6] for line in table if "203.0.113." in line] == [
         ["ip", "saddr", f"203.0.113.{number}", "udp", "dport", "51820"] for number in (2, 3, 4)
     ]
-    assert "they connect to each other at 51820/udp" in [each.message for each in site_findings(build_design(SITES))]
+    assert "the sites communicate over 51820/udp" in [each.message for each in site_findings(build_design(SITES))]
 
 
 def test_an_audit_tries_public_addresses_and_expects_there_what_everybody_gets() -> None:

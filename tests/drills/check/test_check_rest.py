@@ -83,7 +83,7 @@ BAD = [
     ),
     ("values", register(swap(1, "o", "a", 0, 1), look("b", 1, 2, 3)), "was read as b by r, but it is a"),
     ("values", register(look("b", 1, 2, 3), swap(None, "o", "b", 4, 5)), "but was never written"),
-    ("values", register(swap(1, "o", "a", 0, 1), swap(2, "o", "b", 2, 3)), "but before it was a"),
+    ("values", register(swap(1, "o", "a", 0, 1), swap(2, "o", "b", 2, 3)), "previous value was a"),
     (
         "order",
         register(swap(2, "a", "b", 0, 1), swap(1, "o", "a", 2, 3)),
@@ -105,7 +105,7 @@ BAD = [
         "version 0 read by r at 4.000 s",
     ),
     ("final", register(swap(1, "o", "a", 0, 1), final=("o", 0)), "ended with version 0, but version 1 was known"),
-    ("final", register(swap(1, "o", "a", 0, 1), final=("b", 1)), "ended as b, but version 1 was a"),
+    ("final", register(swap(1, "o", "a", 0, 1), final=("b", 1)), "is b, but version 1 had the value a"),
     ("final", register(swap(1, "o", "a", 0, 1), final=("c", 2)), "which was never written"),
     ("final", register(swap(None, "o", "a", 0, 1), final=("a", 2)), "2 of its versions were never acknowledged"),
     # Each step is possible alone: two doubtful writes from the same value, one after the other.

@@ -245,5 +245,5 @@ def test_a_list_that_cannot_be_read_is_no_empty_list() -> None:
     with pytest.raises(LoadError, match="HTTP 500"):
         asyncio.run(read_all_orders(broken, timeout_s=0.05, pause_s=0.01))
     unsorted = FakeShop(before=lambda _m, _k: answer(200, {"orders": [{"id": 2, "idempotency_key": "a"}] * 2}))
-    with pytest.raises(LoadError, match="order of their numbers"):
+    with pytest.raises(LoadError, match="not sorted by number"):
         asyncio.run(read_all_orders(unsorted))

@@ -1,4 +1,4 @@
-"""The announcer's probe: whether directing traffic to this host has failed, and whether the dry run has."""
+"""The announcer's probe: whether the last attempt to direct traffic to this host, or the last dry run, has failed."""
 
 from holdfast.components.announcer.build import ANNOUNCE_UNIT, DRY_RUN_UNIT, STATE_DIR
 from holdfast.components.announcer.readings import read_announcer_status

@@ -3,7 +3,7 @@
 from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.warnings import Code
 
-_REMEDY = "check announce in the cluster file, and its key; then holdfast apply"
+_REMEDY = "check `announce` in the cluster file, and the file that its `key` names; then run holdfast apply"
 
 
 def read_announcer_status(answer: Answer) -> Reading:

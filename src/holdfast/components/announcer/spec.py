@@ -11,13 +11,21 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """
     path = ("layers", layer.name, "announce")
     if spec.edge.announce and spec.edge.announce.provider and not spec.edge.vip:
-        return (Problem((*path, "provider"), "the provider has no address to move", "set vip to the one you rent"),)
+        return (
+            Problem(
+                (*path, "provider"), "the provider has no address to move", "set `vip` to the address that you rent"
+            ),
+        )
     if spec.edge.moved_by_provider:
         if len(layer.hosts) > 1 and not spec.edge.vip:
-            message = f"without a vip, {' and '.join(layer.hosts)} would each direct traffic to themselves"
-            return (Problem(path, message, "set vip: its holder runs the command", on_key=True),)
+            message = f"without `vip`, {' and '.join(layer.hosts)} would each direct traffic to themselves"
+            return (
+                Problem(
+                    path, message, "set `vip`, so that only the host that holds it runs the command", on_key=True
+                ),
+            )
     elif not spec.sites:
-        return (Problem((*path, "dns"), "dns directs traffic to a second site, and there is none", "use command"),)
+        return (Problem((*path, "dns"), "`dns` needs a second site to direct traffic to", "use `command` instead"),)
     elif not spec.domains:
-        return (Problem((*path, "dns"), "dns has no name to update", "give the application its domains"),)
+        return (Problem((*path, "dns"), "`dns` has no name to update", "set the application's `domains`"),)
     return ()

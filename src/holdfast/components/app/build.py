@@ -124,8 +124,8 @@ def application_user(layer: Layer) -> User:
 def _backup_offers(spec: Spec, layer: Layer, host: Host) -> tuple[Offer[KeptFilesTerms], ...]:
     """Offer the folders to back up.
 
-    Each host backs up its local folders. The layer's first host also backs up the shared folders, and the second host
-    does so while the first one does not.
+    Each host backs up its local folders. The layer's first host also backs up the shared folders. The second host
+    takes that over for as long as the first one makes no backups.
     """
     shared_folders = tuple(shared_folder_paths(spec, layer).values())
     primary = shared_folders if host.name in layer.hosts[:1] else ()

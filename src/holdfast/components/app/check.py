@@ -74,7 +74,7 @@ def _check_write_behind(spec: Spec, layer: Layer) -> Iterator[Problem]:
     for folder in sorted({*options.shared_files(spec).values()}):
         if runs_php and SharedFolderOptions.of(spec.layers[folder]).write_behind:
             message = f"{layer.name} runs PHP, which would acknowledge uploads that could not be written"
-            hint = "leave it out: move_uploaded_file() is fast without it"
+            hint = "remove `write_behind`: move_uploaded_file() is fast without it"
             yield Problem(("layers", folder, "write_behind"), message, hint)
 
 
@@ -83,11 +83,11 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     options = AppOptions.of(layer)
     shared_files = options.shared_files(spec)
     if spec.sites and set(options.files) - set(shared_files):
-        hint = "add a layer of kind files, and mark no folder as local"
-        yield "files", "only shared files follow to a second site", hint
+        hint = "add a layer with `kind: files`, and list no folder under `local`"
+        yield "files", "only shared files are copied to a second site", hint
     for folder in options.local:
         if folder not in options.files:
-            yield "local", f"{folder} is not among the folders under files", "add it to files"
+            yield "local", f"{folder} is not among the folders under `files`", "add it there"
     for outer, inner in permutations(options.files, 2):
         # Each folder of a PHP site is bind-mounted into its release. The site could replace the inner folder with a
         # symlink, and systemd would follow that link when it mounts the folder, even for the unit's commands that run
@@ -96,46 +96,46 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionError]:
             hint = f"name only {outer}, or only folders inside it"
             yield "files", f"{inner} is inside {outer}: the folders of a PHP site cannot be nested", hint
         elif inner.startswith(f"{outer}/") and outer in shared_files:
-            hint = f"name only one of them, or add local: [{outer}]"
+            hint = f"name only one of them, or add `local: [{outer}]`"
             yield "files", f"{inner} is inside the shared folder {outer}", hint
 
 
 def _check_code_source(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     options = AppOptions.of(layer)
     if options.package and source_location(layer):
-        yield "package", f"both {'source' if options.source else 'image'} and package are given", "give one of them"
+        yield "package", f"both `{'source' if options.source else 'image'}` and `package` are given", "keep only one"
     elif not source_location(layer) and not options.package:
-        yield "", "neither source nor package is given", "source: a directory beside this file"
+        yield "", "neither `source` nor `package` is given", "set `source` to a directory beside this file"
     elif options.image:
         yield from _check_image(spec, layer)
     elif options.discard_volumes:
         yield "discard_volumes", "only an image has volumes", "leave this out"
     elif options.registry:
-        yield "registry", "there is no image to fetch from it", "give image: too, or leave this out"
+        yield "registry", "there is no image to fetch from this registry", "set `image` too, or remove `registry`"
     elif options.package and (key := next((option for option in SOURCE_OPTIONS if getattr(options, option)), "")):
-        yield key, "a package is installed without a build", "use this option only with source"
+        yield key, "a package is installed without a build", "use this option only with `source`"
     elif options.php and options.package and not options.php.startswith("/"):
         hint = f"for example /usr/share/{options.package}"
         yield "php", f"{quote_input(options.php)} is not a folder in the package", hint
     elif options.php.startswith("/") and not options.package:
-        hint = "for example public, or . for all of it"
+        hint = "for example `public`, or `.` for the whole source"
         yield "php", f"{quote_input(options.php)} is not a folder in the source", hint
     elif options.php and options.command:
-        yield "php", "both php and command are given", "give one of them"
+        yield "php", "both `php` and `command` are given", "keep only one"
     elif not options.command and not options.php:
-        yield "", "command is missing", f"for example: command: {options.package or 'python3 -m shop'}"
+        yield "", "`command` is missing", f"for example: command: {options.package or 'python3 -m shop'}"
 
 
 def _check_image(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     options = AppOptions.of(layer)
     if folder := next(iter(shared_folder_paths(spec, layer)), ""):
-        hint = f"add local: [{folder}], and keep uploads in the database or an object storage"
+        hint = f"add `local: [{folder}]`, and keep uploads in the database or an object storage"
         yield "files", f"a container cannot use the shared folder {folder}", hint
     for key in NON_IMAGE_OPTIONS:
         if getattr(options, key):
-            yield key, "this option does not apply to an image", "put this into its Containerfile"
+            yield key, "this option does not apply to an image", "put this into the image's Containerfile"
     if not options.source and re.search("[A-Z]", options.image.partition(":")[0]):
-        hint = "if it is a file, add source: the directory that it is in"
+        hint = "if it is a file, set `source` to the directory that contains it"
         yield "image", f"{quote_input(options.image)} is not a valid image name: it contains capital letters", hint
 
 
@@ -155,14 +155,14 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
         elif name == "PHP_CHILDREN" and options.php and not re.fullmatch("(0*[1-9][0-9]*)?", text):
             yield option, "PHP_CHILDREN must be 1 or more, or PHP does not start", "leave it out"
         elif name.startswith("LD_") and not options.image and not all(map(_is_system_library, library_paths)):
-            reason = "it also affects root's commands in the application's unit"
-            hint = f"put it into the command: env {name}=… PROGRAM"
+            reason = "the variable also affects the commands that the application's unit runs as root"
+            hint = f"set it in `command` instead: env {name}=… PROGRAM"
             yield option, f"{name} may name only files below /usr: {reason}", hint
     for name in options.secrets:
         if name in reserved:
             yield "secrets", f"{name} is set by the layer itself", "leave it out"
         elif name in options.environment:
-            yield "secrets", f"{name} is already set in environment", "keep one of the two"
+            yield "secrets", f"{name} is already set in `environment`", "keep one of the two"
 
 
 def _is_system_library(path: str) -> bool:
@@ -179,18 +179,18 @@ def _check_database(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     chosen_name = AppOptions.of(layer).database
     names = " or ".join(database_names)
     if chosen_name and chosen_name not in (*database_names, NO_DATABASE):
-        hint = f"write {names}" if database_names else "add one under layers, or remove this"
+        hint = f"write {names}" if database_names else "add one under `layers`, or remove this"
         yield "database", f"there is no database {quote_input(chosen_name)}", hint
     elif not chosen_name and len(database_names) > 1:
         message = f"layer {layer.name} does not say which database it uses: {names}"
-        yield "", message, f"for example database: {database_names[0]}"
+        yield "", message, f"for example `database: {database_names[0]}`"
 
 
 def _check_cache(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     cache_names = sorted({cache.name_in_file for cache in spec.of_kind("cache")})
     chosen_name = AppOptions.of(layer).cache
     if chosen_name and chosen_name not in (*cache_names, NO_CACHE):
-        hint = f"write {' or '.join(cache_names)}" if cache_names else "add one under layers, or remove this"
+        hint = f"write {' or '.join(cache_names)}" if cache_names else "add one under `layers`, or remove this"
         yield "cache", f"there is no cache {quote_input(chosen_name)}", hint
 
 
@@ -198,9 +198,9 @@ def _check_domains(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     """Refuse domains and paths that do not lead to exactly one application."""
     options, others = AppOptions.of(layer), [other for other in spec.of_kind("app") if other != layer]
     if not options.domains and (others or options.path):
-        reason = "several applications can only be told apart by domain" if others else "path requires a domain"
+        reason = "several applications can only be told apart by domain" if others else "`path` requires a domain"
         message = f"layer {layer.name} has no domains: {reason}"
-        yield "", message, f"for example domains: [{layer.name}.example.org]"
+        yield "", message, f"for example `domains: [{layer.name}.example.org]`"
     owner_by_route = {
         (name, AppOptions.of(other).path): other.name for other in others for name in AppOptions.of(other).domains
     }
@@ -208,4 +208,4 @@ def _check_domains(spec: Spec, layer: Layer) -> Iterator[OptionError]:
         owner = owner_by_route.get((name, options.path), "")
         if owner:
             conflict = f"{name}{options.path} is already routed to layer {owner}"
-            yield "domains", conflict, "give another name, or a path below it"
+            yield "domains", conflict, "choose another domain, or set a different `path`"

@@ -64,7 +64,7 @@ _MISTAKES = (
         "build.*",
         r"(manage\.py|artisan) migrate|db:migrate|alembic upgrade|migrate deploy",
         "a build cannot reach the database",
-        "move the migration to before_release",
+        "move the migration to `before_release`",
     ),
 )
 _MISTAKES_OUTSIDE_CONTAINERS = (
@@ -73,15 +73,16 @@ _MISTAKES_OUTSIDE_CONTAINERS = (
         r"(^|&& |; )(/\S+/)?(sudo|su|systemctl|service|docker(-compose)?|podman"
         r"|apt(-get)?( -y)? (install|update)) ",
         "this needs root, which the application's commands do not have",
-        "run the program itself; Debian packages go under packages, a container under image",
+        "run the program directly; list Debian packages under `packages`, and name a container in `image`",
     ),
     (
         ".*",
         r"^(\S+ )?/(home|root|Users)/",
         "the application cannot see home folders",
-        "put the program into its source",
+        "put the program into the application's source",
     ),
 )
+# A `longest_lock` above this many seconds is reported.
 _LOCK_MAX_S = 600
 _PORT = re.compile(r" (?:--port[ =]|(?:-b|--bind|--listen|--http)[ =]\S*:|http\.server )(\d+)\b")
 _SCHEDULER = re.compile(r"celery .*(?<= )(beat|--beat|-B)( |$)|artisan schedule:work")
@@ -136,11 +137,11 @@ def command_weaknesses(layer: Layer) -> Iterator[Finding]:
         yield Finding(message, f"{prefix}.command", f"have it listen on {port_of(layer)}")
     if duration_seconds(options.longest_lock) > _LOCK_MAX_S:
         message = f"a migration may block all customers for {options.longest_lock}"
-        yield Finding(message, f"{prefix}.longest_lock", "remove it once the migration that needs it is done")
+        yield Finding(message, f"{prefix}.longest_lock", "remove `longest_lock` once the long migration is done")
     for name, worker in options.workers.items():
         if _SCHEDULER.search(worker.command) and not worker.single and len(layer.hosts) > 1:
             message = f"every host runs this scheduler, so each task is started {len(layer.hosts)} times"
-            yield Finding(message, f"{prefix}.workers.{name}", "add single: true")
+            yield Finding(message, f"{prefix}.workers.{name}", "add `single: true`")
     for name, job in options.schedule.items():
         location = f"{prefix}.schedule.{name}.at"
         if not _CALENDAR.fullmatch(" ".join(job.at.split()) + " "):

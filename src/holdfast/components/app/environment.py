@@ -98,8 +98,8 @@ def _database_variables(context: Context) -> dict[str, str]:
         leader_port, replica_port = route.terms.plain_ports
         login = replace(login, leader_port=leader_port, replica_port=replica_port, ca_file="")
     if terms.rotation_user and context.spec.rotation is Phase.ACCEPT:
-        # The next phase of the rotation changes the account's password before it restarts the application. So the
-        # application logs in with a substitute account for now, which already has the new password.
+        # The next phase of the rotation changes the account's password before it restarts the application. So for
+        # now the application logs in with a substitute account that already has the new password.
         login = replace(
             login,
             rotation_user=terms.rotation_user(account),

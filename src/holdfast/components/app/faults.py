@@ -36,13 +36,13 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
         return ()
     return (
         Fault(
-            "app-memory",
-            "make memory allocations of the application on {hosts} fail",
-            "app",
-            "the other hosts serve; this one may return errors, but never a wrong answer",
-            "the application on {hosts} has no memory left",
-            on_each_host(hosts, lambda host: _starve(host, layer)),
-            ("B6",),
+            name="app-memory",
+            title="make memory allocations of the application on {hosts} fail",
+            target="app",
+            promise="the other hosts serve; the affected host may return errors, but never a wrong answer",
+            diagnosis="the application on {hosts} has no memory left",
+            injections=on_each_host(hosts, lambda host: _starve(host, layer)),
+            codes=("B6",),
         ),
     )
 
@@ -51,7 +51,7 @@ def _starve(host: str, layer: Layer) -> Injection:
     starve, undo, limit = (
         shell_argv(script, app_unit(layer), app_name(layer)) for script in (_STARVE, _UNDO_STARVE, _SHOW_LIMIT)
     )
-    return Injection(host, (starve,), (undo,), (Evidence(limit, read_memory_limit),))
+    return Injection(host, inject=(starve,), heal=(undo,), evidence=(Evidence(limit, read_memory_limit),))
 
 
 def read_memory_limit(output: Output) -> str:

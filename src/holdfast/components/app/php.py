@@ -65,8 +65,8 @@ def php_parts(context: Context) -> Iterator[Part]:
     release = f"{install_dir(layer)}/current"
     # The option `php` names the document root. It is relative to the release; for a package it is absolute.
     root = posixpath.normpath(posixpath.join(release, options.php))
-    # Apache runs no scripts in the folders listed in `uploads`. A staging copy must be able to run code that it has
-    # written, so it gets the list of the application that it was copied from, which `layer.owner` names.
+    # Apache runs no scripts in the folders listed in `uploads`. A staging copy may also write to its code, which must
+    # still run. So the copy gets the list of the application that it was copied from, which `layer.owner` names.
     original_layer = context.spec.layers.get(layer.owner, layer)
     uploads = [
         mount_point
@@ -123,7 +123,7 @@ def php_parts(context: Context) -> Iterator[Part]:
 
 
 def _ini_parts(context: Context) -> Iterator[Part]:
-    """Yield PHP's ini file, and the extension that stores sessions in the cache, if there is one."""
+    """Yield PHP's ini file, and the extension that stores sessions in the cache if the site has a cache."""
     layer, body_max = context.layer, context.spec.edge.max_body_size.upper()
     handler, path = _session_storage(context)
     if path:

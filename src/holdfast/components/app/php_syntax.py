@@ -24,8 +24,9 @@ _NON_CODE = re.compile(
 )
 # Code that tests for a PHP feature before it uses it.
 _FEATURE_TEST = re.compile(r"function_exists|is_callable|extension_loaded|PHP_(MAJOR_)?VERSION|phpversion")
+# Matches text that ends in a variable, a property or an array element.
 _VARIABLE = re.compile(r"(\$\w+|->\w+|\])\Z")
-# Matches the text before a name that is not a call of a built-in function, but a method or a definition, for example.
+# If the text before a name matches this, the name is not a call of a built-in function but, for example, a method.
 _NON_CALL_PREFIX = re.compile(r"([\w$.]|(->|::|\bfunction|\bnew|\bconst)\s*&?\s*|\w\\)\Z")
 
 
@@ -33,7 +34,7 @@ _NON_CALL_PREFIX = re.compile(r"([\w$.]|(->|::|\bfunction|\bnew|\bconst)\s*&?\s*
 class SyntaxRule:
     """Syntax that PHP refuses: its ``description``, and the ``remedy`` for it.
 
-    Each ``pattern`` begins with literal characters, which makes the search fast.
+    ``pattern`` is a regular expression for that syntax. It begins with literal characters to make the search fast.
     """
 
     pattern: str

@@ -18,7 +18,7 @@ from holdfast.model.spec import Layer
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Return the probes of the health path, the workers and the jobs.
+    """Return the probes of the health path (the URL path that the option ``health`` names), the workers and the jobs.
 
     In a PHP site the default health path runs none of the site's code, so the site's home page is probed too.
     """

@@ -18,7 +18,7 @@ _RESTARTS_MAX = 2
 # Statuses with which applications reject an unknown Host. 404 may also mean an unknown path.
 _WRONG_HOST_STATUSES = {"400", "403", "404", "421"}
 _DOMAIN_HINT = "if the application does not accept that name, set the option `domains`"
-_PATH_HINT = "if its health check has another path, set the option `health`"
+_PATH_HINT = "if the application's health check has another path, set the option `health`"
 _REDIRECT_LOOP = (
     "its health path redirects HTTPS requests to HTTPS again, in a loop: "
     "the application must trust the header X-Forwarded-Proto"
@@ -120,7 +120,7 @@ def _job_warnings(jobs: Mapping[str, Mapping[str, Any]]) -> Iterator[CodedWarnin
         if last_run.get("left_out"):
             yield (
                 Code.JOB_OVERRAN,
-                f"job {name} was still running when it was due at {_format_time(last_run['left_out'])}",
+                f"job {name} was still running when its next run was due at {_format_time(last_run['left_out'])}",
             )
         if (late_s := int(last_run.get("late_s", 0))) >= _LATE_S:
             yield (

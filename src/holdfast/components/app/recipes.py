@@ -15,7 +15,7 @@ from holdfast.model.spec import Layer
 
 # The folders that hold the programs of the application's dependencies.
 DEPENDENCY_BIN_DIRS = (".venv/bin", "node_modules/.bin")
-# Returns the text of a file in the directory, or "" if it does not exist.
+# Returns the text of a file in the source directory, or "" if it does not exist.
 FileReader = Callable[[str], str]
 # Lines of a requirements file that include another one.
 _INCLUDE = re.compile(r"^\s*(?:-r|-c|--requirement|--constraint)[ =]\s*(\S+)", re.MULTILINE)
@@ -64,11 +64,11 @@ def _python_recipe(read_file: FileReader) -> Recipe | None:
     else:
         return None
     install = ("python3 -m venv --system-site-packages .venv", _PIP)
-    return Recipe("", ("python3-venv",), install, inputs, what=manifest)
+    return Recipe(home="", packages=("python3-venv",), install=install, inputs=inputs, what=manifest)
 
 
 def _read_requirements(text: str, read_file: FileReader) -> dict[str, str]:
-    """Return requirements.txt and the files that it includes, recursively, if they are within the directory."""
+    """Return the texts of requirements.txt and of all files in the source directory that it includes, by name."""
     contents, pending = {"requirements.txt": text}, _INCLUDE.findall(text)
     while pending:
         name = pending.pop()
@@ -114,7 +114,7 @@ def _composer_recipe(read_file: FileReader) -> Recipe | None:
     is_vendored = read_file("vendor/autoload.php") and not read_file("composer.lock")
     if is_vendored or not read_file("composer.json"):
         return None
-    return Recipe("", ("composer",), finish=(_COMPOSER,), what="composer.json")
+    return Recipe(home="", packages=("composer",), finish=(_COMPOSER,), what="composer.json")
 
 
 def interpreter_packages(command: str) -> tuple[str, ...]:

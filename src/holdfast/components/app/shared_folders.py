@@ -10,8 +10,8 @@ from holdfast.model.parts import File, Part, Step
 from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.templates import render
 
-# When the application starts, the *merge* copies the host's local files into the shared folders. This is how long
-# such a start may go without progress.
+# When the application starts, the *merge* (see `service/sharing.py`) copies the host's local files into the shared
+# folders. This is how long such a start may go without progress.
 MERGE_STALL_S = 3600
 # The merge leaves a report file for the operator, and a step prints and deletes it. A hostile application could
 # prevent the deletion, or freeze the program that prints it, and that must not make `apply` fail. So each attempt
@@ -28,15 +28,15 @@ def folder_wait_program(context: Context) -> str:
 
 
 def shared_parts(context: Context) -> Iterator[Part]:
-    """Yield the programs for shared folders, if there are any, and the step that reports what they copied."""
+    """Yield the programs and the step that prints the merge's report, if the application has shared folders."""
     layer, links = context.layer, _shared_links(context)
     if not links:
         return
     template_vars = {"name": app_name(layer), "sites": bool(context.spec.sites)}
     text = render(__package__, "folders.sh.j2", folders=links.items(), **template_vars)
     yield launcher_file(_sharing_program(context), "app sharing")
-    # This file names no unit to restart, so that it is installed early. The `before_release` command needs it, and
-    # runs before any unit is changed.
+    # The `before_release` command needs this file, and runs before any unit is changed. So the file names no unit to
+    # restart: files without a unit are installed early.
     yield File(folder_wait_program(context), text, mode=0o755)
     marker_file = f"/run/holdfast-{app_name(layer)}.told"
     report_command = ("sh", "-c", _PRINT_REPORT, marker_file, *_as_user(context, "tell", *links))

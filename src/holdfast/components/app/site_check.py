@@ -34,7 +34,7 @@ _THIRD_PARTY_FOLDER = re.compile(
 _PRIVATE_FOLDER = re.compile(
     r"(?i)(^|/)(backups?|conf|config|data|invoices|logs?|private|secrets?|sessions?|storage)$"
 )
-_NO_LOG_FILE = "remove the line: holdfast logs shows PHP's errors"
+_NO_LOG_FILE = "remove the line: `holdfast logs` shows PHP's errors"
 _UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
 # File, line, problem and remedy.
 SourceProblem = tuple[str, int, str, str]
@@ -95,13 +95,13 @@ def _find_old_paths(
                 and mask_non_code(text, True)[position] != " "
                 and not _is_only_mentioned(text, position)
             ):
-                remedy = _NO_LOG_FILE if match[0].endswith("log") else "build it from __DIR__"
+                remedy = _NO_LOG_FILE if match[0].endswith("log") else "build the path from __DIR__"
                 yield name, line_at(text, position), message.format(quote_input(match[0])), remedy
     for name, text in config_files.items():
         for line in htaccess.parse_directives(text):
             rule_match = not htaccess.SETS_MANAGED_SETTING.match(line.text) and _OLD_PATH.search(line.text)
             if rule_match and line.text[0] != ";" and line.text[rule_match.start() - 1] in " \t'\"=:":
-                remedy = f"the site is in {install_dir(layer)}/current now; or remove the line"
+                remedy = f"use the site's new path, {install_dir(layer)}/current, or remove the line"
                 yield name, line.number, message.format(quote_input(rule_match[0])), remedy
 
 
@@ -114,28 +114,28 @@ def _is_only_mentioned(text: str, position: int) -> bool:
 
 
 def _check_directives(spec: Spec, layer: Layer, name: str, text: str) -> Iterator[SourceProblem]:
-    """Yield the directives for PHP or Apache in a file that are ignored or harmful."""
+    """Report the ignored or harmful directives in ``text``, the contents of the PHP or Apache file ``name``."""
     limit = spec.edge.max_body_size
-    is_writable = any(name.startswith(f"{folder}/") for folder in AppOptions.of(layer).files)
-    if is_writable:
+    is_in_writable_folder = any(name.startswith(f"{folder}/") for folder in AppOptions.of(layer).files)
+    if is_in_writable_folder:
         for line in htaccess.parse_directives(text):
             if htaccess.HTTPS.search(line.text):
                 remedy = "remove the rule: the edge sends everybody to HTTPS"
-                yield name, line.number, "%{HTTPS} is always off in a folder under files", remedy
+                yield name, line.number, "%{HTTPS} is always off in a folder listed in `files`", remedy
     if name.endswith(".user.ini"):
         for match in htaccess.SETS_MANAGED_SETTING.finditer(text):
             yield name, line_at(text, match.start()), f"this overrides the cluster's {match[1]}", "remove the line"
-    if is_writable:
+    if is_in_writable_folder:
         return
     for setting in htaccess.parse_php_settings(text):
         if setting.name in htaccess.MANAGED_SETTINGS:
-            message = f"{setting.name} is ignored: the cluster takes care of that"
+            message = f"{setting.name} is ignored: the cluster manages this setting"
             yield name, setting.line_number, message, "remove the line"
         elif setting.is_conditional:
             yield name, setting.line_number, f"{setting.name} is ignored inside a section", "move the line out of it"
         elif setting.name == "upload_max_filesize" and 0 < _parse_size(limit) < _parse_size(setting.value):
-            message = f"the site allows uploads of {setting.value}, but the edge only {limit}"
-            yield name, setting.line_number, message, f"give the edge max_body_size: {setting.value.lower()}"
+            message = f"the site allows uploads of {setting.value}, but the edge accepts only {limit}"
+            yield name, setting.line_number, message, f"give the edge `max_body_size: {setting.value.lower()}`"
 
 
 def _parse_size(size: str) -> int:
@@ -155,7 +155,7 @@ def _check_sessions_and_mail(spec: Spec, layer: Layer, scripts: Mapping[str, str
     if (remedy := session_remedy(spec, layer)) and (location := _find_first_call(scripts, "session_start")):
         yield *location, LOCAL_SESSIONS, remedy
     if not spec.mail and AppOptions.of(layer).mail == "send":
-        remedy = "name your mail service in the cluster file: mail: {server, user, password, sender}"
+        remedy = "name your mail service in the cluster file: `mail: {server, user, password, sender}`"
         wordpress_configs = ((name, 1) for name in scripts if posixpath.basename(name) == "wp-config.php")
         if location := _find_first_call(scripts, "mail") or next(wordpress_configs, None):
             yield *location, "the site sends mail, such as password resets, but no mail service is configured", remedy
@@ -191,20 +191,20 @@ def _check_folders(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator
             f"{folder}/".startswith(f"{writable}/") or writable.startswith(f"{folder}/") for writable in options.files
         ):
             location = posixpath.normpath(f"{options.source}/{folder}")
-            yield Finding("the site writes here, but this is read-only", location, f"add {folder} to files")
+            yield Finding("the site writes to this folder, but it is read-only", location, f"add {folder} to `files`")
     for folder in options.local:
         if len(layer.hosts) > 1 and folder.endswith(PAGE_CACHE):
             message = f"an edit clears the page cache {folder} on one server only: the others show the old page"
-            yield Finding(message, f"layers.{layer.name}.local", "take it out of local")
+            yield Finding(message, f"layers.{layer.name}.local", "take the folder out of `local`")
 
 
 def _find_exposed_folders(layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
-    """Report folders under ``files`` whose names sound private, but that are served without a `.htaccess` file."""
+    """Report folders in ``files`` whose names sound private, but that are served without a `.htaccess` file."""
     options = AppOptions.of(layer)
     for folder in options.files:
         is_served = options.php == "." or folder.startswith(f"{options.php}/")
         if is_served and _PRIVATE_FOLDER.search(folder) and f"{folder}/.htaccess" not in names:
-            remedy = f"if it is private, write Require all denied into {folder}/.htaccess, also on a running site"
+            remedy = f"if it is private, write `Require all denied` into {folder}/.htaccess, also on a running site"
             yield Finding(f"visitors can download the files in {folder}", f"layers.{layer.name}.files", remedy)
 
 
@@ -217,5 +217,5 @@ def _find_sqlite_files(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding
         )
         for name in candidates:
             if tree.read(name).startswith("SQLite format 3"):
-                remedy = f"move the data into the cluster's database; on one host, local: [{folder}] is enough"
+                remedy = f"move the data into the cluster's database; with one host, `local: [{folder}]` is enough"
                 yield Finding("a shared folder would damage this SQLite database", f"{options.source}/{name}", remedy)

@@ -54,8 +54,8 @@ def _check_dotenv(options: AppOptions, tree: Tree, location: str) -> Iterator[Fi
     text = "\n".join(tree.read(name) for name in (".env", ".env.local") if name in tree.names)
     for name, value in dict(re.findall(r"""(?m)^(?:export )?(\w+)=["']?(\w*)""", text)).items():
         if name not in options.environment and is_for_development(name, value):
-            message = f".env sets {name} for development, and goes to the servers: error pages may show secrets"
-            yield Finding(message, location, f"give {name} its production value under environment")
+            message = f".env sets {name} for development, and is in every release: error pages may show secrets"
+            yield Finding(message, location, f"give {name} its production value under `environment`")
 
 
 def _check_document_root(options: AppOptions, tree: Tree, location: str) -> Iterator[Finding]:
@@ -63,13 +63,13 @@ def _check_document_root(options: AppOptions, tree: Tree, location: str) -> Iter
     indexes = (name for name in (*tree.names, *tree.links) if posixpath.basename(name) in ("index.php", "index.html"))
     roots = sorted((posixpath.dirname(name) or "." for name in indexes), key=lambda root: (root.count("/"), root))
     usual_roots = [root for root in roots if root in ("public", "public_html", "htdocs", "web", "webroot", "www")]
-    remedy = f"write {(usual_roots or roots)[0]}" if roots else "name the folder with index.php"
+    remedy = f"write `php: {(usual_roots or roots)[0]}`" if roots else "name the folder that contains index.php"
     if options.php != "." and not tree.may_have(options.php):
         is_version = re.fullmatch(r"[\d.]+", options.php)
-        hint = "; php names the document root, not a version" if is_version else ""
+        hint = "; `php` names the document root, not a version" if is_version else ""
         yield Finding(f"{quote_input(options.source)} has no folder {options.php}{hint}", location, remedy)
     elif options.php in tree.names:
-        yield Finding(f"{options.php} is a file, but php names a folder", location, remedy)
+        yield Finding(f"{options.php} is a file, but `php` must name a folder", location, remedy)
     elif options.php == "." and "." not in roots and usual_roots:
         yield Finding(
             f"the site is in {usual_roots[0]}, but visitors can fetch the files above it, too", location, remedy

@@ -25,7 +25,10 @@ PathPrefix = Annotated[
 ]
 
 SettingsFile = Annotated[
-    str, matching(r"/etc/[a-z0-9][\w.-]*/(\w[\w.-]*/)*\w[\w.-]*", "a file below /etc/NAME, without hidden ones")
+    str,
+    matching(
+        r"/etc/[a-z0-9][\w.-]*/(\w[\w.-]*/)*\w[\w.-]*", "a file below /etc/NAME, without hidden names in its path"
+    ),
 ]
 
 PackageFolder = Annotated[str, matching(r"(/[A-Za-z0-9_][A-Za-z0-9_.-]*)+", "a folder such as /var/cache/redmine")]
@@ -67,10 +70,11 @@ class Worker(Section):
     )
     single: bool = Field(
         default=False,
-        description="Whether one host at a time runs it, and another takes over when it dies; else every host does.",
+        description="If true, one host at a time runs the worker, and another takes over when that host dies. "
+        "If false, every host runs it.",
     )
     stop_within: Duration = Field(
-        default="10s", description="How long it may take to finish its work after SIGTERM, before it is killed."
+        default="10s", description="How long the worker may take to finish after SIGTERM, before it is killed."
     )
 
 
@@ -81,7 +85,9 @@ class Job(Section):
         min_length=1,
         description="Command to run. It is split into words, but not run by a shell. Optional with an image.",
     )
-    at: Calendar = Field(description="When: 03:00, hourly, Mon 08:00, *:0/15. The times of systemd's timers.")
+    at: Calendar = Field(
+        description="When the job runs, in the syntax of systemd's timers: 03:00, hourly, Mon 08:00, *:0/15."
+    )
     stop_within: Duration = Field(
         default="10min",
         description="How long a release, or another restart, waits for the job to finish. An interrupted job runs "
@@ -93,15 +99,15 @@ class AppOptions(ApplicationOptions):
     """Options of an application: any program that speaks HTTP."""
 
     path: PathPrefix = Field(
-        default="", description="Serve only this path of its domains (/wiki). The prefix is not stripped."
+        default="", description="URL prefix under which the application is served, such as /wiki. It is not stripped."
     )
 
-    source: str = Field(default="", description="Directory of the application beside this file.")
-    package: PackageName = Field(default="", description="Debian package to run, instead of a source.")
+    source: str = Field(default="", description="Directory of the application, relative to the cluster file.")
+    package: PackageName = Field(default="", description="Debian package to run, instead of `source`.")
     image: ImageName = Field(
         default="",
-        description="Container image to run (registry.example.org/me/shop:1.4). With a source, the build file "
-        "(Containerfile) or image archive (shop.tar) in it.",
+        description="Container image to run (registry.example.org/me/shop:1.4). With `source`, it names a build file "
+        "(Containerfile) or an image archive (shop.tar) in that directory.",
     )
     discard_volumes: tuple[VolumePath, ...] = Field(
         default=(),
@@ -119,36 +125,37 @@ class AppOptions(ApplicationOptions):
     )
     php: DocumentRoot = Field(
         default="",
-        description="Document root of a PHP site (public, or . for all); replaces command. With a package, an "
-        "absolute path (/usr/share/wordpress).",
+        description="Document root of a PHP site, such as `public`, or `.` for the whole source. It replaces "
+        "`command`. With `package`, it is an absolute path (/usr/share/wordpress).",
     )
     settings: dict[SettingsFile, str] = Field(
         default_factory=dict,
         description="Maps a package's configuration paths to your files beside the cluster file: "
-        "{/etc/wordpress/config-default.php: wordpress.php}. In them, @@DB_PASSWORD@@ stands for that variable.",
+        "{/etc/wordpress/config-default.php: wordpress.php}. In your files, a mark such as @@DB_PASSWORD@@ is "
+        "replaced with the value of that environment variable.",
     )
     writable: tuple[PackageFolder, ...] = Field(
         default=(),
-        description="Folders of the package that it writes to, such as /var/cache/redmine. Each host has its own, "
-        "without a backup, unless the path ends in a folder under files.",
+        description="Folders that the package writes to, such as /var/cache/redmine. Each host has its own copy, "
+        "which is not backed up, unless the path ends in a folder listed in `files`.",
     )
     port: int | None = Field(
         default=None,
         ge=1,
         le=65535,
-        description="Port to listen on, passed as PORT. By default 8000 for the layer app; other layers derive one "
-        "from their name, between 8100 and 8999.",
+        description="Port to listen on, passed in the variable PORT. The default is 8000 for the layer named `app`. "
+        "Other layers derive a port between 8100 and 8999 from their name.",
     )
     health: UrlPath = Field(
         default=DEFAULT_HEALTH_PATH,
-        description="Path that answers 2xx or 3xx when all is well. For a PHP site PHP itself answers /healthz.",
+        description="Path that answers 2xx or 3xx when all is well. For a PHP site, PHP itself answers /healthz.",
     )
     page_cache_s: int = Field(
         default=0,
         ge=0,
         le=600,
-        description="Seconds for which the edge keeps pages for visitors without cookies, such as 10. It also serves "
-        "them during an outage. Not for a site whose pages depend on the visitor's address.",
+        description="Seconds, such as 10, for which the edge caches pages for visitors without cookies. The edge "
+        "also serves these pages during an outage. Do not use it if pages depend on the visitor's address.",
     )
     environment: dict[Variable, Text] = Field(
         default_factory=dict,
@@ -161,7 +168,7 @@ class AppOptions(ApplicationOptions):
     )
     workers: dict[WorkerName, Worker] = Field(default_factory=dict, description="Background workers.")
     schedule: dict[WorkerName, Job] = Field(default_factory=dict, description="Scheduled jobs.")
-    packages: tuple[PackageName, ...] = Field(default=(), description="Further Debian packages it needs.")
+    packages: tuple[PackageName, ...] = Field(default=(), description="Further Debian packages to install.")
     install: bool = Field(
         default=True,
         description="Install the dependencies in requirements.txt, pyproject.toml, package.json or composer.json.",
@@ -172,32 +179,33 @@ class AppOptions(ApplicationOptions):
     before_release: ShellCommand = Field(
         default="",
         description="Shell command for database migrations. It runs once per release, before any host switches to "
-        "it; with a package, once per command. It must be safe to run twice: it is retried if a lock blocks it.",
+        "that release. With `package`, it runs again only if the command or the package's name changes. It must be "
+        "safe to run twice, because it is retried if a lock blocks it.",
     )
     longest_lock: Duration = Field(
         default="10s",
-        description="How long before_release may block customers with a table lock. After that it is aborted, and "
-        "the old release stays. Not with every database: see docs/reference/databases.md.",
+        description="How long `before_release` may block customers with a table lock. After that it is aborted, and "
+        "the old release stays. Not every database engine supports this: see docs/reference/databases.md.",
     )
     build_packages: tuple[PackageName, ...] = Field(
         default=(), description="Debian packages needed only for the build, such as build-essential."
     )
     build_secrets: tuple[Variable, ...] = Field(
         default=(),
-        description="Variables from `secret set` that the build may read, such as NPM_TOKEN. It sees no others.",
+        description="Variables from `secret set` that the build may read, such as NPM_TOKEN. The others are hidden.",
     )
     database: str = Field(
-        default="", description="Layer of kind database that it uses, or none; needed when the file has several."
+        default="", description="Database layer that the application uses, or `none`. Required if there are several."
     )
     closed_until_import: bool = Field(
         default=False,
-        description="Visitors get a 503 until `holdfast app import` has loaded its data, so that no stranger "
-        "finishes its installer. Its jobs are paused until then.",
+        description="Visitors get a 503 until `holdfast app import` has loaded the application's data, so that no "
+        "stranger can complete its installer. The application's jobs are paused until then.",
     )
     database_tls: bool = Field(
         default=True,
-        description="Set to false for a program that cannot be told to use TLS. It then connects to its own host "
-        "unencrypted, and the host encrypts from there.",
+        description="Set to false for a program that cannot be told to use TLS. It then connects unencrypted to a "
+        "relay on its own host, which encrypts the connection to the database.",
     )
 
     def memory_percent(self, _host: str) -> int:

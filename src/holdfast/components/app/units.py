@@ -66,7 +66,7 @@ SANDBOX = (
 
 
 def render_app_unit(context: Context, name: str, command: str, **overrides: object) -> str:
-    """Return the unit for the application's web server, or for one of its workers or jobs.
+    """Return the text of the unit ``name``, which runs the application's web server or one of its workers or jobs.
 
     ``overrides`` are the template variables in which the unit differs from that of the web server.
     """
@@ -75,8 +75,8 @@ def render_app_unit(context: Context, name: str, command: str, **overrides: obje
     container = name.removesuffix(".service") if AppOptions.of(layer).image else ""
     command = container_command(context, container, command) if container else command
     if context.spec.sites and "owner" in overrides:
-        # Only workers and jobs have an "owner", the unit that they stop with. They run under `GATE_PROGRAM`, which
-        # waits until their site is in charge. Those that run on one host only ("single") also wait until their
+        # Only workers and jobs have an "owner": they stop whenever that unit stops. They run under `GATE_PROGRAM`,
+        # which waits until their site is in charge. Those that run on one host only ("single") also wait until their
         # counterpart at the other site has stopped.
         # A web server need not wait: at the standby site it gets no requests, and so does nothing.
         stop_s = float(str(overrides["stop_s"]))
@@ -129,7 +129,7 @@ def exit_hook_path(layer: Layer) -> str:
 
 
 def render_runner_script(context: Context) -> str:
-    """Return the program that runs one command with the application's user, environment and programs."""
+    """Return the script that runs one command as the application's user, with its environment and its PATH."""
     layer = context.layer
     template_vars: dict[str, object] = {"user": app_name(layer), "environment": environment_file(layer)}
     template_vars |= {"pin": _mount_program(layer)}

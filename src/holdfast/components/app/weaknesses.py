@@ -17,13 +17,13 @@ from holdfast.model.storage import BackupOptions
 LOCAL_SESSIONS = "PHP's sessions stay on one server, so visitors lose their login or cart"
 _DEVELOPMENT = "this is for development: error pages may show code and secrets to visitors"
 _USE_CLUSTER_URLS = "have the application read DATABASE_URL or CACHE_URL"
-# Patterns of NAME=value, their harm, and the remedy.
+# Each entry has a pattern for an environment variable (NAME=value), the harm that it does, and the remedy.
 _VARIABLE_MISTAKES = (
     (r"((APP|DJANGO|FLASK|WP)_)?DEBUG=(1|on|true|yes)", _DEVELOPMENT, "set it to false"),
     (r"(APP|FLASK|NODE|RACK|RAILS|ASPNETCORE)_ENV\w*=(dev\w*|local)", _DEVELOPMENT, "set it to production"),
     (
         r"(NODE_TLS_REJECT_UNAUTHORIZED|PYTHONHTTPSVERIFY)=0|PGSSLMODE=disable",
-        "this switches TLS off, or its checks",
+        "this switches TLS off, or disables the verification of certificates",
         "remove it",
     ),
     (r"PHP_CHILDREN=[12]", "a slow request or two would block the whole site on that server", "remove it"),
@@ -42,7 +42,7 @@ _VARIABLE_MISTAKES = (
     (
         r"\w*(UPLOADS?|MEDIA|DATA|STORAGE)_(DIR|FOLDER|PATH|ROOT)=(/var)?/tmp(/.*)?",
         "this folder is emptied at every restart",
-        "use a folder that is named under files",
+        "use a folder that is listed in `files`",
     ),
 )
 _MULTI_HOST_MISTAKES = (
@@ -79,7 +79,12 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     for option, harm, remedy in option_weaknesses:
         yield Finding(harm, f"{location}.{option}", remedy)
     if options.mail == "catch":
-        yield Finding("its mail never leaves the host", f"{location}.mail", "remove it to go live", Severity.LOW)
+        yield Finding(
+            "the application's mail never leaves the host",
+            f"{location}.mail",
+            "remove `mail: catch` to go live",
+            Severity.LOW,
+        )
     # Only packages are checked for local sessions here; `source_check` does that for an application with a source.
     # WordPress is exempt, because it keeps logins in cookies.
     if options.php and options.package not in ("", "wordpress") and (remedy := session_remedy(spec, layer)):
@@ -99,11 +104,11 @@ def session_remedy(spec: Spec, layer: Layer) -> str:
     if len(layer.hosts) < 2 or cache_layers_by_variable(spec, layer):
         return ""
     chosen_cache, caches = AppOptions.of(layer).cache, spec.of_kind("cache")
-    steps = [f"remove cache: {chosen_cache}"] if chosen_cache else []
+    steps = [f"remove `cache: {chosen_cache}`"] if chosen_cache else []
     if not caches:
-        steps.append("add cache: {} under layers")
+        steps.append("add `cache: {}` under `layers`")
     elif all(isinstance(cache.options, ShardedOptions) for cache in caches):
-        steps.append("add sessions: {kind: cache} under layers: a sharded cache does not keep them")
+        steps.append("add `sessions: {kind: cache}` under `layers`: a sharded cache does not keep sessions")
     return ", and ".join(steps)
 
 
@@ -124,14 +129,14 @@ def outage(context: Context, loss: Loss) -> Outage:
 
 
 def _check_image_tag(layer: Layer) -> Iterator[OptionWeakness]:
-    """Report an image without a version tag. Each name is pulled only once, so such an image is never updated."""
+    """Report an image without a version tag. An image name is pulled only once, so such an image is never updated."""
     options = AppOptions.of(layer)
     name, _, version = options.image.rpartition("/")[2].partition(":")
     if name and not options.source and "@" not in name and version in ("", "latest"):
         harm = (
             f"{quote_input(options.image)} has no version tag: it is fetched once, and a newer one is never noticed"
         )
-        yield "image", harm, "give each release a version of its own"
+        yield "image", harm, "give each release a version tag of its own"
 
 
 def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
@@ -148,23 +153,23 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
         for option, names in (("environment", options.environment), ("secrets", options.secrets)):
             if overridden_names := ", ".join(name for name in _DATABASE_LOGIN if name in names):
                 harm = f"this replaces the cluster's {overridden_names}: the application may not reach its database"
-                yield option, harm, f"remove {overridden_names}; for a database elsewhere, add database: none"
+                yield option, harm, f"remove {overridden_names}; for a database elsewhere, add `database: none`"
 
 
 def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     options = AppOptions.of(layer)
     if options.files and not spec.of_kind("backup"):
-        yield "files", "these files have no backup", "add backup: {} under layers"
+        yield "files", "these files have no backup", "add `backup: {}` under `layers`"
     folders = ", ".join(folder for folder in options.files if folder not in (*options.local, "."))
     if folders and len(layer.hosts) > 1 and not spec.of_kind("files"):
         harm = f"files that one host writes to {folders} are missing on the others"
-        yield "files", harm, f"{_sharing_remedy(spec, options)}; or if that is intended, local: [{folders}]"
+        yield "files", harm, f"{_sharing_remedy(spec, options)}; or if that is intended, add `local: [{folders}]`"
     for folder in options.files:
         if re.search(r"\.(db|sqlite3?|env|json|log|php|ya?ml)$", folder):
             harm = f"{folder} looks like a file, but would be created as a folder"
             yield "files", harm, "name folders only; keep data in the database"
         if folder != "." and f"{options.php}/".startswith(f"{folder}/"):
-            harm = f"the whole site is in {folder}, and no PHP file may run in a folder under files"
+            harm = f"the whole site is in {folder}, and no PHP file may run in a folder listed in `files`"
             yield "files", harm, f"name only folders such as {options.php}/uploads"
 
 
@@ -174,19 +179,19 @@ def _sharing_remedy(spec: Spec, options: AppOptions) -> str:
     three_hosts = spec.spread_over_zones((), (host.name for host in spec.hosts), 3)
     hosts = f", hosts: [{', '.join(three_hosts)}]" if len(spec.hosts) > len(three_hosts) else ""
     first_step = "a third host, and " if len(three_hosts) < 3 else ""
-    return f"add {first_step}uploads: {{kind: files{hosts}}} under layers"
+    return f"add {first_step}`uploads: {{kind: files{hosts}}}` under `layers`"
 
 
 def _check_settings(layer: Layer) -> Iterator[OptionWeakness]:
     """Report ``settings`` that configure the server itself, or that copy a system file of the operator's computer."""
     for path, local_file in AppOptions.of(layer).settings.items():
         if _SYSTEM_SETTINGS.fullmatch(path.split("/")[2]):
-            harm = f"{path} configures the server itself: it can lock you out, or give away root"
+            harm = f"{path} configures the server itself: a mistake can lock you out, or give others root access"
             yield "settings", harm, "name only the application's own files, below /etc/NAME"
         if is_system_path(local_file):
             yield (
                 "settings",
-                f"this computer's {local_file} goes to the servers",
+                f"this computer's {local_file} is copied to the servers",
                 "name a file beside the cluster file",
             )
 

@@ -29,7 +29,7 @@ RESTART_DELAY_MAX = "1min"
 
 
 def list_single_workers_and_jobs(layer: Layer) -> tuple[dict[str, Worker], dict[str, Job]]:
-    """Return the workers and the jobs that run on one host at a time."""
+    """Return the single workers and all jobs, each by name. Both kinds run on one host at a time."""
     options = AppOptions.of(layer)
     return {name: worker for name, worker in options.workers.items() if worker.single}, options.schedule
 
@@ -63,7 +63,7 @@ def single_target_name(layer: Layer) -> str:
 
 
 def guard_program(layer: Layer) -> str:
-    """Return the path of the guard's program. Each application has its own, because members share no files."""
+    """Return the path of the guard's program. Each application has its own: no file may belong to two members."""
     return f"/usr/local/lib/holdfast/{app_name(layer)}-single"
 
 
@@ -105,7 +105,7 @@ def worker_parts(context: Context) -> Iterator[Part]:
             }
             if kind == "job":
                 overrides |= {"job": short_name, "record": f"{guard_program(layer)} {guard_settings_path(layer)}"}
-            # A job must not act on partly imported data.
+            # A job must not act on partly imported data, so until the import its command is replaced with `true`.
             is_paused = kind == "job" and is_awaiting_import(context.spec, layer)
             text = render_app_unit(context, name, "true" if is_paused else definition.command, **overrides)
             yield File(f"{SYSTEMD_DIR}/{name}", text, unit=guard_unit_name(layer), effect=Effect.RESTART)

@@ -70,8 +70,8 @@ def check_writable_paths(spec: Spec, layer: Layer) -> Iterator[Problem]:
     if options.writable and not options.package:
         yield Problem(
             option_path,
-            "writable applies only to a package",
-            f"other applications write to {app_data_dir(layer)}, and to folders under files",
+            "`writable` applies only to a package",
+            f"other applications write to {app_data_dir(layer)}, and to the folders listed in `files`",
         )
         return
     engines = tuple(other.engine for other in spec.layers.values() if other.kind != layer.kind)
@@ -88,7 +88,7 @@ def check_writable_paths(spec: Spec, layer: Layer) -> Iterator[Problem]:
     for path in options.writable:
         if path not in public_paths and (public_path := public_by_entry.get(_files_entry(layer, path))):
             message = f"{path} and {public_path} would be the same folder, and visitors can read the second one"
-            yield Problem(option_path, message, "give one of them its own entry under files, with more of its path")
+            yield Problem(option_path, message, "give one of them its own entry in `files`, with more of its path")
     # One writable folder must not lie inside another. The application could replace a part of the inner path with a
     # symlink, and root would then mount the inner folder wherever that symlink points.
     site_folders = [f"{options.php}/{folder}" for folder in folders_in_code(layer)]

@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection
 
 PAGE_CACHE = "wp-content/cache"
-# A file that identifies a program, and the folders that this program writes to.
+# Maps a file that identifies a program, such as WordPress, to the folders that this program writes to.
 _FOLDERS_BY_MARKER = {
     "wp-config.php": ("wp-content/uploads",),
     "wp-settings.php": ("wp-content/uploads",),
@@ -22,7 +22,7 @@ _FOLDERS_BY_MARKER = {
     "artisan": ("storage",),
     "app/ServiceProvider/DatabaseProvider.php": ("data",),
 }
-# A file in a folder that a WordPress plugin created, or in a folder that is named for uploads.
+# Matches any file in a folder that a WordPress plugin created, and a document or image in a folder such as "uploads".
 _WRITTEN_FILE = re.compile(
     r"(wp-content/(?:ai1wm-backups|blogs\.dir|cache|et-cache|gallery|litespeed|updraft|uploads-webpc|wflogs))/"
     r"|((?:[^/]+/)??(?:attachments|uploads?|userfiles))/.*\.(?i:docx?|jpe?g|pdf|png|webp)$"

@@ -96,7 +96,7 @@ def _operator_key_parts(ssh: Ssh) -> tuple[Part, ...]:
 
 
 def _hosts_file_parts(hosts: tuple[Host, ...]) -> tuple[Part, ...]:
-    """Return the hosts file, and the unit that restores it at each boot."""
+    """Return /etc/hosts, a copy of it, and the unit that restores /etc/hosts from that copy at each boot."""
     text = render(__package__, "hosts.j2", hosts=hosts, own=value_mark(OWN_NAMES))
     unit = render(__package__, "hosts.service.j2", hosts=HOSTS, copy=HOSTS_COPY)
     return (File(HOSTS_COPY, text), File(HOSTS, text), *running_unit("holdfast-hosts.service", unit))

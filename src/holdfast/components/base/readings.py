@@ -29,8 +29,8 @@ def read_host(facts: Answer) -> Reading:
     failed_units = _describe_failed_units(facts)
     problems = [problem for problem in (failed_units, _describe_clock_problem(facts), *full_disks) if problem]
     if problems:
-        # If failed units are the only problem, it counts as minor. When customers depend on a unit, the probe of the
-        # member that owns the unit reports the failure too.
+        # Failed units count as minor if there is no other problem. That is safe: if customers depend on a unit, the
+        # probe of the member that owns the unit reports the failure too.
         minor_units = tuple(facts["failed"].split()) if problems == [failed_units] else ()
         remedy = _FULL_DISK_REMEDY if full_disks else ""
         return Reading(
@@ -38,10 +38,9 @@ def read_host(facts: Answer) -> Reading:
         )
     return Reading(
         State.OK,
-        "",
-        _CONTAINER_CLOCK if _in_container(facts) else "",
-        facts,
-        by_code([*disk_warnings, *ssh_warnings]),
+        reason=_CONTAINER_CLOCK if _in_container(facts) else "",
+        facts=facts,
+        warnings=by_code([*disk_warnings, *ssh_warnings]),
     )
 
 
@@ -72,8 +71,8 @@ def _is_nearly_full(disk: tuple[str, int, int, int]) -> bool:
 def _is_full(disk: tuple[str, int, int, int]) -> bool:
     mount, space_percent, inodes_percent, left_mb = disk
     is_full = inodes_percent >= 99 or (space_percent >= DISK_NEARLY_FULL_PERCENT and left_mb < DISK_FULL_MB)
-    # A full /boot does not count, because no engine writes there. Moreover, patching frees /boot by removing old
-    # kernels, and it runs only on a host that counts as healthy.
+    # A full /boot does not count, because no engine writes there. Counting it would also block the cure: patching
+    # frees /boot by removing old kernels, but runs only on a healthy host.
     return is_full and mount != "/boot"
 
 
@@ -94,6 +93,6 @@ def _describe_clock_problem(facts: Answer) -> str:
     # The fields of `chronyc -c tracking`: the fifth is the offset in seconds, the last the leap status.
     fields = facts.get("tracking", "").split(",")
     if len(fields) < 14 or fields[-1] == "Not synchronised":
-        return "the clock is not synchronised with any time source (list a reachable one in time_servers)"
+        return "the clock is not synchronised with any time source (list a reachable one in `time_servers`)"
     offset_s = abs(float(fields[4]))
     return f"the clock is {offset_s:.1f} s off" if offset_s > CLOCK_OFFSET_MAX_S else ""

@@ -3,14 +3,16 @@
 from holdfast.model.diagnosis import Rank, Symptom
 
 SYMPTOMS = (
-    Symptom(Rank.MACHINE, r"^Journal started", "", unit="systemd-journald.service", reports_silent_host=True),
+    Symptom(
+        Rank.MACHINE, r"^Journal started", description="", unit="systemd-journald.service", reports_silent_host=True
+    ),
     Symptom(
         Rank.MACHINE,
         # Match only the messages of programs that have measured the free space. A host may log such a message
-        # about another host. It then puts "COMPONENT@HOST: " in front, which names the host with the full disk.
+        # about another host. The message then begins with "COMPONENT@HOST: ", where HOST has the full disk.
         r"(?:@(?P<host>[\w-]+): )?the disk of \S+ is full: |(?:stepped down|not starting yet): its disk is full",
         "the disk of {host} is full",
-        "find what grows: du -xh --max-depth=3 / | sort -h | tail; holdfast apply frees the reserve first",
+        "find what grows: du -xh --max-depth=3 / | sort -h | tail; to gain time, holdfast apply frees reserved space",
     ),
     Symptom(
         Rank.MACHINE,
@@ -41,7 +43,7 @@ SYMPTOMS = (
         Rank.PROCESS,
         r"MemoryError|[Cc]annot allocate memory",
         "{unit} on {host} could not allocate memory",
-        "it may need more than its host has, or leak: holdfast show console shows how its memory grew",
+        "it may leak memory, or need more than its host has: `holdfast show console` shows how its memory grew",
     ),
     Symptom(
         Rank.PROCESS,

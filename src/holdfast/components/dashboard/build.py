@@ -1,4 +1,4 @@
-"""The parts of the console page. Its server is started by a socket, and runs only while the page is in use."""
+"""The parts of the web console, or *page*. Its server is started by a socket, and runs only while it is in use."""
 
 import json
 from collections.abc import Iterable
@@ -34,7 +34,10 @@ STATIC_FILES = ("index.html", "login.html", "page.css", "page.js")
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the edge hosts, which can have the floating address, and the monitoring hosts that store metrics."""
+    """Return the hosts that serve the page: the monitoring hosts that store metrics, and all edge hosts.
+
+    The edge hosts are included so that the page can be reached at the floating address.
+    """
     edges = (host for edge in spec.of_kind("edge") for host in edge.hosts)
     return tuple(sorted({*spec.choose_pair(layer.hosts), *edges})) if layer.hosts else ()
 
@@ -50,7 +53,7 @@ def password_secret_name(user: str) -> str:
 
 
 def web_console(context: Context) -> WebConsole:
-    """Return the port and the logins for access to the page through SSH."""
+    """Return what access to the page through SSH needs: the port, and the secret with each user's password."""
     return WebConsole(LOCAL_PORT, {user: password_secret_name(user) for user in page_of(context.layer).users})
 
 

@@ -1,4 +1,4 @@
-"""The probe of the page. It checks only the socket, because a request would start the service."""
+"""The probe of the web console. It checks only the socket, because a request would start the service."""
 
 from holdfast.components.dashboard.build import SOCKET
 from holdfast.components.dashboard.readings import read_socket

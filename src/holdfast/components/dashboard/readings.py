@@ -4,8 +4,8 @@ from holdfast.model.probes import Output, Reading, State
 
 
 def read_socket(output: Output) -> Reading:
-    """Read the state of the socket."""
+    """Read the state of the web console's socket, as `systemctl is-active` prints it."""
     state = output.stdout.strip()
     if output.exit_code == 0 and state == "active":
         return Reading(State.OK)
-    return Reading(State.DOWN, reason=f"the page cannot be opened: its socket is {state or 'silent'}")
+    return Reading(State.DOWN, reason=f"the page cannot be opened: its socket is {state or 'in an unknown state'}")

@@ -57,7 +57,8 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
     options = EdgeOptions.of(context.layer)
     text = escape_marks(json.dumps(make_settings(context), indent=1) + "\n")
-    # The mark for the generation (see `AcmeSettings`) is inserted last, so that `escape_marks` does not disable it.
+    # The generation (see `AcmeSettings`) comes from the vault, so the design holds a placeholder for it. The
+    # placeholder is inserted last, because `escape_marks` would turn it into literal text.
     text = text.replace('"generation": ""', f'"generation": "{value_mark(GENERATION)}"')
     exists_check = ("test", "-e", CERTIFICATE, "-o", "-L", CERTIFICATE)
     return (
@@ -75,7 +76,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def make_settings(context: Context) -> dict[str, object]:
-    """Return the JSON form of the program's `AcmeSettings`."""
+    """Return the JSON form of `AcmeSettings`, which the program in `service/` reads."""
     spec, options = context.spec, EdgeOptions.of(context.layer)
     edge, dns = context.bindings_of(EdgeTerms)[0].offer.terms, options.acme_dns
     hosts = (*context.peers, *map(spec.host, spec.other_site.hosts_of("edge") if spec.other_site else ()))

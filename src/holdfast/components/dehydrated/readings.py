@@ -3,7 +3,7 @@
 from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.warnings import Code
 
-_RETRY_REMEDY = "it is tried again every hour; systemctl start edge-acme on that host does so now"
+_RETRY_REMEDY = "the request is retried every hour; to retry now, run `systemctl start edge-acme` on that host"
 
 
 def read_certificate_status(answer: Answer) -> Reading:

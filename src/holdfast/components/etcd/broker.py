@@ -55,7 +55,7 @@ def broker_parts(context: Context, etcd_endpoint: str, etcd_tls_folder: str) -> 
 def _build_grant(spec: Spec, layer: Layer) -> dict[str, object]:
     """Return the key prefix of an application's lock, and the hosts that may use the lock, by address."""
     # The prefix must not change. In older versions of Holdfast, applications take their lock directly in etcd, under
-    # this prefix. With another one, an old and an upgraded host could both hold the lock, and run the workers.
+    # this prefix. With another prefix, an old and an upgraded host could each hold a lock, and both run the workers.
     name = "app" if layer.name == "app" else f"app-{layer.name}"
     hosts = {spec.host(host).address: host for host in sorted(layer.hosts)}
     return {"prefix": f"/holdfast-single/{spec.name}/{name}", "hosts": hosts}

@@ -112,8 +112,8 @@ def _render_drop_in(context: Context) -> str:
 def survive(context: Context) -> Survival:
     """Return the command that renames the store of the only surviving member to FOLDER.abandoned.
 
-    The member then starts with an empty store, a new cluster ID and no leases of lost hosts. Clients write their keys
-    again.
+    The member then starts with an empty store, a new cluster ID and no leases of lost hosts. etcd's clients write
+    their keys again.
     """
     script = '[ ! -e "$0" ] || { rm -rf "$0.abandoned" && mv -T "$0" "$0.abandoned" && sync -f "$0.abandoned"; }'
-    return Survival((), ("sh", "-c", script, data_folder(context)))
+    return Survival(assess_argv=(), detach_argv=("sh", "-c", script, data_folder(context)))

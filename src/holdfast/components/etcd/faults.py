@@ -56,37 +56,37 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
         Fault(
             "etcd-nospace",
             "raise the NOSPACE alarm on {hosts}: the store refuses every write",
-            "dcs_leader",
-            "the database leader keeps running, as long as all members confirm it",
-            "the store is full (alarm NOSPACE): compact and defragment it, then disarm the alarm",
-            on_each_member(context_by_host, _inject_nospace),
-            ("E3",),
+            target="dcs_leader",
+            promise="the database leader keeps running, as long as all database members confirm that it leads",
+            diagnosis="the store is full (alarm NOSPACE): compact and defragment it, then disarm the alarm",
+            injections=on_each_member(context_by_host, _inject_nospace),
+            codes=("E3",),
         ),
         Fault(
             "etcd-lead",
             "make the dcs member on {hosts} the leader",
-            "leader",
-            "nobody notices",
-            "the dcs leader was on {hosts}: losing that host also causes a dcs election",
-            on_each_member(context_by_host, _inject_leadership),
+            target="leader",
+            promise="nobody notices",
+            diagnosis="the dcs leader was on {hosts}: losing that host also causes a dcs election",
+            injections=on_each_member(context_by_host, _inject_leadership),
         ),
         Fault(
             "etcd-store",
             "overwrite the store of the member on {hosts} with random bytes",
-            "dcs_follower",
-            "the member quarantines its store and rejoins; nobody notices",
-            "the store of etcd on {hosts} was damaged; the member rejoined with an empty one",
-            on_each_member(context_by_host, _inject_damage),
-            ("D7",),
+            target="dcs_follower",
+            promise="the member quarantines its store and rejoins; nobody notices",
+            diagnosis="the store of etcd on {hosts} was damaged; the member rejoined with an empty one",
+            injections=on_each_member(context_by_host, _inject_damage),
+            codes=("D7",),
         ),
         Fault(
             "etcd-certificate",
             "give the member on {hosts} an expired certificate",
-            "dcs_follower",
-            "the other members keep the quorum; nobody notices",
-            "the certificate of etcd on {hosts} has expired, so new connections to it are refused",
-            on_each_member(context_by_host, _inject_expired_certificate),
-            ("E6",),
+            target="dcs_follower",
+            promise="the other members keep the quorum; nobody notices",
+            diagnosis="the certificate of etcd on {hosts} has expired, so new connections to it are refused",
+            injections=on_each_member(context_by_host, _inject_expired_certificate),
+            codes=("E6",),
         ),
     )
 
@@ -98,14 +98,16 @@ def _inject_nospace(context: Context) -> Injection:
         (*alarm_argv, "list"), expect_output("NOSPACE", "the alarm NOSPACE is raised: the store refuses writes")
     )
     inject = python_argv(_CLIENT_SCRIPT + _RAISE_ALARM_SCRIPT, url, TLS)
-    return Injection(context.host.name, (inject,), ((*alarm_argv, "disarm"),), (evidence,))
+    return Injection(context.host.name, (inject,), heal=((*alarm_argv, "disarm"),), evidence=(evidence,))
 
 
 def _inject_leadership(context: Context) -> Injection:
     url = f"https://{context.host.address}:{CLIENT_PORT}"
     status_argv = ("curl", "-sS", *TLS_OPTIONS, "--max-time", "2", "-d", "{}", f"{url}/v3/maintenance/status")
     inject = python_argv(_CLIENT_SCRIPT + _TAKE_LEADERSHIP_SCRIPT, url, TLS)
-    return Injection(context.host.name, (inject,), (), (Evidence(status_argv, read_leadership_evidence),))
+    return Injection(
+        context.host.name, (inject,), heal=(), evidence=(Evidence(status_argv, read_leadership_evidence),)
+    )
 
 
 def read_leadership_evidence(output: Output) -> str:
@@ -118,7 +120,10 @@ def read_leadership_evidence(output: Output) -> str:
 def _inject_damage(context: Context) -> Injection:
     evidence = Evidence(recent_journal_command(UNIT), read_damage_evidence)
     return Injection(
-        context.host.name, (shell_argv(_DAMAGE_STORE_SCRIPT, UNIT, data_folder(context)),), (), (evidence,)
+        context.host.name,
+        (shell_argv(_DAMAGE_STORE_SCRIPT, UNIT, data_folder(context)),),
+        heal=(),
+        evidence=(evidence,),
     )
 
 

@@ -31,10 +31,13 @@ def read_etcd(answer: Answer) -> Reading:
 def read_broker(output: Output) -> Reading:
     """Warn if the lock broker is down.
 
-    The state stays OK, because the etcd member still votes. A worse state would not count toward the majority that
-    is required before a dead host can be replaced.
+    The state stays OK, because the etcd member still votes. In a worse state the member would not count toward the
+    majority that is required before a dead host can be replaced.
     """
-    message = "the lock broker is down; single workers and jobs need one. See holdfast plan, journalctl -u etcd-locks"
+    message = (
+        "the lock broker is down, and single workers and jobs need a broker. "
+        "To see why, run `holdfast plan`, or `journalctl -u etcd-locks` on that host"
+    )
     return Reading(State.OK, warnings={Code.LOCK_BROKER_DOWN: message} if output.exit_code else {})
 
 

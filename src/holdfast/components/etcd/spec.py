@@ -51,7 +51,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         yield Problem(("layers", layer.name, "hosts"), message, "use 1, 3 or 5 hosts")
     else:
         # The hosts were derived from another layer, so report the problem there.
-        hint = "add a third host (a small one will do) to break ties, or list 1, 3 or 5 under layers.dcs.hosts"
+        hint = "add a third host (a small one will do) to break ties, or list 1, 3 or 5 hosts in `layers.dcs.hosts`"
         yield Problem(("layers", _client_layers(spec)[0].name, "hosts"), message, hint)
 
 
@@ -63,7 +63,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
             f"etcd has one member ({members[0]}): "
             f"losing it ends every automatic failover of {_describe_clients(spec)}"
         )
-        remedy = "give the database three hosts, or list three hosts under layers.dcs.hosts"
+        remedy = "give the database three hosts, or list three hosts in `layers.dcs.hosts`"
         yield Finding(message, members[0], remedy)
     elif majority := spec.majority_zone(members):
         zone, names = majority

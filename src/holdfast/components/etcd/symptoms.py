@@ -12,8 +12,8 @@ SYMPTOMS = (
     Symptom(
         Rank.PROCESS,
         r"is damaged: put aside",
-        "the store of the dcs on {host} was damaged; it gets a new copy from the others",
-        "its disk may be failing: holdfast host exec {host} -- dmesg",
+        "the store of the dcs on {host} was damaged; the member gets a new copy from the other members",
+        "the host's disk may be failing: holdfast host exec {host} -- dmesg",
     ),
     Symptom(Rank.FOLLOWS, r"is down: no quorum", "the dcs on {host} waits for a majority of its members"),
     Symptom(

@@ -31,7 +31,7 @@ SENDMAIL_PATHS = ("/usr/sbin/sendmail", "/usr/lib/sendmail")
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Return the hosts of staging copies, and the hosts of applications whose mail is sent or *caught*.
+    """Return the hosts of staging copies of applications, and of applications whose mail is sent or *caught*.
 
     Caught mail is never delivered. It stays in a queue, where the operator can read it.
     """
@@ -115,7 +115,7 @@ def _render_configuration(context: Context) -> str:
 
 
 def _render_sender_table(spec: Spec) -> str:
-    """Return the table of domains allowed in From, by queue. Exim reads it for each delivery."""
+    """Return the table of the domains that the From header may have, by queue. Exim reads it for each delivery."""
     rows = {layer.name: sender_domains(spec, layer) for layer in spec.of_kind("app")}
     rows[HOST_ITSELF] = spec.mail.domains if spec.mail else ()
     return MANAGED_HEADER + "".join(

@@ -15,7 +15,7 @@ def read_relay(output: Output) -> Reading:
 
     - ``silent``: the error from connecting to the relay, or "" if it answers.
     - ``runner``: whether the timer that runs the queues is active.
-    - ``queued``: a summary of the mail of each application in each state.
+    - ``queued``: one summary for each group of mails that have the same application and state.
     """
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=output.stderr.strip()[-200:] or "no answer")
@@ -25,7 +25,7 @@ def read_relay(output: Output) -> Reading:
     if not status["runner"]:
         return Reading(State.DEGRADED, reason="the queue runner's timer is stopped: no mail is tried again")
     warnings = by_code(map(_warning, status["queued"]))
-    return Reading(State.OK, warnings=warnings, remedy="holdfast mail list shows them" if warnings else "")
+    return Reading(State.OK, warnings=warnings, remedy="holdfast mail list shows these mails" if warnings else "")
 
 
 def _warning(group: dict[str, Any]) -> CodedWarning:
@@ -36,7 +36,7 @@ def _warning(group: dict[str, Any]) -> CodedWarning:
     noun = "mail" if group["count"] == 1 else "mails"
     mails = f"{group['count']} {noun} of {group['application']}"
     if group["state"] == "held":
-        return Code.MAIL_HELD, f"{mails} held, because it exceeded mail.per_hour: is it sending spam?"
+        return Code.MAIL_HELD, f"{mails} held, because the application exceeded `mail.per_hour`: is it sending spam?"
     if group["state"] == "refused":
         return Code.MAIL_REFUSED, f"{mails} refused by the mail service: {group['reason']}"
     text = f"{mails} stuck for up to {group['age_s'] // 60} min: {group['reason'] or 'not tried yet'}"

@@ -1,4 +1,7 @@
-"""Holdfast's nftables tables: all incoming traffic is dropped except SSH and the flows of the design."""
+"""Holdfast's nftables tables: all incoming traffic is dropped except SSH and the *flows* of the design.
+
+A flow is a connection that some member needs.
+"""
 
 import re
 from functools import partial
@@ -33,7 +36,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the rules of one host and the unit that loads them before the network comes up."""
     return (
         Package("nftables"),
-        # The outgoing rules name these users, and nft refuses a rule whose user does not exist yet.
+        # Create the users that the outgoing rules name, because nft refuses a rule whose user does not exist yet.
         *(allowance.untrusted.user for allowance in context.egress.allowed),
         *_trusted_users(context),
         _file_with_reload(RULES, render_incoming_table(context)),
@@ -70,7 +73,7 @@ def _repair_parts() -> tuple[Part, ...]:
 
 
 def _trusted_users(context: Context) -> tuple[User, ...]:
-    """Return the users that may connect to those ports which have no authentication.
+    """Return the users that may connect to the ports of services without authentication.
 
     They are created here, because the rules name them before their engines' packages are installed.
     """

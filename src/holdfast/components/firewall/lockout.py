@@ -16,8 +16,8 @@ from holdfast.model.templates import render
 
 PORT, REASON = 7908, "which hosts were given up"
 NAME, PROGRAM = "holdfast-lockout", f"{LIBRARY}/lockout"
-# The token by which a server, restored from a snapshot of the time when it was the only one, recognises that the
-# cluster has grown since.
+# A server may be restored from a snapshot that was taken while it was the cluster's only server. By this token it
+# recognises that the cluster has grown since.
 GROWN_TOKEN = "lockout-grown"  # noqa: S105 (its name in the vault)
 # A lost host is contacted only for this long, because its address will be reassigned. A host that returns later has
 # most likely rebooted, and then asks the other hosts itself.
@@ -59,7 +59,7 @@ def lockout_parts(context: Context) -> Iterator[Part]:
     notifier = f"{NAME}-notify.service" if settings["notify_until"] else ""
     text, effect = json.dumps(settings, indent=2) + "\n", Effect.RESTART if notifier else Effect.NONE
     yield Secret(token)
-    yield Secret(GROWN_TOKEN, no_rotation_reason="old snapshots of a server must recognise it; it opens nothing")
+    yield Secret(GROWN_TOKEN, no_rotation_reason="old snapshots of a server must recognise it; it grants no access")
     yield File.private("/etc/holdfast/lockout.json", text, "root", notifier, effect)
     yield File("/etc/holdfast/lockout.nft", render(__package__, "lockout.nft.j2", ssh_port=spec.ssh.port))
     yield launcher_file(PROGRAM, "firewall lockout")

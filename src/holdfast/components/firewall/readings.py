@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from holdfast.model.probes import Answer, Output, Reading, State
 from holdfast.model.warnings import Code, Warnings
 
-# The host touches this file when it has reloaded a table that was flushed.
+# The host touches this file when it has reloaded the firewall, after another program flushed its table.
 RELOADED_MARKER = "/run/holdfast-firewall-reloaded"
 # `service/lockout.py` creates this file when it takes the host out of service.
 LOCKOUT_MARKER = "/var/lib/holdfast/lockout/locked-out"
@@ -49,7 +49,7 @@ def read_outgoing(output: Output) -> Reading:
     # An intact chain jumps to a chain named "of-USER" for each untrusted user.
     if output.exit_code or "jump of-" not in output.stdout:
         detail = f" ({_first_line(output.stderr)})" if output.exit_code else ""
-        return Reading(State.DEGRADED, reason=f"applications can reach each other's ports and the cluster's{detail}")
+        return Reading(State.DEGRADED, reason=f"applications can reach each other and the cluster's ports{detail}")
     return Reading(State.OK)
 
 

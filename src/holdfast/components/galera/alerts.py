@@ -49,7 +49,7 @@ ALERTS = (
         "DatabaseConnectionsHigh",
         f"{_CONNECTIONS} > 0.85",
         "{{ $labels.job }} on {{ $labels.host }} has {{ $value | humanizePercentage }} of its connections in use",
-        "see who holds them: SHOW PROCESSLIST; or raise the limit with parameters: {max_connections: …}",
+        "see who holds them: SHOW PROCESSLIST; or raise the limit with `parameters: {max_connections: …}`",
         urgent=True,
     ),
     Alert(

@@ -80,7 +80,10 @@ def seed_parts(context: Context) -> Iterable[Part]:
 
 
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
-    """Return the command that lists the backups in all repositories, with its parser."""
+    """Return the command that lists the backups in all repositories, with its parser.
+
+    With ``thorough``, the command archives new binlog first. ``folder`` selects the backups of another site.
+    """
     parser = partial(read_inventory, context.member.component)
     expected_databases = frozenset([context.member.component] if find_store_terms(context) else [])
     return Inventory(tool_argv("archive", "list", *listing_options(thorough, folder)), parser, expected_databases)
@@ -149,8 +152,9 @@ def restore_part(
     """
     if database != context.member.component or not find_store_terms(context):
         return None
-    names = (*part, "") if len(part) == 1 else part
-    argv = tool_argv("partial_restore", *target, *names)
+    database_and_table = (*part, "") if len(part) == 1 else part
+    argv = tool_argv("partial_restore", *target, *database_and_table)
+    # "given" is the fact that holds the time of the last partial restore.
     return partial_restore_task(context.member, argv, part, context.layer.name, "given", requested_at)
 
 
@@ -160,6 +164,7 @@ def open_copy(
     """Return the task that starts a restored copy beside this host's database, and the command to connect to it."""
     if database != context.member.component or not find_store_terms(context):
         return None
+    # "opened" is the fact that holds the time at which the last copy was opened.
     task = open_copy_task(
         context.member, tool_argv("restored_copy", *target), context.layer.name, "opened", requested_at
     )

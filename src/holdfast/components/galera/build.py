@@ -68,7 +68,8 @@ from holdfast.model.storage import BackupOptions
 from holdfast.model.task import Task, until_role_left
 from holdfast.model.templates import render
 
-# The former name of `service/switchover.py`. It must not change: apply also runs it on hosts with version 1.0.
+# The former name of the program `service/switchover.py`. It is still used, because apply also runs that program on
+# hosts that have Holdfast 1.0.
 SWITCHOVER = "handover"
 # The folder of our wrappers for the programs of a full state transfer (SST). `service/run.py` makes the server search
 # this folder first.

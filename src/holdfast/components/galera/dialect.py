@@ -11,7 +11,7 @@ DIALECT = SqlDialect(
         ("idle_transaction_timeout", "10"),
         # Suppress the warning about dropping a table that does not exist.
         ("sql_notes", "0"),
-        # The query `keys` below returns all keys of the ledger as one string.
+        # Raise the length limit, because the query `keys` below returns all keys of the ledger as one string.
         ("group_concat_max_len", "1073741824"),
     ),
     create=(),
@@ -29,7 +29,8 @@ DIALECT = SqlDialect(
     SELECT coalesce(group_concat(concat_ws('/', run, session, seq) SEPARATOR ' '), ''), @@wsrep_node_address
     FROM ledger
 """,
-    # MariaDB has no UPDATE … RETURNING, but its response includes the value that was passed to LAST_INSERT_ID.
+    # MariaDB has no UPDATE … RETURNING. The new version is therefore passed to LAST_INSERT_ID, whose value the
+    # server includes in its response.
     compare_and_set="UPDATE register SET v = %s, ver = LAST_INSERT_ID(ver + 1) WHERE k = %s AND v = %s",
     begin_read="START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY",
     balances="SELECT balance, @@wsrep_node_address FROM account ORDER BY id",

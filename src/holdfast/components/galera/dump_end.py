@@ -63,7 +63,9 @@ class EndCheck:
 
     def _feed_comment(self, comment: Statement) -> None:
         if _UNREADABLE.match(comment.text):
-            raise DumpError(f"line {comment.line} says that a table could not be read: repair it, and dump again")
+            raise DumpError(
+                f"line {comment.line} says that a table could not be read: repair the table, and dump again"
+            )
         # Dumps mention table names in comments. A name with line breaks becomes several consecutive comments, one of
         # which could imitate the end marker. So a marker is ignored if it follows another comment while some saved
         # settings have not been restored yet.

@@ -91,5 +91,6 @@ def _add_delimiter(text: bytes) -> bytes:
 def _unsafe_statement_error(text: bytes) -> DumpError:
     return DumpError(
         f"nothing was exported: a client could run a command hidden in {text[:160].decode(errors='replace')!r}. "
-        "Drop that object, or write it without a backslash before a quote. If it is not yours, the site was hacked"
+        "Drop the object that this statement creates, or rewrite it without a backslash before a quote. "
+        "If you did not create that object, the site was hacked"
     )

@@ -32,7 +32,8 @@ from holdfast.model.dump import (
 
 # Resets the session after the dump, so that our own statements do not depend on the dump's settings.
 _RESET_SESSION = b"SET NAMES utf8mb4, sql_mode = '', foreign_key_checks = 0"
-# For each object type, the query that lists a database's objects. The database name is appended.
+# For each object type, the query that lists a database's objects. The database name is appended. "OTHER ENGINE"
+# stands for the tables that are not InnoDB.
 _LIST_QUERIES = {
     "TRIGGER": "SELECT TRIGGER_NAME FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = ",
     "EVENT": "SELECT EVENT_NAME FROM information_schema.EVENTS WHERE EVENT_SCHEMA = ",
@@ -93,11 +94,13 @@ def load_into_database(
 
     ``target`` names the temporary database: APP-import for a real import, or APP-trial for a trial, which only tests
     the dump and is not replicated. With ``replace``, the returned script removes the application's existing objects.
+    If ``edit`` is given, it is applied to each string in the rows.
     """
     deferred_statements, translator = list[Statement](), DumpTranslator(count_rows=False, edit=edit)
     database = target.partition("-")[0]
     import_database = target if target.endswith(TRIAL_SUFFIX) else import_database_name(database)
     if target.endswith(TRIAL_SUFFIX):
+        # `service/import_account.py` has created this procedure in the trial's database.
         yield _make_query("CALL stop_replicating()")
     yield _make_query(f"DROP DATABASE {_quote_name(import_database)}")
     yield _make_query(f"CREATE DATABASE {_quote_name(import_database)}")

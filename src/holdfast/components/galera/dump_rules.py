@@ -111,11 +111,11 @@ def extract_table_strings(chunks: Iterable[bytes], table: str) -> Iterator[bytes
             yield from extract_strings(statement.text)
 
 
-def _reject_disputed_comment(statement: Statement) -> Statement:
-    """Return a statement with `_DISPUTED_COMMENT` escaped in its strings. Raises DumpError for one outside them.
+def _defuse_disputed_comments(statement: Statement) -> Statement:
+    """Escape each `_DISPUTED_COMMENT` inside a statement's strings. Raises DumpError if one lies outside a string.
 
-    The other members apply an import's statements without checking privileges. Code that only they see in such a
-    comment could therefore do anything.
+    The member that loads the dump may ignore such a comment, while the other members run it as code. They do not
+    check privileges, so that code could do anything.
     """
     # Insert a backslash before the "!". Inside a string, this does not change the value. If the server parses the
     # text differently and sees no string there, the backslash turns the comment into an ordinary one.
@@ -152,11 +152,11 @@ class DumpTranslator:
         for statement in split_statements(chunks):
             end_check.feed(statement)
             if not statement.text.startswith((b"--", b"#")) and (text := self._translate_statement(statement)):
-                yield _reject_disputed_comment(Statement(text, statement.line))
+                yield _defuse_disputed_comments(Statement(text, statement.line))
         end_check.require_end()
         if self.collation not in ("", "binary", SERVER_COLLATION):
             parameter = f'parameters: {{character_set_collations: "{format_default_collation(self.collation)}"}}'
-            message = f"the database's collation (new tables that name only a character set get it with {parameter})"
+            message = f"the database's new collation (set `{parameter}` if new tables name only a character set)"
             self.contents.record_change(message, self.collation)
         for table in sorted(self._tables_without_key):
             self.contents.record_change(
@@ -176,11 +176,11 @@ class DumpTranslator:
         if verb in _SESSION_VERBS or (verb, object_type) in (("START", "TRANSACTION"), ("ALTER", "DATABASE")):
             return b""
         if verb in _SERVER_VERBS or object_type in ("USER", "ROLE", "SERVER", "TABLESPACE"):
-            self.contents.record_change("left out, as the application has its own user", f"{verb} {object_type}")
+            self.contents.record_change("left out, as Holdfast manages users and the server", f"{verb} {object_type}")
             return b""
         if (verb, object_type) == ("CREATE", "EVENT"):
             self.contents.record_change(
-                "loaded, but no scheduler runs them: give the application a job with schedule", "events"
+                "loaded, but no scheduler runs them: give the application a job with `schedule`", "events"
             )
         if (verb, object_type) == ("CREATE", "VIEW") and (view := _VIEW.search(text)):
             self.contents.views.add(matched_name(view))
@@ -193,10 +193,10 @@ class DumpTranslator:
     def _edit_insert(self, insert: re.Match[bytes], edit: EditText) -> bytes:
         table, column_list = matched_name(insert), _COLUMN_LIST.match(insert.string, insert.end())
         column_checks = self._columns.get(table, {})
-        names = (
+        columns = (
             [name.strip().strip(b"`") for name in column_list[1].split(b",")] if column_list else list(column_checks)
         )
-        fits = {position: column_checks[name] for position, name in enumerate(names) if name in column_checks}
+        fits = {position: column_checks[name] for position, name in enumerate(columns) if name in column_checks}
         return replace_strings(
             insert.string, lambda text, position: edit(table, text, fits.get(position, lambda _: True))
         )
@@ -267,7 +267,7 @@ class DumpTranslator:
         return _ROW_ID_DEFINITION
 
     def _auto_increment_key_clause(self, table: str, clauses: bytes, verb: bytes) -> bytes:
-        """Return the key that InnoDB needs for an AUTO_INCREMENT column, if the table has none yet."""
+        """Return the clause that adds the key that InnoDB needs on an AUTO_INCREMENT column, or b"" if it exists."""
         without_strings = _STRING.sub(b"", clauses)
         first_key_columns = self._first_key_columns.setdefault(table, set())
         for pattern in (_FIRST_KEY_COLUMN, _INLINE_KEY_COLUMN):
@@ -276,7 +276,7 @@ class DumpTranslator:
             return b""
         first_key_columns.add(match[1].lower())
         self.contents.record_change(
-            "got a key on its AUTO_INCREMENT column, which now counts per table, not per group", table
+            "got a key on its AUTO_INCREMENT column, which now has one counter for the whole table", table
         )
         return verb + b" (`" + match[1] + b"`), "
 

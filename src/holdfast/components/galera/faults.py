@@ -12,7 +12,7 @@ MILESTONES = (
     Milestone("elect", UNIT, r"New cluster view|view\(view_id\(PRIM"),
     Milestone("promote", STATUS_UNIT, r"asked to be the next"),
 )
-# The server restarts without data, and receives a state transfer.
+# Kills the server and deletes its data. The server then restarts, and receives a state transfer.
 _DELETE_DATA_SCRIPT = """
 systemctl kill --kill-whom=all --signal=KILL "$1"
 find /var/lib/mysql -mindepth 1 -delete
@@ -27,21 +27,22 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     return (
         Fault(
             "galera-crash",
-            "kill MariaDB on {hosts}",
-            "leader",
-            "another member takes the writes, and nothing acknowledged is lost",
-            "MariaDB on {hosts} was killed by signal 9; systemd started it again",
-            on_each_host(data_hosts, lambda host: kill_unit(host, UNIT)),
-            ("A1",),
+            title="kill MariaDB on {hosts}",
+            target="leader",
+            promise="another member takes the writes, and nothing acknowledged is lost",
+            diagnosis="MariaDB on {hosts} was killed by signal 9; systemd started it again",
+            injections=on_each_host(data_hosts, lambda host: kill_unit(host, UNIT)),
+            codes=("A1",),
         ),
         Fault(
             "galera-empty",
-            "delete all data of MariaDB on {hosts}",
-            "sync_standby",
-            "it gets a copy from another member; clients are not affected",
-            "all data of MariaDB on {hosts} was deleted",
-            on_each_host(
-                data_hosts, lambda host: Injection(host, (shell_argv(_DELETE_DATA_SCRIPT, UNIT),), (), (evidence,))
+            title="delete all data of MariaDB on {hosts}",
+            target="sync_standby",
+            promise="the emptied member gets a copy from another member; clients are not affected",
+            diagnosis="all data of MariaDB on {hosts} was deleted",
+            injections=on_each_host(
+                data_hosts,
+                lambda host: Injection(host, (shell_argv(_DELETE_DATA_SCRIPT, UNIT),), heal=(), evidence=(evidence,)),
             ),
             is_drill=True,
         ),

@@ -15,8 +15,9 @@ LIMITATIONS = {
     Feature.RELEASE_ROLLBACK: "After a restore of MariaDB, applications keep their release; no migration runs again.",
     Feature.MIGRATION_GUARD: "A migration in MariaDB is not aborted when its locks block customers.",
     Feature.STANDBY_REWIND: "MariaDB at the standby site starts from a whole dump, and needs a new one after a "
-    "restore or the loss of a site. For a large database that takes hours; meanwhile it cannot take over.",
-    Feature.COUNTED_LOSS: "After losing a site, you learn up to what time MariaDB is complete, not how much it lost.",
+    "restore or the loss of a site. For a large database that takes hours, in which the standby cannot take over.",
+    Feature.COUNTED_LOSS: "After the loss of a site, Holdfast reports the time up to which MariaDB's data is "
+    "complete, but not how many transactions were lost.",
 }
 
 

@@ -24,7 +24,7 @@ ACCOUNTS_FILE = f"{CONFIGURATION}/accounts.json"
 FACTS_FILE = "/etc/holdfast/galera.json"
 # Holds the member's state while its server is starting and does not answer yet.
 STARTING_FILE = "/run/mysqld/starting.json"
-# Marks a member that a switchover is draining.
+# Marks a member whose client sessions a switchover is ending.
 LEAVING_FILE = "/run/mysqld/leaving.json"
 # The folder for log lines that report damaged pages, which `service/corruption.py` verifies.
 HINTS = "/run/mysqld/hints"

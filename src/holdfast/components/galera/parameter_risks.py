@@ -16,7 +16,7 @@ RISKS = (
         "innodb_force_primary_key",
         _OFF,
         "a change to a large table without a primary key stalls all writes",
-        "give every table a primary key, then remove it",
+        "give every table a primary key, then remove this parameter",
     ),
     Risk("innodb_flush_method", one_of("nosync", "littlesync", "o_direct_no_fsync"), "a power cut can lose commits"),
     Risk("sync_frm", _OFF, "a power cut can lose the definition of a table"),
@@ -39,14 +39,14 @@ RISKS = (
     Risk(
         "ignore_db_dirs|plugin_dir|relay_log|character_sets_dir|lc_messages_dir",
         _ANY_VALUE,
-        "Holdfast relies on its own value",
+        "Holdfast relies on the value that this parameter replaces",
     ),
     Risk("general_log", _ON, "every statement is logged, with personal data and passwords, until the disk is full"),
     Risk("long_query_time|log_slow_query_time", lambda value: not float(value), "every statement counts as slow"),
     Risk(
         "(general_log|slow_query_log|log_slow_query)_file|(innodb_)?tmpdir",
         lambda path: path.startswith(("/etc", "/usr", "/root", "/home", "/boot")),
-        "MariaDB may not write there",
+        "MariaDB is not allowed to write to this path",
     ),
     Risk("old_passwords|allow_suspicious_udfs", _ON, "this disables a security protection"),
     Risk("secure_auth", _OFF, "this allows password hashes that are easy to break"),
@@ -92,7 +92,9 @@ RISKS = (
         "under 1M, ordinary writes fail; a number without a unit means bytes",
         "give it a unit, such as 64M",
     ),
-    Risk("wsrep_max_ws_rows|max_join_size", below(10_000), "statements on more rows fail, also in migrations"),
+    Risk(
+        "wsrep_max_ws_rows|max_join_size", below(10_000), "statements fail above this many rows, also in migrations"
+    ),
     Risk(
         "(sort|join|read|read_rnd)_buffer_size",
         above(256 * _MB),

@@ -46,8 +46,8 @@ _MANAGED_VARIABLES = {
 }
 # The hints for managed variables that need more than "remove it".
 _HINTS = {
-    "innodb_buffer_pool_size": "give the size as buffer_pool, beside parameters",
-    "log_bin_compress": "remove it: backups compress it",
+    "innodb_buffer_pool_size": "give the size as `buffer_pool`, beside `parameters`",
+    "log_bin_compress": "remove it: the backups compress the binlog",
 }
 # Galera's own variables that users may set: neither failover nor the other members depend on them.
 _ALLOWED_WSREP_VARIABLES = {
@@ -156,7 +156,9 @@ def _describe_invalid_value(parameter: Parameter, text: str) -> ParameterProblem
             hint,
         )
     if parameter.kind == "string":
-        return ParameterProblem(f"{parameter.name} must be one line without ' and \\", 'write " instead')
+        return ParameterProblem(
+            f"{parameter.name} must be one line without single quotes or backslashes", "use double quotes"
+        )
     if parameter.kind == "set":
         unknown_item = next(iter(_find_unknown_items(parameter, text)), text)
         return ParameterProblem(

@@ -92,7 +92,7 @@ def find_split_brains(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
         }
     )
     return tuple(
-        f"{host} and {other} run two clusters (split brain): the writes of one will be lost"
+        f"{host} and {other} run two clusters (split brain): the writes of one cluster will be lost"
         for host, other in split_pairs
     )
 

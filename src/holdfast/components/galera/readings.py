@@ -35,7 +35,8 @@ def read_member(
             reading, facts={**reading.facts, "history": state["cluster"], "position": str(state["position"])}
         )
     if "handed_over" in state and not reading.role:
-        # This fact identifies the last restore for which the member has archived its binlog.
+        # In a restore, the member that stops last archives its binlog. This fact identifies the last restore in which
+        # this member did so.
         reading = replace(reading, facts={**reading.facts, "handed_over": state["handed_over"] or "never"})
     if state.get("why") == "does not run":
         reading = replace(reading, facts={**reading.facts, "server": "stopped"})
@@ -60,7 +61,7 @@ def _read_phase_and_role(answer: Answer, state: dict[str, Any], force: str, conv
         return Reading(State.STARTING, reason=reason, facts=facts, is_full_copy=True)
     slow_change = state.get("applying") and f"all writes wait while it applies {state['applying']}"
     if problems := "; ".join(filter(None, (state.get("trouble"), slow_change))):
-        remedy = "it stands aside automatically if the others are healthy; a cluster-wide change cannot be aborted"
+        remedy = "healthy members continue without a stuck one automatically; a replicated change cannot be aborted"
         return Reading(State.DEGRADED, state["role"], problems, facts, remedy=remedy)
     return Reading(
         State.OK,
@@ -102,7 +103,7 @@ def _add_corruption_and_drift(reading: Reading, state: Mapping[str, Any], rebuil
 
 
 def _warn_of_unsafe_tables(tables: Mapping[str, Any], convert: str) -> Iterator[CodedWarning]:
-    remedy = f"as root on the writer: {convert}"
+    remedy = f"to convert such tables, run this as root on the writer: {convert}"
     if names := tables.get("unreplicated"):
         yield Code.TABLE_NOT_REPLICATED, f"rows of {', '.join(names)} are on one server, and in no backup; {remedy}"
     if names := tables.get("keyless"):
@@ -124,6 +125,7 @@ def read_archive(answer: Answer) -> Reading:
     """Read the archive progress file. A failed backup is only a warning, because the member still serves."""
     progress = answer["note"]
     tests = [(f"on {repository}", test) for repository, test in progress.get("proofs", {}).items()]
+    # These are the times of the newest backup, of the last partial restore, and of the last copy that was opened.
     facts = {name: str(progress[name]) for name in ("newest_backup", "given", "opened") if progress.get(name)}
     warnings = by_code((*_warn_of_backup_problems(progress, answer["now"]), *status.restore_test_warnings(tests)))
     return Reading(State.OK, facts=facts | status.restore_test_fact(tests), warnings=warnings)
@@ -163,7 +165,10 @@ def _read_waiting_member(state: dict[str, Any], force: str) -> Reading:
     facts = {"position": str(state["position"])}
     if "seed" in state:
         return _read_seeding(state["seed"], state["why"])
-    remedy = f"bring it back; if it is gone for good, as root on this host: {force}, which shows what would be lost"
+    remedy = (
+        "bring the missing member back; "
+        f"if it is gone for good, run this as root on this host to see what would be lost: {force}"
+    )
     is_member_missing = "which does not answer" in state["why"]
     return Reading(
         State.DOWN,

@@ -76,7 +76,7 @@ def restore(
 def _find_last_to_stop(readings: Mapping[str, Reading], job: Mapping[str, Any]) -> str:
     """Return the host whose binlog will have the last commit. A resumed restore may choose another host."""
     if serving_hosts := [name for name, reading in readings.items() if reading.role]:
-        # The restoring host stops first, and another one takes the writes then.
+        # The restoring host stops first, so any other serving host is preferred to it, and among those the writer.
         return max(serving_hosts, key=lambda name: (name != job["host"], readings[name].role == "writer"))
     # No member serves, so compare the positions in the history that this restore ends (the key "left").
     positions = {
@@ -143,7 +143,7 @@ def _finish_task(restorer: Context, job: Mapping[str, Any], contexts: tuple[Cont
         description=(
             f"{restorer.member.name} starts the cluster with the restored data; the others get a copy from it"
         ),
-        reason="their previous data is obsolete from then on",
+        reason="the other members' previous data is obsolete from then on",
         interruption="",
         pending=_pending_until_serving(restorer, job, [context.member for context in contexts]),
         timeout_s=FINISH_TIMEOUT_S,

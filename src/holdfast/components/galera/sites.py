@@ -25,7 +25,7 @@ DOMAINS_PER_SITE = 100
 
 
 def site_gtid_domain(spec: Spec) -> int:
-    """Return the GTID domain in which a site numbers its transactions. All its servers use it as server_id too."""
+    """Return the GTID domain in which a site numbers its transactions. It is also the server_id of its members."""
     return DOMAIN + DOMAINS_PER_SITE * (spec.site_number - 1)
 
 

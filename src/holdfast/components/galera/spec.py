@@ -27,13 +27,14 @@ class GaleraOptions(Options):
 
     buffer_pool: Memory = Field(
         default="256mb",
-        description="Memory for tables and indexes on each server (256mb, 2gb). Unless it is set, it grows with "
-        "the server.",
+        description="Memory for tables and indexes on each server (256mb, 2gb). If this is not set, the size "
+        "grows with the server's memory.",
     )
     writers: Literal["one", "all"] = Field(
         default="one",
-        description="`all`: every application writes to the nearest server. Two that change the same row at once "
-        "then get an error at COMMIT, and have to try again.",
+        description="With `one`, all applications write to the same server. With `all`, every application writes to "
+        "the nearest server. If two transactions then change the same row at once, one of them gets an error at "
+        "COMMIT, and has to be retried.",
     )
     arbitrator: str = Field(
         default="",
@@ -41,8 +42,8 @@ class GaleraOptions(Options):
     )
     mutual_trust: bool = Field(
         default=False,
-        description="Lets several applications use it, although whoever takes over one can read and change the "
-        "databases of all the others.",
+        description="Lets several applications use this layer. An attacker who takes over one of them can then read "
+        "and change the databases of all the other applications.",
     )
     parameters: dict[str, Scalar] = Field(
         default_factory=dict, description="Additional MariaDB variables, by name; they override the defaults."
@@ -83,10 +84,10 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     host_count, path = len(layer.hosts), ("layers", layer.name)
     if host_count == MIN_HOSTS - 1:
         message = "with two hosts the database stops when either of them dies: the other one has no majority"
-        yield Problem((*path, "hosts"), message, "give it three hosts; one may be its arbitrator")
+        yield Problem((*path, "hosts"), message, "give the layer three hosts; one may be its `arbitrator`")
     arbitrator = GaleraOptions.of(layer).arbitrator
     if arbitrator and spec.sites:
-        yield Problem((*path, "arbitrator"), "with two sites every member must keep data", "remove it")
+        yield Problem((*path, "arbitrator"), "with two sites every member must keep data", "remove `arbitrator`")
     elif arbitrator and arbitrator not in layer.hosts:
         message = f"{arbitrator} is not a host of {layer.name}"
         yield Problem((*path, "arbitrator"), message, f"name one of {', '.join(layer.hosts)}")
@@ -114,8 +115,10 @@ def weaknesses(_spec: Spec, layer: Layer) -> Iterator[Finding]:
     options = GaleraOptions.of(layer)
     yield from parameter_risks(layer, options.parameters, options.writers == "all")
     if max(map(options.memory_bytes, layer.hosts)) < 32 * 2**20:
-        message = f"with {options.buffer_pool}, nearly every query reads from disk, and large transactions fail"
-        yield Finding(message, f"layers.{layer.name}.buffer_pool", "write 256mb or more")
+        message = (
+            f"with only `{options.buffer_pool}`, nearly every query reads from disk, and large transactions fail"
+        )
+        yield Finding(message, f"layers.{layer.name}.buffer_pool", "write `buffer_pool: 256mb` or more")
 
 
 def outage(context: Context, loss: Loss) -> Outage:

@@ -9,7 +9,7 @@ SYMPTOMS = (
         r"No space left on device|[Ee]rror number 28\b|Disk is full writing",
         "the disk of {host} is full: MariaDB cannot save anything there",
         "find what grows: holdfast host exec {host} -- du -xh --max-depth=3 /var; "
-        "it resumes automatically when space is free",
+        "MariaDB resumes automatically when space is free",
         unit=UNIT,
     ),
     Symptom(
@@ -17,21 +17,21 @@ SYMPTOMS = (
         r"^its disk is full.*: restarting the server",
         "the disk of {host} is full: its MariaDB has left the cluster, so that the others can continue",
         "find what grows: holdfast host exec {host} -- du -xh --max-depth=3 /var; "
-        "it rejoins automatically when space is free",
+        "MariaDB rejoins automatically when space is free",
         unit=STATUS_UNIT,
     ),
     Symptom(
         Rank.MACHINE,
         r"^its disk has not flushed.*: restarting the server",
         "the disk of {host} hangs or is very slow: its MariaDB has left the cluster, so that the others can continue",
-        "check the disk: holdfast host exec {host} -- dmesg; it rejoins automatically when the disk recovers",
+        "check the disk: holdfast host exec {host} -- dmesg; MariaDB rejoins automatically when the disk recovers",
         unit=STATUS_UNIT,
     ),
     Symptom(
         Rank.PROCESS,
         r"^cannot keep up: standing aside",
         "MariaDB on {host} could not keep up: it serves no clients, so that the others need not wait for it",
-        "check the disk and CPU load of {host}; it serves again when it has caught up",
+        "check the disk and CPU load of {host}; MariaDB serves again when it has caught up",
         unit=STATUS_UNIT,
     ),
     Symptom(
@@ -59,7 +59,7 @@ SYMPTOMS = (
         Rank.PROCESS,
         r"unknown variable '(?P<variable>[^']+)'",
         "MariaDB on {host} does not start, as it does not know {variable}",
-        "remove it from parameters, or from the file on that host; then holdfast apply",
+        "remove the variable from `parameters`, or from the option file on that host; then run holdfast apply",
         unit=UNIT,
     ),
     Symptom(
@@ -73,7 +73,7 @@ SYMPTOMS = (
         Rank.SILENCE,
         r"failed to reach primary view",
         "MariaDB on {host} reached no other member that runs the cluster (ports 4567, 4568, 4444)",
-        "a firewall between them, or no quorum: holdfast status shows the state of the others",
+        "either a firewall blocks these ports, or the others have no quorum: holdfast status shows their state",
         unit=UNIT,
     ),
     Symptom(Rank.FOLLOWS, r"asked to be the next$", "MariaDB on {host} became the writer", unit=STATUS_UNIT),

@@ -131,7 +131,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("python3"),
         Package("socat"),
         *_certificate_parts(context.host.name),
-        # This file enables TLS for the management connections, too.
+        # The existence of this file enables TLS for the management connections, too.
         File("/var/lib/glusterd/secure-access", ""),
         Directory(MOUNT_ROOT),
         replace(settings_file, unit=SERVER_UNIT, effect=Effect.RELOAD) if has_brick else settings_file,
@@ -155,7 +155,7 @@ def _certificate_parts(host: str) -> Iterator[Part]:
 
 def _render_settings(context: Context) -> str:
     """Return the configuration of the programs in `service/` as JSON; `service/facts.py` describes the keys."""
-    layer, name = context.layer, context.spec.name
+    layer, cluster_name = context.layer, context.spec.name
     folder_options = FolderOptions.of(layer)
     options = OPTIONS | dict.fromkeys(CACHE_OPTIONS, "off" if folder_options.locking else "on")
     if folder_options.write_behind:
@@ -163,7 +163,7 @@ def _render_settings(context: Context) -> str:
     settings = {
         "volume": layer.name,
         "own": context.host.name,
-        "servers": {host: str(uuid5(NAMESPACE_DNS, f"{host}.{layer.name}.{name}")) for host in layer.hosts},
+        "servers": {host: str(uuid5(NAMESPACE_DNS, f"{host}.{layer.name}.{cluster_name}")) for host in layer.hosts},
         "copy": f"{BRICKS}/{layer.name}",
         "mounted": mount_point(layer.name),
         "options": options,
@@ -176,8 +176,8 @@ def _server_parts() -> Iterator[Part]:
     yield Package("iproute2")
     yield Directory(BRICKS)
     yield from _witness_parts()
-    settings = render(__package__, "glusterd.vol.j2", port=PORT, copy_port=BRICK_PORT, run=RUN_FOLDER)
-    yield File("/etc/glusterfs/glusterd.vol", settings, unit=SERVER_UNIT, effect=Effect.RESTART)
+    glusterd_config = render(__package__, "glusterd.vol.j2", port=PORT, copy_port=BRICK_PORT, run=RUN_FOLDER)
+    yield File("/etc/glusterfs/glusterd.vol", glusterd_config, unit=SERVER_UNIT, effect=Effect.RESTART)
     drop_in = render(
         __package__,
         "glusterd.service.j2",

@@ -12,7 +12,7 @@ from holdfast.model.warnings import Code, Warnings
 MAJORITY = 2
 HEAL_PAUSED_MESSAGE = "healing is paused until the change of hosts is finished: run holdfast apply"
 # A scrub compares the bricks byte for byte. After an unclean stop, the folder counts as starting until the scrub has
-# ended. This limit on that time keeps a long scrub from blocking repairs.
+# ended, but at most for this long. Otherwise a long scrub would block repairs.
 SCRUB_WAIT_S = 180
 SCRUB_OVERDUE_S = 2 * 24 * 3600
 SCRUB_RUNNING_MESSAGE = "the copies are being compared after an unclean stop"
@@ -55,8 +55,8 @@ def read_folder(output: Output, brick_host: str) -> Reading:
         return Reading(State.OK, facts=facts, warnings={Code.BRICK_UNREACHABLE: warning, **space_warning})
     if last_scrub.get("differing"):
         count, example = last_scrub["differing"], last_scrub["example"]
-        reason = f"the copies of {count} files differ and none is known to be right: {example}"
-        remedy = f"delete or restore them, then: holdfast host exec {brick_host} -- systemctl start {SCRUB_UNIT}"
+        reason = f"the copies of {count} files differ and none is known to be right; one such file is {example}"
+        remedy = f"delete or restore them, then run holdfast host exec {brick_host} -- systemctl start {SCRUB_UNIT}"
         return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
     if due_scrub.get("cause") == "unclean stop" and due_scrub["for_s"] < SCRUB_WAIT_S and not paused_message:
         return Reading(State.STARTING, reason=SCRUB_RUNNING_MESSAGE, facts=facts, is_full_copy=True)
@@ -69,15 +69,17 @@ def read_folder(output: Output, brick_host: str) -> Reading:
 
 
 def _space_warning(used_percent: float) -> Warnings:
-    text = f"its brick refuses uploads while its disk is over {UPLOADS_REFUSED_PERCENT} % full: free some space"
+    text = (
+        f"this host's brick refuses uploads while its disk is over {UPLOADS_REFUSED_PERCENT} % full: free some space"
+    )
     return {Code.UPLOADS_REFUSED: text} if used_percent >= UPLOADS_REFUSED_PERCENT else {}
 
 
 def _durability_warning(answer: dict[str, Any]) -> Warnings:
     if answer.get("file_system", "ext4") != "ext4":
-        text = "its brick is not on ext4: a power cut of all servers can lose the uploads of the last 35 s"
+        text = "this host's brick is not on ext4: a power cut of all servers can lose the uploads of the last 35 s"
         return {Code.BRICK_NOT_DURABLE: text}
-    text = "its brick is not written synchronously: run holdfast apply"
+    text = "this host's brick is not written synchronously: run holdfast apply"
     return {} if answer.get("synchronous", True) else {Code.BRICK_NOT_DURABLE: text}
 
 

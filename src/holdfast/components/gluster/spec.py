@@ -22,8 +22,8 @@ class FolderOptions(SharedFolderOptions):
 
     locking: bool = Field(
         default=False,
-        description="For applications that change a file in place under `flock`, such as a counter or a JSON list. "
-        "It switches the caches of each host off, so reading is slower. Without it, such changes get lost.",
+        description="Set this if an application changes a file in place under `flock`, such as a counter or a JSON "
+        "list; otherwise such changes get lost. The option turns off the caches of each host, so reading is slower.",
     )
 
 
@@ -36,7 +36,7 @@ def _check_write_behind(layer: Layer) -> Iterator[Problem]:
     options, path = FolderOptions.of(layer), ("layers", layer.name, "write_behind")
     if options.write_behind and options.locking:
         yield Problem(
-            path, "the next holder of a lock would miss delayed writes", "remove either write_behind or locking"
+            path, "the next holder of a lock would miss delayed writes", "remove either `write_behind` or `locking`"
         )
 
 
@@ -44,16 +44,20 @@ def _check_hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
     message = f"the files of {layer.name} must be stored on three hosts, not {len(layer.hosts)}"
     if len(layer.hosts) > BRICK_COUNT:
         suggested_hosts = ", ".join(spec.spread_over_zones((), layer.hosts, BRICK_COUNT))
-        hint = f"name three: hosts: [{suggested_hosts}]. Applications on other hosts can still use the folder"
+        hint = f"write `hosts: [{suggested_hosts}]`. Applications on other hosts can still use the folder"
         yield Problem(("layers", layer.name), message, hint)
     elif layer.hosts and len(layer.hosts) < BRICK_COUNT and len(spec.hosts) > 1:
-        yield Problem(("layers", layer.name), message, "two hosts have no quorum when they lose contact")
+        yield Problem(
+            ("layers", layer.name),
+            message,
+            "give the layer three hosts, because two have no quorum when they lose contact",
+        )
 
 
 def _check_applications(spec: Spec, layer: Layer) -> Iterator[Problem]:
     apps = applications_using(spec, layer)
     if layer.hosts and not apps:
-        hint = "list a folder under an application's `files`, and not under `local`: files: [uploads]"
+        hint = "list a folder under an application's `files`, as in `files: [uploads]`, and not under `local`"
         yield Problem(("layers", layer.name), f"no application uses the folder {layer.name}", hint, on_key=True)
     for app in apps:
         for other_app in spec.of_kind(app.kind):
@@ -67,7 +71,9 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Report a zone that holds a majority of the bricks."""
     if majority_zone := spec.majority_zone(layer.hosts):
         zone, host_names = majority_zone[0], ", ".join(majority_zone[1])
-        message = f"{host_names} share zone {zone}: without it no file of {layer.name} can be read or written"
+        message = (
+            f"{host_names} share zone {zone}: if that zone fails, no file of {layer.name} can be read or written"
+        )
         yield Finding(message, host_names, "keep the files in three zones")
 
 

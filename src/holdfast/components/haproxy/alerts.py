@@ -23,8 +23,8 @@ ALERTS = (
 )
 CHARTS = (
     Chart(
-        "Connections to the database",
-        "open",
-        f"sum by (host) (haproxy_backend_current_sessions{{{_LEADER}}})",
+        title="Connections to the database",
+        unit="open",
+        expression=f"sum by (host) (haproxy_backend_current_sessions{{{_LEADER}}})",
     ),
 )

@@ -17,8 +17,8 @@ LEADER_PORT, REPLICA_PORT, CACHE_PORT, METRICS_PORT = 5000, 5001, 5002, 8405
 # The default database and the default cache are the layers that are named after their kind. They get the ports above.
 # A database with a custom name gets one of these pairs of ports, derived from the name.
 FIRST_DATABASE_PORT, PORT_PAIRS = 7000, 200
-# A relay adds TLS for applications that lack it (see `relays.py`). These are the leader port of the default
-# database's relay, and the first port for the relays of databases with custom names.
+# A relay adds TLS for applications that lack it (see `relays.py`). RELAY_PORT leads through the relay to the leader
+# of the default database. The ports for the relays of databases with custom names begin at FIRST_RELAY_PORT.
 RELAY_PORT, FIRST_RELAY_PORT = 5003, 27000
 # A cache with a custom name gets one port from this range, derived from the name.
 FIRST_CACHE_PORT, CACHE_PORTS = 20000, 6000
@@ -123,7 +123,7 @@ def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
         Problem(
             ("layers", layer.owner or layer.name),
             f"layers {other.name} and {layer.name} would have the same ports, which are derived from their names",
-            "give the new one another name",
+            "give the new layer another name",
             on_key=True,
         )
         for index, (layer, port) in enumerate(ports)
@@ -249,9 +249,11 @@ def _metrics_tls_files(host: str) -> tuple[File, ...]:
 
 def _render_sessions_lua(spec: Spec) -> str:
     connect_ms = CROSS_SITE_CONNECT_MS if spec.sites else CONNECT_TIMEOUT_MS
-    # Two waits of sessions.lua slightly exceed the connect timeout. It closes the sessions of a server "connect_ms"
-    # after the server went down, when no connection attempt is in progress any more. It resumes the paused checks of
-    # the servers that are not the leader for "glance_ms" at a time, which is long enough to check each server once.
+    # Two waits of sessions.lua slightly exceed the connect timeout:
+    # - "connect_ms" after a server went down, no connection attempt to it is in progress any more. The program then
+    #   closes that server's sessions.
+    # - The checks of the servers that are not the leader are normally paused. The program resumes them for
+    #   "glance_ms" at a time, which is long enough to check each server once.
     timings = {"wait_ms": LEADER_WAIT_MS, "connect_ms": connect_ms + 50, "glance_ms": connect_ms + 10}
     return render(__package__, "sessions.lua.j2", check_s=CHECK_TIMEOUT_S, **timings)
 

@@ -11,7 +11,10 @@ from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, command, host_
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Query the router's statistics, over a socket that only root may open."""
+    """Return the probes of the router's statistics, and of its drained servers and relays where it has them.
+
+    The statistics are read over a socket that only root may open.
+    """
     drained_probe = Probe("drained", host_state(listings={"drained": f"{DRAINED_DIR}/*"}), read_drained)
     multi_writer_backends = [
         f"sql_leader{database.suffix}" for database in routed_databases(context) if database.all_write

@@ -80,7 +80,8 @@ def read_relays(output: Output, units: Sequence[str]) -> Reading:
         return Reading(State.UNKNOWN, reason=output.no_answer_message)
     if inactive_units := [unit for unit, state in zip(units, states, strict=True) if state != "active"]:
         return Reading(
-            State.DEGRADED, reason=f"{inactive_units[0]} does not run: applications without TLS have no database"
+            State.DEGRADED,
+            reason=f"{inactive_units[0]} does not run: applications without TLS cannot reach their database",
         )
     return Reading(State.OK)
 

@@ -6,8 +6,8 @@ SYMPTOMS = (
     Symptom(
         Rank.MACHINE,
         r"^Server host_\S+/(?P<host>\S+) is DOWN, reason: Layer[47] timeout",
-        "",
-        "check its power and network; if it is dead for good: holdfast host replace {host}",
+        description="",
+        remedy="check its power and network; if it is dead for good: holdfast host replace {host}",
         reports_silent_host=True,
     ),
     Symptom(

@@ -40,7 +40,7 @@ HEADER_SPELLINGS = (
 
 @dataclass(frozen=True, slots=True)
 class WebServer:
-    """One server of an application. ``name``: the host's name, with a prefix if there are several applications."""
+    """One server of an application. ``name`` is its key in the result of `servers_by_name`."""
 
     name: str
     host: str
@@ -92,7 +92,7 @@ def declare(spec: Spec, host: Host) -> Declaration:
 
 
 def servers_by_name(context: Context) -> dict[str, Binding[HttpTerms]]:
-    """Return every application server by name: the host's name, with a prefix if there are several applications."""
+    """Return every application server by its name: ``HOST``, or ``APP.HOST`` if there are several applications."""
     bindings = context.bindings_of(HttpTerms)
     has_several = len({binding.server.component for binding in bindings}) > 1
     return {

@@ -10,7 +10,7 @@ Device = Mapping[str, Any]
 
 # A report is stale after this time, in which the timer should have run three times.
 STALE_S = 1800
-# New errors per week that are normal for healthy devices. Any other counter warns at the first error.
+# New errors per week that are normal for healthy devices. Any other counter causes a warning at its first error.
 TOLERATED_WEEKLY_ERRORS = {"corrected errors": 10, "receive errors": 100, "transmit errors": 100, "link losses": 10}
 # These counters mean that data cannot be read now, so they cause a warning even if they do not grow.
 ALWAYS_WARN_COUNTERS = ("pending sectors", "mismatched sectors")
@@ -28,7 +28,8 @@ DRIFT_MAX_PPM = 200
 EXPECTED_KINDS = ("disk", "memory", "sensor", "network card")
 
 _REPLACE_REMEDY = (
-    "check the backups (holdfast backup check), move leaders away (holdfast switchover), replace the part"
+    "check the backups (holdfast backup check), move the leaders off this host (holdfast switchover), "
+    "then replace the failing device"
 )
 _JOURNAL_REMEDY = "on that host: journalctl -u holdfast-hardware"
 
@@ -47,7 +48,7 @@ def read_report(answer: Answer) -> Reading:
 
 
 def _unavailable_reading(reason: str, facts: Mapping[str, str], warnings: Warnings) -> Reading:
-    return Reading(State.OK, "", f"not available here: {reason}", facts, warnings, available=False)
+    return Reading(State.OK, reason=f"not available here: {reason}", facts=facts, warnings=warnings, available=False)
 
 
 def _judge_devices(devices: Sequence[Device], missing_disk_count: int) -> Reading:
@@ -64,7 +65,9 @@ def _judge_devices(devices: Sequence[Device], missing_disk_count: int) -> Readin
     )
     warnings = by_code([*failing_warnings, *missing_warnings])
     if failures := [_describe_device(device, device["failures"]) for device in devices if device["failures"]]:
-        return Reading(State.DEGRADED, "", "; ".join(failures), facts, warnings, _REPLACE_REMEDY)
+        return Reading(
+            State.DEGRADED, reason="; ".join(failures), facts=facts, warnings=warnings, remedy=_REPLACE_REMEDY
+        )
     readable_kinds = {device["kind"] for device in devices if not device["unreadable"]}
     if "disk" not in readable_kinds:
         return _unavailable_reading("no disk gives SMART data", facts, warnings)
@@ -73,10 +76,9 @@ def _judge_devices(devices: Sequence[Device], missing_disk_count: int) -> Readin
     ]
     return Reading(
         State.OK,
-        "",
-        f"not available here: {', '.join(unavailable_names)}" if unavailable_names else "",
-        facts,
-        warnings,
+        reason=f"not available here: {', '.join(unavailable_names)}" if unavailable_names else "",
+        facts=facts,
+        warnings=warnings,
     )
 
 

@@ -34,7 +34,7 @@ MOVE_S = 1.0
 # the delay, the holder confirms its role and finds out where the provider currently routes the address.
 PROVIDER_CALL_DELAY_S = 2.0
 # A host that has been silent this long no longer counts as an edge host. A host that gave up the address because
-# another seemed to hold it tries again after this time.
+# another host seemed to hold it may take the address again after this time.
 PEER_MEMORY_S = 90.0
 # The interval of the holder's gratuitous ARP, by the host's rank in the order of succession. The intervals differ
 # because two holders may be cut off from each other, but not from clients. Clients follow the latest announcement,
@@ -58,7 +58,7 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 
 
 def address_move_s(spec: Spec) -> float:
-    """Return how long after the holder's death visitors reach the next one."""
+    """Return how many seconds pass between the holder's death and the moment when visitors reach the next holder."""
     announce = spec.edge.announce
     return MOVE_S + (PROVIDER_CALL_DELAY_S + announce.takes_s if announce and spec.edge.moved_by_provider else 0)
 
@@ -75,8 +75,8 @@ def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
     move_s, promised_s = address_move_s(spec), spec.promises.rto_s
     if not spec.edge.moved_by_provider or len(spec.hosts_of("edge")) == 1 or move_s <= promised_s:
         return ()
-    message = f"rto is {promised_s:g} s, but no visitor gets in for up to {move_s:g} s when the address must move"
-    hint = f"promise {move_s:g}s or more; or lower announce.takes, if your provider is faster"
+    message = f"`rto` is {promised_s:g} s, but no visitor gets in for up to {move_s:g} s when the address must move"
+    hint = f"promise {move_s:g}s or more; or lower `announce.takes`, if your provider is faster"
     return (Problem(("promises", "rto"), message, hint),)
 
 

@@ -28,22 +28,22 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     context_by_host = {context.host.name: context for context in contexts}
     return (
         Fault(
-            "keepalived-adverts",
-            "drop the VRRP adverts between {hosts} and the other edge hosts, and nothing else",
-            "vip_holder",
-            "the address stays where it is: the holder still answers the other hosts' UDP queries",
-            "VRRP (protocol 112) is blocked between {hosts} and the other edge hosts, all else passes",
-            lambda targets, _hypervisor: _block_adverts(context_by_host, targets),
-            ("C11",),
+            name="keepalived-adverts",
+            title="drop the VRRP adverts between {hosts} and the other edge hosts, and nothing else",
+            target="vip_holder",
+            promise="the address stays where it is: the holder still answers the other hosts' UDP queries",
+            diagnosis="VRRP (protocol 112) is blocked between {hosts} and the other edge hosts; other traffic passes",
+            injections=lambda targets, _hypervisor: _block_adverts(context_by_host, targets),
+            codes=("C11",),
         ),
         Fault(
-            "keepalived-announcements",
-            "drop the gratuitous ARP that {hosts} send when they take over the floating address",
-            "everyone",
-            "clients find the new holder as soon as their neighbour tables forget the old one",
-            "the floating address moved, but neighbours still have the old holder's hardware address",
-            on_each_member(context_by_host, _block_announcements),
-            ("C12",),
+            name="keepalived-announcements",
+            title="drop the gratuitous ARP that {hosts} send when they take over the floating address",
+            target="everyone",
+            promise="clients find the new holder as soon as their ARP caches forget the old one",
+            diagnosis="the floating address moved, but neighbours still have the old holder's hardware address",
+            injections=on_each_member(context_by_host, _block_announcements),
+            codes=("C12",),
         ),
     )
 
@@ -79,6 +79,6 @@ def _block_announcements(context: Context) -> Injection:
 
 
 def read_announcement_filter(output: Output) -> str:
-    """Report the dropped announcements. A standby sends none, so the existence of the nft table is evidence too."""
+    """Report the dropped gratuitous ARP. A standby sends none, so the existence of the nft table is evidence too."""
     has_table = output.exit_code == 0 and _TABLE in output.stdout
     return read_dropped_packets(output) or ("outgoing announcements are blocked" if has_table else "")

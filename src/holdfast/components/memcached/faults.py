@@ -22,13 +22,13 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     addresses = {context.host.name: context.host.address for context in contexts}
     return (
         Fault(
-            "memcached-flush",
-            "empty the cache on {hosts} at once",
-            "everyone",
-            "customers are served within the promised time, though everything is recreated",
-            "the cache on {hosts} was emptied: every first request for a key is a miss",
-            on_each_host(addresses, lambda host: _inject_flush(host, addresses[host])),
-            ("H2",),
+            name="memcached-flush",
+            title="empty the cache on {hosts} at once",
+            target="everyone",
+            promise="customers are served within the promised time, although all cached data must be recreated",
+            diagnosis="the cache on {hosts} was emptied: every first request for a key is a miss",
+            injections=on_each_host(addresses, lambda host: _inject_flush(host, addresses[host])),
+            codes=("H2",),
         ),
     )
 

@@ -18,8 +18,8 @@ class MemcachedOptions(ShardedOptions):
 
     maxmemory: Memory = Field(
         default="256mb",
-        description="Memory for data on each server (256mb, 2gb); the cache is as large as all together. "
-        "Unless it is set, it grows with the server.",
+        description="Memory for data on each server (256mb, 2gb). The size of the cache is the sum over all servers. "
+        "Unless this option is set, the amount grows with the server's memory.",
     )
 
     def memory_bytes(self, _host: str) -> int:
@@ -52,5 +52,5 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
         return (data_loss,)
     names = ", ".join(applications)
     message = f"{names} share {layer.name}, which has no password: each can read and change the others' data"
-    remedy = "keep it for one of them, and give the others another cache, or cache: none"
+    remedy = "keep this cache for one application, and give the others another cache or `cache: none`"
     return data_loss, Finding(message, f"layers.{layer.name}", remedy)

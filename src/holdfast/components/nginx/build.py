@@ -68,8 +68,8 @@ LOG_SETTINGS, LOG_UNIT = "/etc/logrotate.d/nginx", "nginx-logrotate"
 LOG_FILE_MB, LOGS_MB = 100, 500
 # How long transfers may continue after a reload, and how long a stream may be idle.
 WORKER_SHUTDOWN_S, STREAM_IDLE_S = 300, 3600
-# The kinds of static assets in nginx.conf. "code" is scripts, styles and fonts. "unsaid" is such a file that is known
-# only by its extension, because the client did not say what it requests (Sec-Fetch-Dest).
+# The kinds of static assets in nginx.conf. "code" is scripts, styles and fonts. "unsaid" is a script, style or font
+# that is known only by its extension, because the client did not say what it requests (Sec-Fetch-Dest).
 ASSET_KINDS = ("code", "picture", "unsaid")
 # These two values limit the number of concurrent uploads; see `max_concurrent_uploads`.
 ALL_UPLOADS_BYTES, CONCURRENT_UPLOADS_MIN = 4 * 1024**3, 8
@@ -158,7 +158,11 @@ def _build_ipv6_listeners(server: listeners.Listeners) -> File:
 
 
 def _build_staging_password(staging: Binding[StagingTerms]) -> File:
-    """Return the htpasswd file, which nginx reads per request. A random password needs no hashing."""
+    """Return a staging copy's htpasswd file.
+
+    A change needs no reload, because nginx reads the file for each request. The password is random, so it needs no
+    hashing.
+    """
     line = f"{VISITOR_USER}:{{PLAIN}}{value_mark(staging.offer.terms.secret)}\n"
     return File(f"{HTPASSWD_PREFIX}{staging.server.component}", line, group=USER, mode=0o640, sensitive=True)
 
@@ -177,7 +181,7 @@ def _build_upload_limit() -> tuple[Part, ...]:
 
 
 def _build_log_rotation() -> tuple[Part, ...]:
-    """Return the parts that cap the access log, which visitors can grow and which shares the database's disk."""
+    """Return the parts that cap the access log. Otherwise visitors could fill the disk, which the database shares."""
     service = _render("logrotate.service.j2", log=ACCESS_LOG.path, settings=LOG_SETTINGS)
     return (
         Package("logrotate"),
@@ -287,14 +291,14 @@ def _file_with_reload(path: str, content: str, mode: int = 0o644) -> File:
 
 def _build_certificate(context: Context) -> Iterator[Part]:
     options = NginxOptions.of(context.layer)
-    name = "edge/own" if options.certificate else "pki/edge"
+    secret_name = "edge/own" if options.certificate else "pki/edge"
     if options.certificate:
-        yield Secret(f"{name}.crt", file=options.certificate)
-        yield Secret(f"{name}.key", file=options.key)
+        yield Secret(f"{secret_name}.crt", file=options.certificate)
+        yield Secret(f"{secret_name}.key", file=options.key)
     else:
         yield _cluster_signed_certificate(context)
-    yield _file_with_reload(CERTIFICATE, value_mark(f"{name}.crt"))
-    yield _file_with_reload(KEY, value_mark(f"{name}.key"), mode=0o600)
+    yield _file_with_reload(CERTIFICATE, value_mark(f"{secret_name}.crt"))
+    yield _file_with_reload(KEY, value_mark(f"{secret_name}.key"), mode=0o600)
 
 
 def _build_relay_identity(context: Context) -> Iterator[Part]:

@@ -10,7 +10,7 @@ from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, http_request
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Return the probe that requests the status page through the public port, under a name for local use only."""
+    """Return the probe that requests the status page through the public port, with an internal host name."""
     # The certificate is not verified, because one that the user supplies does not cover `LOCAL_NAME`.
     request = http_request(f"https://{LOCAL_NAME}/status", address="127.0.0.1", ca_file=None)
     is_user_supplied = isinstance(context.options, NginxOptions) and bool(context.options.certificate)

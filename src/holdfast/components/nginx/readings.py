@@ -18,7 +18,8 @@ WARN_LIFETIME_FRACTION = 0.28
 def read_status_page(answer: Answer, certificate: str, is_user_supplied: bool) -> Reading:
     """Return the reading for nginx's status counters and the expiry date of the served certificate.
 
-    ``certificate``: the path of that certificate. ``is_user_supplied``: the user supplied it, and must renew it.
+    ``certificate`` is the path of that certificate. ``is_user_supplied`` says whether the user supplied it, and so
+    must renew it.
     """
     if "error" in answer or answer["status"] >= 400:
         return Reading(State.DOWN, reason=answer.get("error") or f"its status page answers {answer['status']}")
@@ -28,7 +29,9 @@ def read_status_page(answer: Answer, certificate: str, is_user_supplied: bool) -
             State.UNKNOWN, reason=f"another server answers on port 443 (not the edge that uses {certificate})"
         )
     facts = {"connections": active.group(1), "requests": totals.group(3)}
-    remedy = f"{'put the new files beside cluster.yaml and run ' if is_user_supplied else ''}holdfast apply"
+    remedy = (
+        f"{'put a new certificate and key beside cluster.yaml and run ' if is_user_supplied else ''}holdfast apply"
+    )
     now = datetime.strptime(answer["headers"]["date"], "%a, %d %b %Y %H:%M:%S GMT").replace(tzinfo=UTC)
     begin, end = map(datetime.fromisoformat, answer["validity"])
     days_left = (end - now).days

@@ -26,45 +26,49 @@ PROXY_HTTPS_PORT, PROXY_HTTP_PORT = 7443, 7080
 class NginxOptions(EdgeOptions):
     """Options of the edge layer served by nginx."""
 
-    server_name: Domain = Field(default="_", description="DNS name that clients use; _ for any.")
+    server_name: Domain = Field(default="_", description="DNS name that clients use; `_` for any.")
     certificate: str = Field(default="", description="Your own certificate file (PEM, with chain) beside this file.")
-    key: str = Field(default="", description="Its private key file. Without both the cluster's own CA signs.")
+    key: str = Field(
+        default="",
+        description="The private key file of `certificate`. Without the two, the cluster's CA issues a certificate.",
+    )
     plain_http: Literal["redirect", "serve"] = Field(
-        default="redirect", description="What port 80 does: send clients to HTTPS, or serve them too."
+        default="redirect", description="Whether port 80 redirects clients to HTTPS, or serves them unencrypted."
     )
     trusted_proxies: tuple[Network, ...] = Field(
         default=(),
-        description="Load balancers in front: addresses or networks whose X-Forwarded-For and -Proto are trusted.",
+        description="The addresses or networks of load balancers in front of the edge. Their X-Forwarded-For and "
+        "X-Forwarded-Proto headers are trusted.",
     )
     proxy_protocol: bool = Field(
         default=False,
-        description=f"The trusted proxies pass TCP on, with the PROXY protocol: to port {PROXY_HTTPS_PORT} for HTTPS "
-        f"and {PROXY_HTTP_PORT} for HTTP. No X-Forwarded header is trusted then.",
+        description="Whether the trusted proxies forward TCP connections with the PROXY protocol. They then connect "
+        f"to port {PROXY_HTTPS_PORT} for HTTPS and {PROXY_HTTP_PORT} for HTTP, and no X-Forwarded header is trusted.",
     )
     read_timeout_s: int = Field(
         default=60,
         ge=1,
         le=3600,
-        description="Seconds the application may be silent during a request. Streams get an hour.",
+        description="Seconds the application may be silent during a request. A stream may be idle for an hour.",
     )
     connections_per_client: int = Field(
         default=2000,
         ge=10,
         le=16000,
-        description="Concurrent connections and requests per address at an edge host; more get a 429. A whole office "
-        "may share one address. Trusted proxies have no limit.",
+        description="The limit on concurrent connections and requests from one client address to one edge host. "
+        "Further requests get a 429. A whole office may share one address. Trusted proxies have no limit.",
     )
     requests_per_minute: dict[UrlPath, Annotated[int, Field(ge=1, le=60000)]] = Field(
         default_factory=dict,
-        description="Requests per minute and address, by path prefix: {/login: 30}. More get a 429. Use it to slow "
-        "down password guessing.",
+        description="The limit on requests per minute from one client address, by path prefix: `{/login: 30}`. "
+        "Further requests get a 429. Use it to slow down password guessing.",
     )
     hsts_days: int | None = Field(
         default=None,
         ge=0,
         le=730,
-        description="Days for which browsers insist on HTTPS (HSTS); 0 clears it. By default 365 with `acme` or your "
-        "own certificate, unless plain_http is serve. Otherwise no header is sent.",
+        description="Days for which browsers insist on HTTPS (HSTS); 0 makes them stop insisting. The default is 365 "
+        "with `acme` or `certificate`, unless `plain_http` is `serve`. Otherwise no HSTS header is sent by default.",
     )
 
     @property
@@ -76,7 +80,7 @@ class NginxOptions(EdgeOptions):
 
     @property
     def visitor_host_header(self) -> str:
-        """The host name that clients use: ``server_name`` if it is set, else the default of all edges."""
+        """The host name that clients use: ``server_name`` if it is set, else the default from `EdgeOptions`."""
         return self.server_name if self.server_name != "_" else super().visitor_host_header
 
     @property
@@ -103,22 +107,22 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         yield Problem((*path, "vip"), *vip_error)
 
     if options.certificate and options.acme:
-        yield Problem((*path, "acme"), "a certificate of your own and acme are both given", "leave one of them out")
+        yield Problem((*path, "acme"), "`certificate` and `acme` are both given", "leave one of them out")
     elif bool(options.certificate) != bool(options.key):
         given_option, missing_option = ("certificate", "key") if options.certificate else ("key", "certificate")
-        hint = "give both, or none (the cluster's own CA then signs)"
-        yield Problem((*path, given_option), f"{given_option} is given without {missing_option}", hint)
+        hint = "give both, or neither (the cluster's own CA then signs a certificate)"
+        yield Problem((*path, given_option), f"`{given_option}` is given without `{missing_option}`", hint)
 
     wildcard = next(filter(is_wildcard, spec.domains), "")
     if options.acme_dns and not options.acme:
-        yield Problem((*path, "acme_dns"), "acme_dns is given without acme", "add acme: YOUR MAIL", on_key=True)
+        yield Problem((*path, "acme_dns"), "`acme_dns` is given without `acme`", "add `acme: EMAIL`", on_key=True)
     elif options.acme and wildcard and not options.acme_dns:
         message = f"a certificate for {wildcard} requires a DNS challenge"
-        yield Problem((*path, "acme"), message, "add acme_dns: {server: ADDRESS, key: FILE}, or with a command")
+        yield Problem((*path, "acme"), message, "add `acme_dns: {server: ADDRESS, key: FILE}` or `acme_dns.command`")
 
     if options.proxy_protocol and not options.trusted_proxies:
-        message = "proxy_protocol is accepted from trusted proxies only, and there is none"
-        yield Problem((*path, "proxy_protocol"), message, "name the balancer in trusted_proxies")
+        message = "the PROXY protocol is accepted from trusted proxies only, and none is listed"
+        yield Problem((*path, "proxy_protocol"), message, "name the load balancer in `trusted_proxies`")
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
@@ -128,11 +132,11 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         yield Finding("one host is the edge: losing it makes the site unreachable", hosts[0], "add a second host")
     elif not options.vip and not options.is_behind_balancer:
         message = "no floating address: clients of an edge host that dies are not redirected to another one"
-        remedy = "set vip to a floating address; or name a load balancer in trusted_proxies"
+        remedy = "set `vip` to a floating address; or name a load balancer in `trusted_proxies`"
         yield Finding(message, ", ".join(hosts), remedy)
     if options.server_name != "_" and spec.domains and not covers(spec.domains, options.server_name.lower()):
         message = f"visitors of {options.server_name} get a 404: no application has this domain"
-        remedy = "add it to the domains of an application, or leave server_name out"
+        remedy = "add it to the `domains` of an application, or leave `server_name` out"
         yield Finding(message, f"layers.{layer.name}.server_name", remedy)
     for option, message, remedy in (*_find_insecure_options(spec, layer), *_find_strict_limits(options)):
         yield Finding(message, f"layers.{layer.name}.{option}", remedy)
@@ -141,11 +145,11 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     for option, script in (*scripts.items(), ("acme_dns.command", dns.command if dns else None)):
         yield from script_findings(script or "", f"layers.{layer.name}.{option}")
     if announce and announce.command and announce.command in (announce.dry_run, announce.is_here):
-        message = "dry_run or is_here is the same as command: every host that runs it takes over the traffic"
-        yield Finding(message, f"layers.{layer.name}.announce", "give them a command that only reads")
+        message = "`dry_run` or `is_here` is the same as `command`: every host that runs it takes over the traffic"
+        yield Finding(message, f"layers.{layer.name}.announce", "use read-only commands for those two")
     for option in ("announce.command", "announce.is_here"):
         if scripts[option] in ("true", "false", ":", "exit 0", "exit 1"):
-            message = "this never asks the provider, so traffic stays with a dead host"
+            message = "this command never asks the provider, so traffic stays with a dead host"
             yield Finding(message, f"layers.{layer.name}.{option}", "docs/how-to/announce.md has working commands")
 
 
@@ -153,7 +157,7 @@ def _find_insecure_options(spec: Spec, layer: Layer) -> Iterator[tuple[str, str,
     """Yield (option, harm, remedy) where visitors lack trusted encryption, or can forge their address."""
     options = NginxOptions.of(layer)
     if options.plain_http == "serve" and not options.http_proxies:
-        yield "plain_http", "the site also answers without encryption, logins included", "remove it"
+        yield "plain_http", "the site also answers without encryption, logins included", "remove this option"
     for network in map(ip_network, options.trusted_proxies):
         # Even the largest networks of CDNs are smaller than a /8.
         if network.prefixlen <= 8 and not network.is_private:
@@ -164,13 +168,13 @@ def _find_insecure_options(spec: Spec, layer: Layer) -> Iterator[tuple[str, str,
         top_level_domain = name.rpartition(".")[2]
         if top_level_domain in _PRIVATE_DOMAINS or top_level_domain == name or top_level_domain.isdigit():
             message = f"{name} is not a public domain: Let's Encrypt will refuse the certificate"
-            yield "acme", message, "use public domains, or replace acme with certificate and key"
+            yield "acme", message, "use public domains, or replace `acme` with `certificate` and `key`"
     if options.acme.endswith(("@example.com", "@example.net", "@example.org")) and not options.acme_server:
         yield "acme", "Let's Encrypt refuses example addresses", "give your own mail address"
     if options.acme and not certificate_names(spec, layer):
-        yield "acme", "there is no name to get a certificate for", "give the application its domains"
+        yield "acme", "there is no name to get a certificate for", "set the application's `domains`"
     if options.acme_server and not options.acme:
-        yield "acme_server", "this has no effect without acme", "add acme: YOUR MAIL"
+        yield "acme_server", "this option has no effect without `acme`", "add `acme: EMAIL`"
     elif "acme-staging" in options.acme_server:
         yield "acme_server", "browsers do not trust the certificates of a staging server", "remove it to go live"
 
@@ -181,9 +185,9 @@ def _find_strict_limits(options: NginxOptions) -> Iterator[tuple[str, str, str]]
         message = "the limit for / counts every image and script: ordinary visitors get a 429"
         yield "requests_per_minute", message, "limit only paths such as /login"
     if options.connections_per_client < 50:
-        yield "connections_per_client", "one browser can exceed this, and gets a 429", "write 200 or more"
+        yield "connections_per_client", "one browser can exceed this limit, and then gets a 429", "write 200 or more"
     if options.read_timeout_s < 5:
-        yield "read_timeout_s", f"every page that takes over {options.read_timeout_s} s fails", "remove it"
+        yield "read_timeout_s", f"every page that takes over {options.read_timeout_s} s fails", "remove this option"
     if options.max_body_size.endswith("k") and int(options.max_body_size[:-1]) < 16:
         yield "max_body_size", f"forms of more than {options.max_body_size} get a 413", "write 1m or more"
 
@@ -200,6 +204,8 @@ def outage(context: Context, loss: Loss) -> Outage:
         return NO_OUTAGE
     if options.is_behind_balancer:
         return Outage(
-            BALANCER_FAILOVER_S, "the load balancer still sends visitors there", impact=Impact.SOME_VISITORS
+            BALANCER_FAILOVER_S,
+            "the load balancer still sends visitors to the lost server",
+            impact=Impact.SOME_VISITORS,
         )
-    return Outage(UNTIL_REPAIRED, "nothing redirects its visitors to another server", impact=Impact.SOME_VISITORS)
+    return Outage(UNTIL_REPAIRED, "nothing redirects visitors away from the lost server", impact=Impact.SOME_VISITORS)

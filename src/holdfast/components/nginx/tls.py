@@ -51,7 +51,7 @@ def _check_key(chain: list[x509.Certificate], text: str) -> tuple[str, str, str]
     public_key = chain[0].public_key()
     if isinstance(public_key, rsa.RSAPublicKey) and public_key.key_size < RSA_BITS_MIN:
         message = f"the certificate's key has {public_key.key_size} bits: TLS needs {RSA_BITS_MIN} or more"
-        return "certificate", message, "get one for a new key"
+        return "certificate", message, "get a certificate for a new, longer key"
     try:
         key = _public_key_der(load_pem_private_key(text.encode(), None))
     except TypeError:
@@ -77,19 +77,19 @@ def _check_validity(certificate: x509.Certificate, layer: Layer, now: datetime) 
     if now > end:
         message = f"the certificate expired on {end:%Y-%m-%d}: browsers refuse the site"
     elif now < begin:
-        message = f"the certificate is valid from {begin:%Y-%m-%d %H:%M} UTC on: until then browsers refuse the site"
+        message = f"the certificate becomes valid at {begin:%Y-%m-%d %H:%M} UTC: until then browsers refuse the site"
     elif end - now < EXPIRY_WARNING:
         message = f"the certificate expires on {end:%Y-%m-%d}: from then on browsers refuse the site"
     else:
         return
-    yield Finding(message, f"layers.{layer.name}.certificate", "replace the file, and run apply")
+    yield Finding(message, f"layers.{layer.name}.certificate", "replace the file, and run holdfast apply")
 
 
 def _check_issuer(certificate: x509.Certificate, layer: Layer) -> Iterator[Finding]:
     # A load balancer may present its own certificate to visitors.
     if certificate.issuer == certificate.subject and not EdgeOptions.of(layer).is_behind_balancer:
         message = "the certificate is self-signed: browsers refuse the site"
-        yield Finding(message, f"layers.{layer.name}.certificate", "get one from a CA, or use acme instead")
+        yield Finding(message, f"layers.{layer.name}.certificate", "get one from a CA, or use `acme` instead")
 
 
 def _check_names(certificate: x509.Certificate, layer: Layer, required_names: tuple[str, ...]) -> Iterator[Finding]:
@@ -104,4 +104,4 @@ def _check_names(certificate: x509.Certificate, layer: Layer, required_names: tu
         message = (
             f"the certificate is for {covered_names}, not for {', '.join(missing_names)}: browsers refuse the site"
         )
-        yield Finding(message, f"layers.{layer.name}.certificate", "get one that has all names of the sites")
+        yield Finding(message, f"layers.{layer.name}.certificate", "get a certificate that covers all these names")

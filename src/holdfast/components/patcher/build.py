@@ -37,8 +37,8 @@ def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
         return ()
     suggested_count = 3 if len(spec.hosts) >= 3 else 1
     hosts = ", ".join(host.name for host in spec.hosts[:suggested_count])
-    message = "hosts that patch themselves take turns by a lock in the dcs, and this cluster has none"
-    return (Problem(("patch", "every"), message, f"add under layers: dcs: {{hosts: [{hosts}]}}"),)
+    message = "scheduled patching needs a dcs for the lock by which hosts take turns, and this cluster has no dcs"
+    return (Problem(("patch", "every"), message, f"add `dcs: {{hosts: [{hosts}]}}` under `layers`"),)
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -72,7 +72,7 @@ def _build_units(context: Context) -> Iterator[Part]:
     }
     for name in ("patch.service", "patch@.service", "patch-answers@.service", "patch-peers@.service"):
         yield File(f"{UNIT_FOLDER}/holdfast-{name}", render(__package__, f"{name}.j2", user=USER, **template_values))
-    # A link enables `SERVICE`. It is not a `Unit` part, because it runs only while there is a patch request.
+    # `SERVICE` is enabled by a link and not by a `Unit` part, because it runs only while there is a patch request.
     yield Link(f"{UNIT_FOLDER}/multi-user.target.wants/{SERVICE}", f"{UNIT_FOLDER}/{SERVICE}")
     for name in (
         "patch-answers.socket",

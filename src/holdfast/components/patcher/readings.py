@@ -22,7 +22,7 @@ def read_patching(answer: Answer) -> Reading:
     - ``folder``: the listing of the state folder.
     - ``open``: the pending updates; see `OpenUpdates` in `service/pending.py`. Its key ``holes`` has the known
       vulnerabilities.
-    - ``turn``: this host's current or last turn at patching; see `Turn`.
+    - ``turn``: this host's current or last turn at patching; see `Turn` in `model/updates.py`.
     - ``result``: how the last patch request ended; see `Outcome` in `service/state.py`.
     - ``now``: the host's time.
     """

@@ -160,7 +160,9 @@ def local_databases(context: Context) -> tuple[Binding[WalTerms], ...]:
 def authorized_clients(context: Context) -> dict[str, str]:
     """Return the stanzas that each other host may access on this host, comma-separated.
 
-    A host that serves a repository may access all of them. Any other host may access only its own databases.
+    A stanza is pgBackRest's term for one database with all its members.
+
+    A host that serves a repository may access all stanzas. Any other host may access only those of its own databases.
     """
     databases = context.bindings_of(WalTerms)
 
@@ -223,7 +225,7 @@ def _build_config_file(
 
 
 def _build_restore_tests(context: Context, databases: tuple[Binding[WalTerms], ...], user: str) -> Iterable[Part]:
-    """Yield the parts of the weekly restore test of this host's databases. Each host tests on another night."""
+    """Yield the parts of the weekly restore test of this host's databases. Hosts test on different nights."""
     host_databases = local_databases(context)
     if not host_databases:
         return

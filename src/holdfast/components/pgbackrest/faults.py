@@ -9,7 +9,7 @@ from holdfast.model.sql import WalTerms
 from holdfast.model.storage import repositories
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
 
-_EXPECTED_OUTCOME = "orders continue, and nothing acknowledged is lost; the WAL that was missed is archived later"
+_EXPECTED_OUTCOME = "clients keep writing, and no acknowledged write is lost; the missed WAL is archived later"
 # Replaces the directory with a file, so that every write fails at once.
 _HIDE_DIRECTORY = """
 set -eu
@@ -52,40 +52,40 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
     return (
         Fault(
-            "pgbackrest-away",
-            "make the backup storage on {hosts} unavailable",
-            "everyone",
-            _EXPECTED_OUTCOME,
-            "the directory of the backups on {hosts} cannot be opened",
-            on_each_member(repository_hosts, _hide_repository),
-            ("G1",),
+            name="pgbackrest-away",
+            title="make the backup storage on {hosts} unavailable",
+            target="everyone",
+            promise=_EXPECTED_OUTCOME,
+            diagnosis="the directory of the backups on {hosts} cannot be opened",
+            injections=on_each_member(repository_hosts, _hide_repository),
+            codes=("G1",),
             hold_s=60.0,
         ),
         Fault(
-            "pgbackrest-password",
-            "give the backups on {hosts} a wrong password",
-            "everyone",
-            _EXPECTED_OUTCOME,
-            "the backup password configured on {hosts} is not the one that the backups were made with",
-            on_each_member(repository_hosts, _set_wrong_password),
-            ("G4",),
+            name="pgbackrest-password",
+            title="give the backups on {hosts} a wrong password",
+            target="everyone",
+            promise=_EXPECTED_OUTCOME,
+            diagnosis="the backup password configured on {hosts} is not the one that the backups were made with",
+            injections=on_each_member(repository_hosts, _set_wrong_password),
+            codes=("G4",),
         ),
         Fault(
-            "pgbackrest-damage",
-            "damage a file of the newest full backup on {hosts}",
-            "everyone",
-            "the weekly verification of the backups finds the damage",
-            "a backup file on {hosts} is corrupt: its disk may be failing",
-            on_each_member(repository_hosts, _damage_backup),
-            ("G2",),
+            name="pgbackrest-damage",
+            title="damage a file of the newest full backup on {hosts}",
+            target="everyone",
+            promise="the weekly verification of the backups finds the damage",
+            diagnosis="a backup file on {hosts} is corrupt: its disk may be failing",
+            injections=on_each_member(repository_hosts, _damage_backup),
+            codes=("G2",),
         ),
         Fault(
-            "pgbackrest-no-room",
-            "start a backup while the disks of its repositories are nearly full",
-            "everyone",
-            "the backup is aborted, and the database keeps running",
-            "the disks of the repositories have no space for a backup",
-            on_each_member(repository_hosts, _fill_repository_disk),
+            name="pgbackrest-no-room",
+            title="start a backup while the disks of its repositories are nearly full",
+            target="everyone",
+            promise="the backup is aborted, and the database keeps running",
+            diagnosis="the disks of the repositories have no space for a backup",
+            injections=on_each_member(repository_hosts, _fill_repository_disk),
             needs=("full_disk",),
             is_drill=True,
         ),

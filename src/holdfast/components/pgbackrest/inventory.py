@@ -16,7 +16,10 @@ KINDS = {"full": "full", "diff": "differential", "incr": "incremental"}
 
 
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
-    """Return the command and parser that list all repositories which a member can reach."""
+    """Return the command and parser that list all repositories which a member can reach.
+
+    With ``thorough``, a leader also checks that new WAL arrives. ``folder`` selects another site's off-site backups.
+    """
     locations = {repository.number: repository.location for repository in repositories(context.spec, context.layer)}
     argv = (PROGRAM, "list", *listing_options(thorough, folder))
     stanzas = frozenset(database.server.component for database in context.bindings_of(WalTerms))

@@ -19,7 +19,7 @@ def read_backup(answer: Answer, locations: Mapping[str, str]) -> Reading:
     - ``uploads``: an `UploadResult` of `service/cluster_state.py` for each repository.
     - ``tests``: a `RestoreTest` of `host/restore_tests.py` for each database and repository.
     - ``units``: the state of the unit that makes backups, if the host has one.
-    - ``term``: the modification time of the term's file, which is the time of the last site switch.
+    - ``term``: the modification time of the file that stores the term. That is the time of the last site switch.
     """
     now, switched_at = int(answer["now"]), max(answer.get("term", {}).values(), default=0)
     databases, last_run, upload_results = (answer.get(key, {}) for key in ("databases", "last_run", "uploads"))
@@ -60,7 +60,7 @@ def _damage_warnings(last_run: Mapping[str, Any]) -> Iterator[CodedWarning]:
             message = f"this host's repository has damaged WAL of {name.partition(' ')[0]} (segments: {count})"
             yield (
                 Code.RESTORE_TEST_FAILED,
-                f"{message}, so it cannot restore to every time before its last backup",
+                f"{message}, so some points in time before the last backup cannot be restored from it",
             )
 
 
@@ -86,7 +86,10 @@ def _backup_faults(
             yield from status.failed_backup_warnings(subject, backup_state["why"], backup_state["newest"])
         elif backup_state.get("damaged"):
             message = f"backup {backup_state['damaged']} {subject} is damaged"
-            yield Code.RESTORE_TEST_FAILED, f"{message}, and a new full one was made; remove it with expire --set"
+            yield (
+                Code.RESTORE_TEST_FAILED,
+                f"{message}, and a new full one was made; remove the damaged one with pgbackrest expire --set",
+            )
         elif now - switched_at > status.STALLED_AFTER_S and not backup_state.get("flagged"):
             # While a backup runs, the warning is postponed. It is postponed by only a day, as the backup may hang.
             grace_s = DAY_S if is_running else 0

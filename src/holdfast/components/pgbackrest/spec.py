@@ -59,8 +59,8 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     for index, target in enumerate(BackupOptions.of(layer).to):
         path = ("layers", layer.name, "to", index)
         if sum(map(bool, (target.hosts, target.s3, target.sftp))) != 1:
-            message = "a repository needs exactly one of hosts, s3 and sftp"
-            yield Problem(path, message, "write each as a separate item")
+            message = "a repository needs exactly one of `hosts`, `s3` and `sftp`"
+            yield Problem(path, message, "write each as a separate item under `to`")
         for host_index, host in enumerate(target.hosts):
             host_path = (*path, "hosts", host_index)
             if host not in known_hosts:
@@ -96,8 +96,8 @@ def _find_short_lived_backups(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Yield findings about backups that may be gone when they are needed."""
     options, option_path = BackupOptions.of(layer), f"layers.{layer.name}"
     if int(options.keep[:-1]) < WEEKEND_DAYS:
-        problem = f"backups reach back {options.keep} only: a mistake made on Friday cannot be undone on Monday"
-        yield Finding(problem, f"{option_path}.keep", "keep them for 7d or more")
+        problem = f"backups are kept for only {options.keep}: a mistake made on Friday cannot be undone on Monday"
+        yield Finding(problem, f"{option_path}.keep", "set `keep` to 7d or more")
     cluster_addresses = {"localhost", "127.0.0.1", spec.edge.vip or "localhost"}
     cluster_addresses |= {
         name for host in spec.hosts for name in (host.name, host.address, host.public, host.ssh) if name
@@ -134,7 +134,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         problem = (
             f"root on {exposed_names} can take over the databases, which trust the hosts that keep their backups"
         )
-        remedy = "name only hosts with a database, hosts for backups alone, or off-site storage"
+        remedy = "under `to`, name only database hosts, dedicated backup hosts, or off-site storage"
         yield Finding(problem, option_path, remedy)
     offsite_repositories = [repository for repository in all_repositories if repository.offsite]
     if offsite_locations := " and ".join(repository.location for repository in offsite_repositories):
@@ -145,15 +145,15 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         zones = {spec.host(host).zone for host in hosts}
         if len(spec.hosts) == 1:
             problem = f"all backups are on {hosts[0]}, the only server: they are lost with it"
-            yield Finding(problem, option_path, "add off-site object storage: to: [{s3: …}]")
+            yield Finding(problem, option_path, "add off-site object storage with `to: [{s3: …}]`")
             return
         if len(hosts) == 1:
-            problem = f"all backups are on {hosts[0]}: when it is lost, only replication is left"
-            yield Finding(problem, hosts[0], "give the layer two hosts")
+            problem = f"all backups are on {hosts[0]}: if that host is lost, no backup is left"
+            yield Finding(problem, hosts[0], "give the backup layer two hosts")
         elif len(zones) == 1:
             problem = f"all backups are in zone {zones.pop()}: one failure can destroy them all"
-            yield Finding(problem, ", ".join(hosts), "name hosts of different zones under to")
+            yield Finding(problem, ", ".join(hosts), "under `to`, name hosts in different zones")
         problem = (
             "all backups are on servers of this cluster: a fire, or an attacker with its keys, destroys them too"
         )
-        yield Finding(problem, option_path, "add off-site object storage: to: [{s3: …}]", severity=Severity.LOW)
+        yield Finding(problem, option_path, "add off-site object storage with `to: [{s3: …}]`", severity=Severity.LOW)

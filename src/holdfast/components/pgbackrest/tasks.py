@@ -14,7 +14,7 @@ from holdfast.model.task import Task
 
 def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task, ...]:
     """Return the tasks that make a full backup into every repository."""
-    tasks, reason = [], "it is copied from a replica when there is one"
+    tasks, reason = [], "the data is copied from a replica if there is one"
     for context in contexts:
         repositories = repositories_served(context.spec, context.layer, context.host.name)
         if repositories and context.bindings_of(WalTerms):
@@ -40,7 +40,10 @@ def plan_restore_test(context: Context, requested_at: datetime) -> Task | None:
 def restore_part(
     context: Context, database: str, target: tuple[str, ...], part: tuple[str, ...], requested_at: datetime
 ) -> Task | None:
-    """Return the task that restores one table or database; None if ``database`` does not run on this host."""
+    """Return the task that restores a part of the server ``database``; None if that does not run on this host.
+
+    ``part`` holds the name of a database in that server, optionally followed by the name of a table.
+    """
     if not _local_terms(context, database):
         return None
     argv = (PROGRAM, "give", database, *target, "--part", *part)
@@ -50,7 +53,10 @@ def restore_part(
 def open_copy(
     context: Context, database: str, target: tuple[str, ...], requested_at: datetime
 ) -> InspectableCopy | None:
-    """Return the task and client command of a restored copy; None if ``database`` does not run on this host."""
+    """Return the task that restores a copy of the server ``database``, and the command that connects to the copy.
+
+    Returns None if the server does not run on this host.
+    """
     if not (terms := _local_terms(context, database)):
         return None
     argv = (PROGRAM, "open", database, *target)

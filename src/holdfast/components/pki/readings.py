@@ -11,7 +11,7 @@ WARN_AUTHORITY_DAYS = 365
 
 
 def read_certificates(answer: Answer, authority: str, folder: str, unit: str) -> Reading:
-    """Judge the certificate that is closest to its warning limit.
+    """Judge the most urgent certificate: the one with the fewest days left, relative to its warning limit.
 
     ``authority`` is the path of the CA's certificate. ``folder`` holds the host's certificates, and ``unit`` renews
     them.
@@ -28,8 +28,8 @@ def read_certificates(answer: Answer, authority: str, folder: str, unit: str) ->
     name = path.removeprefix(f"{folder}/").removesuffix(".pem")
     reason = f"{name} expires in {days_left[path]} days" if days_left[path] >= 0 else f"{name} has expired"
     if path == authority:
-        reason += "; only apply renews it"
+        reason += "; only holdfast apply can renew it"
     else:
         cause = f"could not renew it: {failure}" if failure else f"has not renewed it: see journalctl -u {unit}"
-        reason += f", and the host {cause}; apply renews it as well"
+        reason += f", and the host {cause}; holdfast apply can also renew it"
     return Reading(State.DOWN if days_left[path] < 0 else State.DEGRADED, reason=reason, facts=facts)

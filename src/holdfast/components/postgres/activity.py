@@ -50,7 +50,7 @@ def read_activity(output: Output, sample_count: int) -> tuple[Activity, ...]:
 
 
 def _describe_wait(kind: str | None, event: str | None) -> str:
-    """Return what a session waits for, as the object of "waits for"; "" if the wait is of no interest."""
+    """Return the words that complete the sentence "the session waits for …"; "" if the wait is of no interest."""
     if event == "SyncRep":
         return "a replica to flush the commit"
     return _WAIT_DESCRIPTIONS["IO"] if event in _DISK_EVENTS else _WAIT_DESCRIPTIONS.get(kind or "", "")

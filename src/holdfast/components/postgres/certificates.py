@@ -17,10 +17,10 @@ def certificates(names: PostgresNames, host: str) -> Iterable[Part]:
         yield Directory(folder, owner="postgres", group="postgres", mode=0o700)
     files_in = partial(tls_files, owner="postgres", group="postgres", unit=names.unit, modes=(0o644, 0o600))
     # The server certificate, for both PostgreSQL and Patroni's API.
-    yield from files_in(names.tls, host, "")
+    yield from files_in(names.tls, host, purpose="")
     # Client certificates, by which Patroni's API authorises changes.
-    clients_ca, *client_files = files_in(f"{names.tls}/api", host, "sql")
+    clients_ca, *client_files = files_in(f"{names.tls}/api", host, purpose="sql")
     yield replace(clients_ca, path=f"{names.tls}/api/clients.crt")
     yield from client_files
     # Mutual authentication between the dcs and its clients.
-    yield from files_in(f"{names.tls}/dcs", host, "dcs")
+    yield from files_in(f"{names.tls}/dcs", host, purpose="dcs")

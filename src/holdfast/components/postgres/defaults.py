@@ -10,10 +10,14 @@ from holdfast.model.parts import escape_marks
 from holdfast.model.spec import Durability
 from holdfast.model.terms import ArchiveTerms
 
-# The ttl is Patroni's minimum. With a loop_wait of 1 s, Patroni detects a killed server within a second, and commits
-# resume a second after a promotion. A retry_timeout of 5 s lets the dcs hold an election (1 to 2 s, or twice that on
-# a split vote) without the database's leader stepping down. A leader that is cut off stops writing after loop_wait +
-# retry_timeout = 6 s. The leader key expires after 19 s at the earliest, and only then can another member lead.
+# Three settings of Patroni:
+# - `ttl` is the lifetime of the leader key. 20 s is the lowest value that Patroni accepts.
+# - With a `loop_wait` of 1 s, Patroni detects a killed server within a second, and commits resume a second after a
+#   promotion.
+# - A `retry_timeout` of 5 s lets the dcs hold an election (1 to 2 s, or twice that on a split vote) without the
+#   database's leader stepping down.
+# A leader that is cut off stops writing after loop_wait + retry_timeout = 6 s. Its key expires after ttl - loop_wait
+# = 19 s at the earliest, and only then can another member lead.
 TTL_S, LOOP_WAIT_S, RETRY_TIMEOUT_S = 20, 1, 5
 
 # A new leader starts a new WAL segment (see templates/promoted.sh.j2), and its first commit waits until the rest of
@@ -67,11 +71,11 @@ _PARAMETERS: Mapping[str, str] = {
     # value with one that suits the disk.
     SLOT_LIMIT: "1GB",
     "wal_log_hints": "on",
-    # Reads on replicas are not cancelled by the vacuum of the leader.
+    # This keeps a vacuum on the leader from cancelling queries on the replicas.
     "hot_standby_feedback": "on",
     # A read on a replica that conflicts with a change (its table was altered) delays replay for this long, and is
-    # then cancelled. Meanwhile others read stale rows, and promotion waits for replay to finish: with the default
-    # of 30 s, a forgotten transaction stretched a failover from 1 s to 25 s.
+    # then cancelled. Meanwhile other sessions read stale rows, and a promotion waits for replay to finish. With the
+    # default of 30 s, a forgotten transaction stretched a failover from 1 s to 25 s.
     "max_standby_streaming_delay": "3s",
     "max_standby_archive_delay": "3s",
     # A forgotten transaction keeps its locks, and prevents the removal of dead rows in all tables. pg_dump switches
@@ -140,7 +144,7 @@ def _merge_parameters(
     options: PostgresOptions, host_count: int, tls_dir: str, archive: ArchiveTerms | None
 ) -> dict[str, str]:
     """Merge the user's parameters over the defaults. Names are lowercased, as they are case-insensitive."""
-    per_host_limits = dict.fromkeys(PER_HOST_PARAMETERS, str(max(16, 2 * host_count)))
+    replication_limits = dict.fromkeys(PER_HOST_PARAMETERS, str(max(16, 2 * host_count)))
     user_parameters = {
         name.lower(): escape_marks(format_value(name, value)) for name, value in options.parameters.items()
     }
@@ -153,7 +157,7 @@ def _merge_parameters(
     return {
         **_PARAMETERS,
         **certificate,
-        **per_host_limits,
+        **replication_limits,
         **archive_parameters,
         **user_parameters,
         **extension_parameters,
@@ -195,8 +199,8 @@ def _synchronous_settings(durability: Durability, options: PostgresOptions) -> d
     """Return Patroni's settings for synchronous replication.
 
     In quorum mode a commit waits for any ``sync_replicas`` replicas, and only a replica that has every commit is
-    promoted. If no replica is left, commits wait with durability ``protection`` (strict mode), and continue with
-    durability ``availability``.
+    promoted. If no replica is left, commits wait under ``durability: protection`` (strict mode), and continue under
+    ``durability: availability``.
     """
     if durability is Durability.PERFORMANCE:
         return {"synchronous_mode": False}

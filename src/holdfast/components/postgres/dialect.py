@@ -18,8 +18,8 @@ DIALECT = SqlDialect(
     drop=(f"DROP SCHEMA IF EXISTS {_SCHEMA} CASCADE",),
     position="SELECT pg_current_wal_lsn()::text",
     has_replayed="SELECT NOT pg_is_in_recovery() OR pg_last_wal_replay_lsn() >= %s::pg_lsn",
-    # The insert returns the timeline from the name of the current WAL file, because the control file lags behind
-    # after a promotion.
+    # The insert returns the server's timeline. It takes that from the name of the current WAL file, because the
+    # control file lags behind after a promotion.
     insert="""
     INSERT INTO ledger VALUES (%s, %s, %s)
     RETURNING ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int, host(inet_server_addr())

@@ -5,7 +5,8 @@
 is no better: a C program would parse an untrusted file beside production. The dump would also cross the network three
 times: to the host, back as text, and to the host again.
 
-The layout is that of PostgreSQL's pg_backup_archiver.c: a table of contents, then the tables' rows in the same order.
+PostgreSQL's pg_backup_archiver.c defines the layout of an archive: a table of contents, and then the tables' rows in
+the order of that table of contents.
 """
 
 import zlib
@@ -143,7 +144,7 @@ def archive_to_text(chunks: Iterable[bytes]) -> Iterator[bytes]:
             continue
         block_type, dump_id = archive.read_byte(), archive.read_int()
         if block_type == _LARGE_OBJECTS_BLOCK or not entry.copy_statement:
-            raise DumpError("the archive has large objects, or rows as INSERT: make the dump with pg_dump -Fp")
+            raise DumpError("the archive has large objects or INSERT statements: make the dump with pg_dump -Fp")
         if (block_type, dump_id) != (_ROWS_BLOCK, entry.dump_id):
             raise DumpError("the archive's entries are out of order: make the dump with pg_dump --format=plain")
         yield entry.copy_statement

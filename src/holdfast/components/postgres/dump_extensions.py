@@ -88,4 +88,6 @@ def extension_advice(statement: bytes, extension_schemas: Mapping[str, str]) -> 
         return ""
     if name and name not in catalogue():
         return f"Debian has no extension {name}"
-    return f"add {name} to extensions of the database layer in the cluster file, and apply" if name else ""
+    return (
+        f"add {name} to the database layer's `extensions` in the cluster file, and run holdfast apply" if name else ""
+    )

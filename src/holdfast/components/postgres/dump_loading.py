@@ -87,7 +87,7 @@ def list_tables(_database: str) -> SqlScript[tuple[str, ...]]:
 def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, int | None]]:
     """Return the number of rows in each table, without those of its child tables; None if the server refuses."""
     counts: dict[str, int | None] = {}
-    # In an extension's table, count only the rows that a dump contains. It omits those that the extension created.
+    # In an extension's table, count only the rows that a dump contains. A dump omits the extension's built-in rows.
     config_tables = yield from _fetch_rows(CONFIG_TABLES_QUERY)
     conditions = {table: row_filter for table, row_filter, *_ in config_tables}
     read_only_tables = _read_only_tables(config_tables, database)
@@ -106,7 +106,8 @@ def require_restricted(chunks: Iterable[bytes]) -> None:
     """Raise DumpError unless a dump starts by disabling psql's meta-commands."""
     if not _RESTRICTED.match(next(iter(chunks), b"")):
         raise DumpError(
-            "nothing was exported: pg_dump before 17.6 allows injection of psql commands. Run holdfast host patch"
+            "nothing was exported, because pg_dump before 17.6 allows psql commands to be injected into a dump. "
+            "Run holdfast host patch to update it"
         )
 
 
@@ -139,7 +140,7 @@ def load_dump(chunks: Iterable[bytes], database: str, replace: bool) -> SqlScrip
     except DumpError as error:
         # A statement that was refused earlier often explains this failure.
         reason = _WRAPPER_CONTEXT.sub("", str(error))
-        raise DumpError("\n".join((reason, *(f"refused before: {refusal}" for refusal in refusals)))) from None
+        raise DumpError("\n".join((reason, *(f"refused earlier: {refusal}" for refusal in refusals)))) from None
     for extension in dropped_extensions:
         # Recreate each dropped extension that the dump did not create, because the cluster file may require it.
         quoted_name = _quote_identifier(extension)
@@ -172,7 +173,7 @@ def _skip_tables(skipped_names: Container[str], statements: Iterable[Statement])
 
 
 def _try_statement(statement: Statement, extension_schemas: Mapping[str, str]) -> SqlScript[str]:
-    """Run an optional statement of a dump; return a message for the user, or ""."""
+    """Run a statement of a dump that is allowed to fail. Return a message for the user, or "" if none is needed."""
     yield _query("SAVEPOINT tried")
     answer = yield _confine_to_transaction(statement, may_fail=True)
     yield _query("ROLLBACK TO tried" if isinstance(answer, Refusal) else "RELEASE tried")

@@ -48,7 +48,7 @@ _SKIPPED_SILENTLY = {
     "START TRANSACTION", "SET ROLE", "SET SESSION", "RESET SESSION", "SET DEFAULT_TABLESPACE",
     "CREATE DATABASE", "ALTER DATABASE", "DROP DATABASE", "COMMENT DATABASE", "COMMENT EXTENSION", "SECURITY LABEL",
 }  # fmt: skip
-# pg_dump writes such statements around large objects. They are left out too, because the whole dump is loaded in one
+# pg_dump writes these statements around large objects. They are left out too, because the whole dump is loaded in one
 # transaction.
 _TRANSACTION_CONTROL = ("BEGIN", "COMMIT", "END", "ABORT", "ROLLBACK")
 # Dumps of PostgreSQL 18 may contain statistics. They are recomputed after the load.
@@ -70,7 +70,10 @@ def leading_keywords(text: bytes) -> str:
 
 
 def _find_entry(keywords: str, entries: Container[str]) -> str:
-    """Return the entry that equals both ``keywords`` of a statement, or else equals the first one; "" for none."""
+    """Look up a statement's two ``keywords`` in ``entries``, first together and then the first word alone.
+
+    Returns the entry that was found, or "".
+    """
     return next((entry for entry in (keywords, keywords.partition(" ")[0]) if entry in entries), "")
 
 
@@ -115,11 +118,11 @@ class DumpTranslator:
     def _translate_statement(self, statement: Statement) -> Statement | None:
         text, keywords = statement.text, leading_keywords(statement.text)
         if match := _SETTING.match(text):
-            self.contents.record_change("left out, as settings of the old database", _decode(match[1]))
+            self.contents.record_change("left out, as these are settings of the old database", _decode(match[1]))
         if (extension := parse_created_extension(text)[0]) and must_be_listed(extension):
-            self.contents.record_change("left out unless listed under the database layer's extensions", extension)
+            self.contents.record_change("left out unless listed under the database layer's `extensions`", extension)
         if match := _UNLOGGED.match(text):
-            self.contents.record_change("changed to logged, as a switchover would empty it", _decode(match[1]))
+            self.contents.record_change("made logged, as a switchover empties unlogged tables", _decode(match[1]))
             return self._translate_statement(Statement(b"CREATE " + text[match.end() :], statement.line))
         if _STATISTICS.match(text) or keywords in _SKIPPED_SILENTLY or _find_entry(keywords, _TRANSACTION_CONTROL):
             return None

@@ -131,13 +131,14 @@ while time.monotonic() < end:
 sys.exit("the rebuild did not end within 90 s")
 """
 
+# The messages in the journal that mark the phases of a failover. An empty unit stands for the member's main unit.
 MILESTONES = (
     # A replica logs the first message when the leader key has expired and it asks the other members for their WAL
     # positions. A leader logs the second message when its own server has crashed.
-    Milestone("detect", "", r"Got response from \S+ https?://|Primary crashed"),
-    Milestone("elect", "", r"promoted self to leader by acquiring session lock"),
+    Milestone("detect", unit="", pattern=r"Got response from \S+ https?://|Primary crashed"),
+    Milestone("elect", unit="", pattern=r"promoted self to leader by acquiring session lock"),
     # This does not match a starting replica, which is "ready to accept read-only connections".
-    Milestone("promote", "", r"database system is ready to accept connections"),
+    Milestone("promote", unit="", pattern=r"database system is ready to accept connections"),
 )
 
 
@@ -150,55 +151,55 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 def _process_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
-            "postgres-postmaster-kill",
-            "kill the postmaster on {hosts}; Patroni keeps running",
-            "leader",
-            _EXPECT_RECOVERY,
-            "PostgreSQL on {hosts} was killed by signal 9; Patroni noticed at once",
-            on_each_member(by_host, _postmaster_kill),
-            ("A1",),
+            name="postgres-postmaster-kill",
+            title="kill the postmaster on {hosts}; Patroni keeps running",
+            target="leader",
+            promise=_EXPECT_RECOVERY,
+            diagnosis="PostgreSQL on {hosts} was killed by signal 9; Patroni noticed at once",
+            injections=on_each_member(by_host, _postmaster_kill),
+            codes=("A1",),
         ),
         Fault(
-            "postgres-backend-kill",
-            "kill one session of an application on {hosts}",
-            "leader",
-            _EXPECT_RECOVERY,
-            "one session on {hosts} died by signal 9 (OOM killer or operator), so PostgreSQL reset all sessions",
-            on_each_member(by_host, _backend_kill),
-            ("A2",),
+            name="postgres-backend-kill",
+            title="kill one session of an application on {hosts}",
+            target="leader",
+            promise=_EXPECT_RECOVERY,
+            diagnosis="an operator or the OOM killer killed a session on {hosts}, so PostgreSQL reset all sessions",
+            injections=on_each_member(by_host, _backend_kill),
+            codes=("A2",),
         ),
         Fault(
-            "postgres-postmaster-hang",
-            "stop the postmaster on {hosts}: old sessions work, new ones hang",
-            "leader",
-            _EXPECT_RECOVERY
+            name="postgres-postmaster-hang",
+            title="suspend the postmaster on {hosts}: existing sessions work, new ones hang",
+            target="leader",
+            promise=_EXPECT_RECOVERY
             if _fails_over_early(by_host)
-            else "open sessions continue; new ones hang, because Patroni does not fail over",
-            "PostgreSQL on {hosts} accepts connections but never starts a session, but its leader key is renewed",
-            on_each_member(by_host, _postmaster_hang),
-            ("A3",),
+            else "existing sessions continue; new ones hang, because Patroni does not fail over",
+            diagnosis="PostgreSQL on {hosts} accepts connections but starts no sessions; it keeps the leader key",
+            injections=on_each_member(by_host, _postmaster_hang),
+            codes=("A3",),
         ),
         Fault(
-            "postgres-patroni-kill",
-            "kill Patroni on {hosts}; PostgreSQL keeps running",
-            "leader",
-            "Patroni restarts and adopts the running PostgreSQL; nothing acknowledged is lost",
-            "Patroni on {hosts} was killed by signal 9 while its PostgreSQL stayed up",
-            on_each_member(
+            name="postgres-patroni-kill",
+            title="kill Patroni on {hosts}; PostgreSQL keeps running",
+            target="leader",
+            promise="Patroni restarts and adopts the running PostgreSQL; nothing acknowledged is lost",
+            diagnosis="Patroni on {hosts} was killed by signal 9 while its PostgreSQL stayed up",
+            injections=on_each_member(
                 by_host, lambda context: kill_unit(context.host.name, own_names(context).unit, whom="main")
             ),
-            ("A4",),
+            codes=("A4",),
         ),
         Fault(
-            "postgres-patroni-hang",
-            "stop Patroni on {hosts}: PostgreSQL keeps running without its supervisor",
-            "leader",
-            _EXPECT_RECOVERY,
-            "Patroni on {hosts} stopped renewing the leader key while its PostgreSQL stayed up; a replica took over",
-            on_each_member(
+            name="postgres-patroni-hang",
+            title="suspend Patroni on {hosts}: PostgreSQL keeps running without its supervisor",
+            target="leader",
+            promise=_EXPECT_RECOVERY,
+            diagnosis="Patroni on {hosts} let the leader key expire while PostgreSQL stayed up; a replica took over",
+            injections=on_each_member(
                 by_host, lambda context: hang_unit(context.host.name, own_names(context).unit, whom="main")
             ),
-            ("A4",),
+            codes=("A4",),
             hold_s=40.0,
         ),
     )
@@ -247,22 +248,22 @@ def _postmaster_hang(context: Context) -> Injection:
 def _session_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
-            "postgres-sessions",
-            "open sessions on {hosts} until only the reserved connections are left",
-            "leader",
-            "open sessions continue; new ones are refused with the reason, and no role changes",
-            "the connections of {hosts} are used up by idle sessions of one client",
-            on_each_member(by_host, _exhaust_sessions),
-            ("B8",),
+            name="postgres-sessions",
+            title="open sessions on {hosts} until only the reserved connections are left",
+            target="leader",
+            promise="existing sessions continue; new ones are refused with a clear error; the leader does not change",
+            diagnosis="the connections of {hosts} are used up by idle sessions of one client",
+            injections=on_each_member(by_host, _exhaust_sessions),
+            codes=("B8",),
         ),
         Fault(
-            "postgres-slot",
-            "make a replication slot on {hosts} that nobody reads",
-            "leader",
-            "the slot does not fill the disk: Patroni drops unknown slots, and the others have a size limit",
-            "a replication slot on {hosts} keeps WAL that nobody reads",
-            on_each_member(by_host, _make_slot),
-            ("B9",),
+            name="postgres-slot",
+            title="make a replication slot on {hosts} that nobody reads",
+            target="leader",
+            promise="the slot does not fill the disk: Patroni drops unknown slots, and the others have a size limit",
+            diagnosis="a replication slot on {hosts} keeps WAL that nobody reads",
+            injections=on_each_member(by_host, _make_slot),
+            codes=("B9",),
         ),
     )
 
@@ -300,41 +301,41 @@ def read_slot(output: Output) -> str:
 def _data_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
-            "postgres-data",
-            "delete all data of the database on {hosts}",
-            "leader",
-            "another member takes over, and this one is rebuilt from it; nothing acknowledged is lost",
-            "the data directory on {hosts} was deleted: Patroni has rebuilt it from the leader",
-            on_each_member(by_host, _delete_data),
-            ("D10",),
+            name="postgres-data",
+            title="delete all data of the database on {hosts}",
+            target="leader",
+            promise="another member takes over, and the old leader is rebuilt from it; nothing acknowledged is lost",
+            diagnosis="the data directory on {hosts} was deleted: Patroni has rebuilt it from the leader",
+            injections=on_each_member(by_host, _delete_data),
+            codes=("D10",),
         ),
         Fault(
-            "postgres-page",
-            "flip 8 bytes in a page of the application's largest table on {hosts}",
-            "replica",
-            _EXPECT_NO_IMPACT,
-            "page 0 of one table is damaged on {hosts} only: rebuild that replica from the leader",
-            on_each_member(by_host, _corrupt_page),
-            ("D7",),
+            name="postgres-page",
+            title="flip 8 bytes in a page of the application's largest table on {hosts}",
+            target="replica",
+            promise=_EXPECT_NO_IMPACT,
+            diagnosis="page 0 of one table is damaged on {hosts} only: rebuild that replica from the leader",
+            injections=on_each_member(by_host, _corrupt_page),
+            codes=("D7",),
         ),
         Fault(
-            "postgres-rewind",
-            "make pg_rewind fail on {hosts}",
-            "everyone",
-            "an old leader that cannot be rewound is rebuilt automatically, and follows",
-            "pg_rewind failed on {hosts}, so it was rebuilt from the leader",
-            on_each_member(by_host, _break_rewind),
-            ("D9",),
+            name="postgres-rewind",
+            title="make pg_rewind fail on {hosts}",
+            target="everyone",
+            promise="an old leader that cannot be rewound is rebuilt automatically, and follows the new leader",
+            diagnosis="pg_rewind failed on {hosts}, so that member was rebuilt from the leader",
+            injections=on_each_member(by_host, _break_rewind),
+            codes=("D9",),
             hold_s=150.0,
         ),
         Fault(
-            "postgres-certificate",
-            "make {hosts} present an expired certificate",
-            "replica",
-            _EXPECT_NO_IMPACT,
-            "the certificate of PostgreSQL and Patroni on {hosts} has expired",
-            on_each_member(by_host, _expired_certificate),
-            ("E6",),
+            name="postgres-certificate",
+            title="make {hosts} present an expired certificate",
+            target="replica",
+            promise=_EXPECT_NO_IMPACT,
+            diagnosis="the certificate of PostgreSQL and Patroni on {hosts} has expired",
+            injections=on_each_member(by_host, _expired_certificate),
+            codes=("E6",),
         ),
     )
 

@@ -17,5 +17,7 @@ def guarantees(spec: Spec, layer: Layer) -> Guarantees:
     if unmet_requirement:
         speedup_hint = f"; early failover is faster, but needs {unmet_requirement}"
     else:
-        speedup_hint = "" if options.early_failover else f", or remove early_failover: false from layer {layer.name}"
+        speedup_hint = (
+            "" if options.early_failover else f", or remove `early_failover: false` from layer {layer.name}"
+        )
     return Guarantees("PostgreSQL", layer.hosts, duration_s, UNSUPPORTED_FEATURES, speedup_hint)

@@ -19,7 +19,8 @@ DATA_ROOT = "/var/lib/postgresql"
 TOOL_LAUNCHER, COPY_LAUNCHER = f"{LIBRARY}/postgres-tool", f"{LIBRARY}/postgres-copy"
 # The folder of ``sitecustomize``, the module with Holdfast's patches to Patroni. Python loads it before Patroni.
 PATCHES_DIR = f"{LIBRARY}/patroni"
-# A cluster with a custom name listens on one of these pairs of ports, derived from its name.
+# A layer with a custom name uses one of PORT_PAIRS pairs of ports, which begin at FIRST_PORT. A hash of the name
+# selects the pair. The first port of the pair is PostgreSQL's, and the second is that of Patroni's API.
 FIRST_PORT, PORT_PAIRS = 5500, 200
 # A command prefix that runs the command as the server's user.
 AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups")

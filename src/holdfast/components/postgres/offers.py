@@ -37,7 +37,7 @@ def _sql_terms(names: PostgresNames, options: PostgresOptions) -> SqlTerms:
         # A replica serves no reads if it lags by more than 16 MB, which an import can write in a second. Patroni
         # measures the lag against the position that the leader reported within the last second.
         # `service/sitecustomize.py` sets the tag `readable` on a replica that has caught up and is not corrupt.
-        replica=HttpCheck(names.api_port, "/replica?lag=16MB&tag_readable=true", "OPTIONS"),
+        replica=HttpCheck(names.api_port, "/replica?lag=16MB&tag_readable=true", method="OPTIONS"),
         account=ACCOUNT,
         secret_prefix=names.secret_prefix,
         dialect=DIALECT,
@@ -91,7 +91,7 @@ def _failover_terms(names: PostgresNames, *, has_several_databases: bool) -> Fai
         unit=names.unit,
         api_port=names.api_port,
         status_path="/patroni",
-        # Any PATCH wakes Patroni, even one that changes nothing.
+        # Any PATCH request for this path wakes Patroni's loop, even a request that changes nothing.
         wake_path="/config",
         pid_file=f"{names.data}/postmaster.pid",
         receiver_title=f"{title_prefix}: walreceiver",

@@ -7,7 +7,7 @@ A restore's ``record`` is a `RestoreRecord` (`service/restore_note.py`) as a dic
 - ``host``: the member on which the data is restored.
 - ``alone``: whether the database has only one member.
 - ``former``, ``before``: the leader before the restore, and its timeline.
-- ``leads``: the member that must start first.
+- ``leads``: the member that must become the leader before the others may start.
 - ``given_up``: the operator cancels the restore.
 """
 
@@ -42,7 +42,7 @@ def switchover(context: Context, to_host: str) -> Task:
         context.member,
         (*own_names(context).program("switchover"), *candidate),
         description=f"switchover: {context.member.name} gives the lead to {to_host or 'another member'}",
-        reason="it stops cleanly once every replica has all WAL, and they elect the next leader: nothing is lost",
+        reason="the leader stops cleanly once all replicas have its WAL, and they elect a new one: nothing is lost",
         interruption="writes wait for about a second",
         pending=until_role_left(context.member, "leader"),
         timeout_s=180.0,
@@ -168,7 +168,7 @@ def _restore_task(context: Context, record: Mapping[str, Any], members: list[Mem
     return Task(
         context.member,
         (*own_names(context).program("restore"), "restore", json.dumps(record)),
-        description=f"{context.member.name} is restored to the recovery target, and leads; the others follow it",
+        description=f"{context.member.name} is restored to the recovery target and becomes the others' leader",
         reason="only files that differ are copied, then WAL is replayed; if that fails, the former leader returns",
         interruption="" if record["alone"] else interruption,
         pending=_pending_until_restored(members, record["before"]),

@@ -138,7 +138,7 @@ def _check_enum(parameter: Parameter, text: str) -> ParameterProblem | None:
         return None
     choices = ", ".join(choice or repr(choice) for choice in parameter.values)
     return ParameterProblem(
-        f"{parameter.name} must be {choices}; not {text[:60]!r}", suggest_spelling(text, parameter.values)
+        f"{parameter.name} must be one of {choices}; not {text[:60]!r}", suggest_spelling(text, parameter.values)
     )
 
 
@@ -146,7 +146,7 @@ def _check_number(parameter: Parameter, text: str) -> ParameterProblem | None:
     number = _parse_number(parameter, text)
     if number is None:
         units = ", ".join(unit for unit in _units(parameter) if unit.isalpha())
-        hint = f"units are {units}" if units else "it has no unit"
+        hint = f"units are {units}" if units else "this parameter takes no unit"
         return ParameterProblem(
             f"{parameter.name} must be {_KIND_DESCRIPTIONS[parameter.kind]}, not {text[:60]!r}", hint
         )

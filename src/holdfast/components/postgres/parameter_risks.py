@@ -33,7 +33,12 @@ RISKS = (
     Risk("row_security", _OFF, "queries on tables with row security policies fail", _PER_SESSION),
     Risk("enable_(seqscan|indexscan)", _OFF, "this forces bad plans on all queries", _PER_SESSION),
     Risk("log_statement", one_of("all", "mod"), "the log gets every statement, with personal data and passwords"),
-    Risk("log_min_duration_statement", one_of("0"), "the log gets every statement", "write 500ms, for slow ones"),
+    Risk(
+        "log_min_duration_statement",
+        one_of("0"),
+        "the log gets every statement",
+        "write 500ms to log only slow statements",
+    ),
     Risk("debug_print_.*|log_.*_stats", _ON, "every query floods the log"),
     Risk("log_min_messages", lambda level: level.startswith("debug"), "every query floods the log"),
     Risk("log_min_messages", one_of("fatal", "panic"), "errors no longer reach the log"),
@@ -41,12 +46,18 @@ RISKS = (
     Risk(
         "(statement|lock|transaction|idle_session|idle_in_transaction_session)_timeout",
         below(1000),
-        "under a second, this aborts ordinary work; a number without a unit means milliseconds",
+        "a timeout of less than a second aborts ordinary work; a number without a unit means milliseconds",
         "give it a unit, such as 30s",
     ),
-    Risk("wal_(sender|receiver)_timeout", outside(2000, 60_000), "replication drops good links, or keeps dead ones"),
+    Risk(
+        "wal_(sender|receiver)_timeout",
+        outside(2000, 60_000),
+        "replication drops working connections, or keeps dead ones",
+    ),
     Risk("tcp_user_timeout", below(1000), "a short delay in the network drops connections"),
-    Risk("wal_retrieve_retry_interval", above(30_000), "a replica stays behind for long after each interruption"),
+    Risk(
+        "wal_retrieve_retry_interval", above(30_000), "a replica stays behind for a long time after each interruption"
+    ),
     Risk("max_standby_.*_delay", outside(0, 30_000), "one long query on a replica can hold up a failover"),
     Risk("max_slot_wal_keep_size", one_of("-1"), "a replica that is down makes the leader's disk fill with WAL"),
     Risk("temp_file_limit", one_of("-1"), "one query can fill the database's disk"),
@@ -56,7 +67,7 @@ RISKS = (
         "archive_mode",
         other_than("off", "false", "no", "0"),
         "WAL fills the disk whenever archiving fails",
-        "use backup: {} under layers instead",
+        "add `backup: {}` under `layers` instead",
     ),
     Risk("checkpoint_timeout", above(3600), "recovery after a crash may have hours of WAL to replay"),
     Risk("max_wal_size", below(64), "PostgreSQL would write checkpoints all the time"),
@@ -66,14 +77,14 @@ RISKS = (
     Risk(
         "shared_buffers",
         below(2048),
-        "that is under 16MB; a number without a unit counts pages",
+        "this value is less than 16MB; a number without a unit counts pages of 8kB",
         "write 256MB or more",
     ),
     Risk("work_mem", above(512 * 1024), "each sort of each session may take this much memory", _PER_SESSION),
-    Risk("max_connections", above(2000), "each connection is a process: so many can exhaust the server's memory"),
+    Risk("max_connections", above(2000), "each connection is a process, and this many can exhaust the memory"),
     Risk("superuser_reserved_connections", one_of("0"), "applications can take all connections and lock Patroni out"),
     Risk("(superuser_)?reserved_connections", above(20), "applications cannot use these connections"),
-    Risk("huge_pages", _ON, "PostgreSQL does not start unless the server has huge pages reserved", "write try"),
+    Risk("huge_pages", _ON, "PostgreSQL does not start unless the server has huge pages reserved", "write `try`"),
     Risk("unix_socket_(group|permissions)|dynamic_library_path", other_than(""), "Holdfast relies on the default"),
     Risk("default_tablespace|temp_tablespaces", other_than("", "pg_default"), "Holdfast creates no tablespaces"),
 )
@@ -100,8 +111,8 @@ def parameter_risks(
         for entry in values[name].replace(",", " ").split():
             library = entry.strip('"').removeprefix("$libdir/").removesuffix(".so").partition("-")[0]
             if library not in installed_libraries:
-                remedy = "list it under extensions instead" if library in extensions.catalogue() else "remove it"
-                problem = f"nothing in this file installs {library}, and PostgreSQL fails without it"
+                remedy = "list it under `extensions` instead" if library in extensions.catalogue() else "remove it"
+                problem = f"nothing in the cluster file installs {library}, and PostgreSQL fails without it"
                 yield Finding(problem, f"layers.{layer.name}.parameters.{name}", remedy)
 
 

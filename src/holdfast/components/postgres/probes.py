@@ -89,4 +89,4 @@ def reason_not_to_replace(other_readings: Mapping[Member, Reading]) -> str:
     """
     if any(reading.role in ("leader", "standby leader") for reading in other_readings.values()):
         return ""
-    return "no other member leads, so the newest data may exist only on its disk"
+    return "no other member leads, so the newest data may exist only on this member's disk"

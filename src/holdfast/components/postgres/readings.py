@@ -68,7 +68,10 @@ def _warnings(status: Mapping[str, Any], details: Mapping[str, Any]) -> Iterator
     if details.get("is_corrupt"):
         yield Code.DATA_CORRUPT, _CORRUPT_MESSAGE
     if folder := details.get("quarantine"):
-        yield Code.DATA_QUARANTINED, f"its data from before a rebuild is in {folder}: delete that to free the space"
+        yield (
+            Code.DATA_QUARANTINED,
+            f"its data from before a rebuild is in {folder}: delete that folder to free space",
+        )
     changed_settings = [*details.get("drift of unsafe", ()), *details.get("drift of settings", ())]
     if edited_keys := details.get("edited"):
         changed_settings.append(f"Patroni's configuration differs in {', '.join(edited_keys)}")
@@ -77,11 +80,11 @@ def _warnings(status: Mapping[str, Any], details: Mapping[str, Any]) -> Iterator
         (Code.ACCOUNTS_DRIFT, details.get("drift of accounts")),
     ):
         if changes:
-            yield code, f"not as in the cluster file: {'; '.join(changes)}. Run {APPLY_REMEDY}"
+            yield code, f"the server differs from the cluster file: {'; '.join(changes)}. Run {APPLY_REMEDY}"
     if details.get("has_unlogged") and _role(status) == "leader":
         yield Code.TABLE_UNLOGGED, _UNLOGGED_MESSAGE
     if names := ", ".join(details.get("unavailable", ())):
-        remedy = "add it to extensions in the cluster file and apply, or drop it"
+        remedy = "add the extension to `extensions` in the cluster file and run holdfast apply, or drop the extension"
         yield Code.EXTENSION_MISSING, f"a database uses {names}, for which this host has no package: {remedy}"
 
 
@@ -91,7 +94,7 @@ def _held_reading(answer: Mapping[str, Any]) -> Reading:
     awaited_event = (
         f"{restore['leads']} leads" if restore["leads"] else f"the database is restored on {restore['host']}"
     )
-    remedy = "if the restore was interrupted: holdfast restore resumes it, also with another --to; --undo cancels it"
+    remedy = "if the restore was interrupted, holdfast restore resumes it (--to may differ), and --undo cancels it"
     # The restore waits for the fact "archived". That fact is set even if archiving the member's last WAL has failed:
     # damaged data may be the cause of the failure, and also the reason for the restore.
     facts = {"held": restore["host"]}
@@ -104,9 +107,9 @@ def _held_reading(answer: Mapping[str, Any]) -> Reading:
 def _remedy(status: Mapping[str, Any], details: Mapping[str, Any], patronictl: str, rebuild_command: str) -> str:
     """Return the remedy for the most important problem of a member; "" if there is none to suggest."""
     if status.get("pause"):
-        return f"holdfast host exec HOST -- {patronictl} resume, with any database host that is up"
+        return f"holdfast host exec HOST -- {patronictl} resume, where HOST is any database host that is up"
     if details.get("is_corrupt"):
-        return f"{rebuild_command} copies it from a healthy member; if there is none, holdfast restore"
+        return f"{rebuild_command} copies the data from a healthy member; if there is none, run holdfast restore"
     if status.get("pending_restart") or details.get("drift of unsafe"):
         return APPLY_REMEDY
     if details.get("lacks_safety_patch"):
@@ -182,7 +185,7 @@ def _replication_problem(status: Mapping[str, Any], cluster: Mapping[str, Any]) 
 def _describe_blocked_replay(details: Mapping[str, Any]) -> str:
     """Describe what blocks a replica's replay, and since when."""
     if details["replay_waits"] == "RecoveryPause":
-        return "replay was paused manually (select pg_wal_replay_resume())"
+        return "replay was paused manually (select pg_wal_replay_resume() resumes it)"
     if not details.get("pid"):
         return "replay waits for a local session that reads data changed by the leader"
     session = f"{details['user']} ({details['application'] or 'no name'}, from {details['client'] or 'this host'})"

@@ -35,13 +35,13 @@ _MANAGED = {
     "primary_conninfo|primary_slot_name|synchronous_standby_names": "Patroni manages replication",
     "ssl.*": "the cluster's own certificates are used",
     "synchronous_commit": "no commit may be lost in a failover",
-    "wal_level": "replicas need the value replica, and logical replication is not supported",
-    "wal_log_hints": "a former leader needs it to follow the new one",
+    "wal_level": "replicas need the value `replica`, and logical replication is not supported",
+    "wal_log_hints": "without it a former leader cannot follow the new leader",
 }
 # What the user can set instead of a managed parameter.
 _ALTERNATIVES = {
-    "synchronous_commit": "set durability under promises instead",
-    "synchronous_standby_names": "the number of replicas to wait for is sync_replicas",
+    "synchronous_commit": "set `durability` under `promises` instead",
+    "synchronous_standby_names": "set the number of replicas to wait for with `sync_replicas`",
 }
 # Patroni accepts these only for a server that is created from a backup.
 _RECOVERY = re.compile("recovery_(end_command|min_apply_delay|target.*)|restore_command|archive_cleanup_command")
@@ -63,12 +63,14 @@ RESERVED_NAMES = ("config", "tls")
 class PostgresOptions(Options):
     """Options of the layer: number of synchronous replicas, extensions, and any further PostgreSQL parameter."""
 
-    version: Literal[17] = Field(default=17, description="Major version: the one of the Debian release.")
+    version: Literal[17] = Field(
+        default=17, description="Major version; only the one that Debian ships is supported."
+    )
     sync_replicas: int = Field(default=1, ge=1, description="How many replicas a commit waits for.")
     early_failover: bool = Field(
         default=True,
-        description="Fence and depose a dead leader within seconds. Automatically off with fewer than three "
-        "hosts at a site, or with durability `performance`; an explicit `true` is refused if no site supports it.",
+        description="Fence and replace a dead leader within seconds. It is off at a site with fewer than three "
+        "hosts, and with `durability: performance`. An explicit `true` is refused if no site supports it.",
     )
     extensions: tuple[str, ...] = Field(
         default=(), description="Extensions that every database gets, named as in CREATE EXTENSION: vector, postgis."
@@ -108,22 +110,22 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         yield Problem(("layers", layer.name), message, "choose another name", on_key=True)
     host_count, sync_replicas = len(layer.hosts), PostgresOptions.of(layer).sync_replicas
     if sync_replicas > (max_replicas := max(host_count - 1, 1)):
-        message = f"sync_replicas is {sync_replicas}, but {host_count} hosts have {max_replicas} replicas at most"
+        message = f"`sync_replicas` is {sync_replicas}, but {host_count} hosts have {max_replicas} replicas at most"
         yield Problem(("layers", layer.name, "sync_replicas"), message, f"write {max_replicas} or less, or add hosts")
     yield from _check_early_failover(spec, layer)
     yield from _check_parameters(layer)
     yield from _check_extensions(layer)
     yield from _check_archiving(spec, layer)
     if spec.site and host_count <= 1 and spec.promises.durability is Durability.PROTECTION:
-        message = f"site {spec.site.name} could never write: commits wait for a replica there, and it has none"
-        yield Problem(("promises", "durability"), message, "give it three hosts, or write availability")
+        message = f"site {spec.site.name} could never write: its commits would wait for a replica, but it has none"
+        yield Problem(("promises", "durability"), message, "give it three hosts, or set `durability: availability`")
 
 
 def early_failover_requirement(spec: Spec, hosts: tuple[str, ...]) -> str:
     """Return the requirement of early failover that one site's hosts do not meet; "" if it can work."""
     if spec.promises.durability is Durability.PERFORMANCE:
         # Replicas cannot fence a leader that does not wait for them.
-        return "durability availability or protection"
+        return "`durability: availability` or `durability: protection`"
     return f"{EARLY_FAILOVER_MIN_HOSTS} database hosts" if len(hosts) < EARLY_FAILOVER_MIN_HOSTS else ""
 
 
@@ -142,7 +144,7 @@ def _check_early_failover(spec: Spec, layer: Layer) -> Iterator[Problem]:
     unmet_requirement = early_failover_requirement(spec, max(layer.hosts, other_layer.hosts, key=len))
     if unmet_requirement and options.early_failover and "early_failover" in options.model_fields_set:
         hint = "remove it: it is on by default wherever it can work"
-        yield Problem(("layers", layer.name, "early_failover"), f"early_failover needs {unmet_requirement}", hint)
+        yield Problem(("layers", layer.name, "early_failover"), f"`early_failover` needs {unmet_requirement}", hint)
 
 
 def _check_parameters(layer: Layer) -> Iterator[Problem]:
@@ -171,7 +173,7 @@ def _check_extensions(layer: Layer) -> Iterator[Problem]:
         if error := check_extension_name(name):
             yield Problem(path, error.message, error.hint)
         elif name == CRON and CRON_DATABASE not in options.parameters:
-            hint = f"name it: parameters: {{{CRON_DATABASE}: app}}"
+            hint = f"name that database, as in `parameters: {{{CRON_DATABASE}: app}}`"
             yield Problem(path, f"{CRON} can exist in one database only", hint)
 
 
@@ -243,12 +245,12 @@ def _durability_weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return a finding if the durability can lose commits, or stops writes when one host dies."""
     promises = spec.promises
     if promises.durability is Durability.PERFORMANCE and len(layer.hosts) > 1:
-        message = "durability performance acknowledges a commit before a replica has it: a failover may lose some"
+        message = "`durability: performance` acknowledges commits before a replica has them: a failover may lose some"
         if math.isfinite(promises.rpo_s):
-            message += f", and nothing keeps that within the rpo of {promises.rpo_s:g} s"
-        return (Finding(message, "promises", "choose durability availability"),)
+            message += f", and nothing keeps that loss within the `rpo` of {promises.rpo_s:g} s"
+        return (Finding(message, "promises", "set `durability: availability`"),)
     spare_replicas = len(layer.hosts) - 1 - PostgresOptions.of(layer).sync_replicas
     if promises.durability is Durability.PROTECTION and spare_replicas < 1:
-        message = "durability protection without a spare replica: losing any one database host stops all writes"
-        return (Finding(message, ", ".join(layer.hosts), "add a database host, or choose durability availability"),)
+        message = "with `durability: protection` and no spare replica, losing any one database host stops all writes"
+        return (Finding(message, ", ".join(layer.hosts), "add a database host, or set `durability: availability`"),)
     return ()

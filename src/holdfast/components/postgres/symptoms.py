@@ -13,8 +13,8 @@ SYMPTOMS = (
     Symptom(
         Rank.PROCESS,
         r"server process \(PID \d+\) was terminated by signal 9",
-        "a session of PostgreSQL on {host} was killed, so it ended all others and restarted",
-        "the kernel does so when memory runs out: holdfast logs --host {host} 'Out of memory'",
+        "a session of PostgreSQL on {host} was killed, so the server ended all other sessions and restarted",
+        "the kernel kills processes when memory runs out: holdfast logs --host {host} 'Out of memory'",
     ),
     Symptom(
         Rank.PROCESS,

@@ -31,7 +31,7 @@ _DISK_REMEDY = "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
 # consequences of that host's failure.
 DIED_RECENTLY = "HostDiedLately"
 # During the first ten minutes of its patching, a host may be down without raising an alert. `_BEING_PATCHED` matches
-# a host whose fact is 1 now, and was still 0 at some time in the last ten minutes.
+# a host whose fact "being patched" is 1 now, and was still 0 at some time in the last ten minutes.
 _PATCH_FACT = 'holdfast_member_fact{fact="being patched"}'
 _BEING_PATCHED = f"(last_over_time({_PATCH_FACT}[10m]) == 1 and min_over_time({_PATCH_FACT}[10m]) == 0)"
 _PATCH_REMEDY = "holdfast host patch; holdfast status names the packages"
@@ -67,6 +67,7 @@ HOST_ALERTS = (
     ),
     Alert(
         "EngineUnhealthy",
+        # A state above 1 is degraded, unknown or down; see `SEVERITY` in `model/probes.py`.
         f'holdfast_member_state{{vital="true"}} > 1 unless on (host) {_BEING_PATCHED}',
         f"{_MEMBER_ON_HOST}: {_label_template('reason', 'reason')}",
         _label_template("reason", "remedy"),

@@ -16,6 +16,7 @@ from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import MANAGED_HEADER, render
 from holdfast.model.terms import AlertsTerms, MetricsStoreTerms
 
+# *Server* means Prometheus itself. The *mesh* is the connection between the two Alertmanagers.
 EXPORTER_PORT, SERVER_PORT, ALERTMANAGER_PORT, MESH_PORT = 9100, 9090, 9093, 9094
 EXPORTER_UNIT, SERVER_UNIT, ALERTMANAGER_UNIT = (
     "prometheus-node-exporter.service",
@@ -24,7 +25,7 @@ EXPORTER_UNIT, SERVER_UNIT, ALERTMANAGER_UNIT = (
 )
 FOLDER = "/etc/prometheus"
 TLS = f"{FOLDER}/tls"
-# A script that checks whether the server can open a data block.
+# A script that checks whether Prometheus can open a data block.
 BLOCK_CHECK = "/usr/local/lib/holdfast/prometheus-block"
 # The data folders of Debian's packages.
 TSDB, ALERTMANAGER_DATA = "/var/lib/prometheus/metrics2", "/var/lib/prometheus/alertmanager"
@@ -179,8 +180,8 @@ def history(_context: Context) -> History:
     """
     block_pattern = "[0-9]" + "?" * 25
     return History(
-        TSDB,
-        "prometheus",
-        (block_pattern, f"{block_pattern}/**/*", "chunks_head", "wal", "wal/**/*"),
+        folder=TSDB,
+        user="prometheus",
+        files=(block_pattern, f"{block_pattern}/**/*", "chunks_head", "wal", "wal/**/*"),
         unit=SERVER_UNIT,
     )

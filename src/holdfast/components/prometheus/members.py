@@ -30,7 +30,7 @@ def drain_host(_context: Context) -> Drain:
     patched", which suppresses the alerts.
     """
     export_now = ("systemctl", "start", "--no-block", SERVICE)
-    return Drain(export_now, export_now, settle_s=DEFAULT_INTERVAL_S)
+    return Drain(drain_argv=export_now, undrain_argv=export_now, settle_s=DEFAULT_INTERVAL_S)
 
 
 def _render_unit(name: str) -> str:

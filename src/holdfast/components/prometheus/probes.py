@@ -1,4 +1,4 @@
-"""Probes that check whether a host exports its metrics and whether its servers are ready."""
+"""Probes that check whether a host exports its metrics, and whether its Prometheus and Alertmanager are ready."""
 
 from holdfast.components.prometheus.build import (
     ALERTMANAGER_PORT,

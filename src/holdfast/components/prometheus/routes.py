@@ -51,6 +51,7 @@ def configuration(
         },
         "inhibit_rules": [
             {**host_down, "target_matchers": ['alertname!="HostDown"'], "equal": ["host"]},
+            # `rules.py` sets the label follows="true" on the alerts that a dead host may cause on other hosts.
             {"source_matchers": [f'alertname="{DIED_RECENTLY}"'], "target_matchers": ['follows="true"']},
         ],
         "receivers": [

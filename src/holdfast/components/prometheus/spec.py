@@ -19,13 +19,15 @@ Mailbox = Annotated[str, matching(r"[^@\s,]+@[^@\s,]+", "a mail address such as 
 
 
 class Mail(Section):
-    """Mail, sent by the cluster's mail service, or by another server."""
+    """Alerts by mail. They are sent through the cluster's mail service, unless `server` names another one."""
 
     to: tuple[Mailbox, ...] = Field(min_length=1, description="Recipients.")
-    server: Server = Field(default="", description="NAME:PORT of a server other than that of `mail` at the top.")
+    server: Server = Field(
+        default="", description="Mail server as NAME:PORT; if empty, the top-level `mail` is used."
+    )
     sender: Mailbox = Field(default="", description="Sender address; required with `server`.")
-    user: Word = Field(default="", description="User name for that server.")
-    password: str = Field(default="", description="File beside this one with the password.")
+    user: Word = Field(default="", description="User name for `server`.")
+    password: str = Field(default="", description="File with the password, beside the cluster file.")
 
 
 class Receiver(Section):
@@ -100,15 +102,15 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         if sum(map(bool, (getattr(receiver, name) for name in Receiver.model_fields))) != 1:
             yield Problem(
                 path,
-                "a receiver needs exactly one of mail, slack, teams and webhook",
+                "a receiver needs exactly one of `mail`, `slack`, `teams` and `webhook`",
                 "write each as a separate item",
             )
         if receiver.mail and bool(receiver.mail.user) != bool(receiver.mail.password):
-            yield Problem((*path, "mail"), "user and password must be given together", "give both or none")
+            yield Problem((*path, "mail"), "`user` and `password` must be given together", "give both or none")
         if receiver.mail and receiver.mail.server and not receiver.mail.sender:
-            yield Problem((*path, "mail"), "a server needs a sender", "add sender: holdfast@example.org")
+            yield Problem((*path, "mail"), "`server` requires `sender`", "add `sender: holdfast@example.org`")
         if receiver.mail and not receiver.mail.server and (receiver.mail.user or not spec.mail):
-            hint = "add server" if receiver.mail.user else "name your mail service under mail, at the top of the file"
+            hint = "add `server`" if receiver.mail.user else "name your mail service under the top-level key `mail`"
             yield Problem((*path, "mail"), "there is no server to send this mail", hint)
 
 
@@ -123,7 +125,7 @@ def check_file_contents(
     for option, text in texts.items():
         if not option.endswith("password") and not text.strip().startswith(("https://", "http://")):
             keys = (int(key) if key.isdigit() else key for key in option.split("."))
-            hint = "one line that begins with https://"
+            hint = "write the URL into it, as one line that begins with https://"
             problems.append(Problem(("layers", layer.name, *keys), "this file contains no URL", hint))
     if problems:
         return tuple(problems)
@@ -156,10 +158,10 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     elif layer.hosts and not options.alerts:
         option_path = f"layers.{layer.name}.alerts"
         yield Finding(
-            "nobody is notified when something is wrong", option_path, "add alerts: [{mail: {…}}], or slack, teams"
+            "nobody is notified when something is wrong", option_path, "add `alerts` with `mail`, `slack` or `teams`"
         )
     elif layer.hosts and not options.heartbeat:
         message = "when all servers that send alerts are down, nobody is notified"
         yield Finding(
-            message, f"layers.{layer.name}", "heartbeat: a file with an external URL", severity=Severity.LOW
+            message, f"layers.{layer.name}", "set `heartbeat` to a file with an external URL", severity=Severity.LOW
         )

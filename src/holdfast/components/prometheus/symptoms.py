@@ -1,4 +1,4 @@
-"""Log lines in which a host reports its unhealthy members, which it probes once a minute."""
+"""Log lines in which a host reports its unhealthy members. Each host probes its members once a minute."""
 
 from holdfast.model.diagnosis import Rank, Symptom
 

@@ -30,6 +30,7 @@ from holdfast.model.terms import KeptFilesTerms, SavedFilesTerms, SharedFolderTe
 FOLDER = "/etc/restic"
 PROGRAM = f"{LIBRARY}/restic-files"
 KEY, DATABASE_KEY = "backup/files", "backup/databases"
+# Has one file per application, which contains "here" once the application's files are complete on this host.
 RESTORE_STATUS_FOLDER = "/var/lib/restic/known"
 UNITS = "/etc/systemd/system"
 # The suffixes of an endpoint's units. A connection to SOCKET passes through systemd's SOCKET_PROXY to SERVER, which
@@ -63,8 +64,8 @@ class Endpoint:
         return f"restic-{self.prefix}{suffix}"
 
 
-FILES = Endpoint("files", "/var/lib/restic/repository", 8433, "saved-files")
-DATABASES = Endpoint("databases", "/var/lib/restic/databases", 8435, "saved-databases", "databases-")
+FILES = Endpoint("files", "/var/lib/restic/repository", 8433, purpose="saved-files")
+DATABASES = Endpoint("databases", "/var/lib/restic/databases", 8435, purpose="saved-databases", prefix="databases-")
 
 
 def endpoints(spec: Spec, layer: Layer, host: str) -> tuple[Endpoint, ...]:
@@ -285,7 +286,7 @@ def data_folders(context: Context) -> tuple[str, ...]:
 
 
 def history(context: Context) -> History:
-    """Return the files to copy from old repositories to new ones, including the spare copies of their keys."""
+    """Return the files to copy when repositories move to another host, including the spare copies of their keys."""
     root, hash_pattern = "/var/lib/restic", "?" * 64
     folder_names = [folder.removeprefix(f"{root}/") for folder in data_folders(context)]
     structure_patterns = (f"{name}/{part}" for name in folder_names for part in ("*", "keys/*"))
@@ -294,10 +295,10 @@ def history(context: Context) -> History:
     )
     configs = tuple(f"{name}/config" for name in folder_names)
     return History(
-        root,
-        "root",
-        ("spare*", "spare*/**/*", *structure_patterns, *content_patterns),
-        content_patterns,
-        configs,
+        folder=root,
+        user="root",
+        files=("spare*", "spare*/**/*", *structure_patterns, *content_patterns),
+        immutable_files=content_patterns,
+        keys=configs,
         lock=f"{root}/lock",
     )

@@ -23,15 +23,17 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
         upload = (PROGRAM, "keep", repository_by_host[host], "drill", "log", "drill")
         endless_backup = (*upload, "--", "cat", "/dev/urandom")
         percent = BACKUPS_REFUSED_PERCENT - HEADROOM_PERCENT
-        return fill_disk(host, percent, endless_backup, "kept for databases", "the backup was cut off")
+        return fill_disk(
+            host, percent, endless_backup, marker="kept for databases", description="the backup was cut off"
+        )
 
     fault = Fault(
-        "restic-flood",
-        "start a backup that is larger than the disks of its repositories",
-        "everyone",
-        "the backup is aborted, and the database keeps running",
-        "a backup has filled the disks of its repositories up to their limit",
-        on_each_host(repository_by_host, flood),
+        name="restic-flood",
+        title="start a backup that is larger than the disks of its repositories",
+        target="everyone",
+        promise="the backup is aborted, and the database keeps running",
+        diagnosis="a backup has filled the disks of its repositories up to their limit",
+        injections=on_each_host(repository_by_host, flood),
         needs=("full_disk",),
         is_drill=True,
     )

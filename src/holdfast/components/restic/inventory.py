@@ -20,7 +20,7 @@ def inventory(context: Context, _thorough: bool, folder: str = "") -> Inventory:
     expected = frozenset(
         _backup_set_name(terms.application, context.host.name) for terms in applications if terms.folders
     )
-    return Inventory((PROGRAM, "list", *listing_options(False, folder)), read_inventory, expected)
+    return Inventory((PROGRAM, "list", *listing_options(thorough=False, folder=folder)), read_inventory, expected)
 
 
 def _backup_set_name(application: str, host: str) -> str:

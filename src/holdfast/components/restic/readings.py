@@ -7,6 +7,7 @@ from holdfast.model import backup_status as status
 from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
+# The folder to which `service/repair.py` moves the damaged files of a repository.
 DAMAGED = "/var/lib/restic/damaged"
 # A backup counts as shrunk if it has less than `SHRUNK_SHARE` of the files of an earlier backup. Earlier backups with
 # fewer than `MANY_FILES` files are ignored.
@@ -65,16 +66,16 @@ def _find_warnings(report: Mapping[str, Any], awaits_first_backup: bool) -> Iter
         message = (
             f"the backup of the files of {name} that began at {status.format_utc_minute(started_at)} has not ended"
         )
-        yield Code.BACKUP_OVERDUE, f"{message}; if they are not that large, look for sparse files among them"
+        yield Code.BACKUP_OVERDUE, f"{message}; if the amount of data does not explain that, look for sparse files"
     for name, path in report["note"].get("left_out", {}).items():
         message = f"backups of {name} leave out sparse files that are larger than the whole disk"
         yield Code.BACKUP_INCOMPLETE, f"{message}, such as {path[:200]!a}: delete them"
     for name, (file_count, peak_count) in report["note"].get("counts", {}).items():
         if peak_count >= MANY_FILES and file_count < peak_count * SHRUNK_SHARE:
-            message = f"the newest backup of {name} has {file_count} files, one of this week had {peak_count}"
+            message = f"the newest backup of {name} has {file_count} files, but one in the past week had {peak_count}"
             yield (
                 Code.BACKUP_SHRUNK,
-                f"{message}: if they are lost, holdfast restore --layer {name} --missing --to TIME",
+                f"{message}: if files were lost, run holdfast restore --layer {name} --missing --to TIME",
             )
     if damaged_count := report.get("damaged"):
         quarantine_message = f"{damaged_count} damaged files of the local repository were moved to {DAMAGED}"

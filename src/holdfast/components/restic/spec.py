@@ -34,13 +34,14 @@ def maintained_repositories(context: Context) -> tuple[Repository, ...]:
 def storage_maintainers(spec: Spec) -> tuple[str, ...]:
     """Return the hosts that may maintain an off-site storage.
 
-    Maintenance needs the keys of both files and databases, so hosts that have a database anyway are preferred.
+    Maintenance needs the encryption keys of both file backups and database backups. Hosts with a database are
+    preferred, because they already have both keys.
     """
     return tuple(host for host in source_hosts_of(spec) if has_database(spec, host)) or source_hosts_of(spec)
 
 
 def has_database_backup_access(spec: Spec, layer: Layer, host: str) -> bool:
-    """Return whether a host makes or maintains database backups. A host with only files gets no key to them."""
+    """Return whether a host makes or maintains database backups. No other host gets the key to those backups."""
     any_database = any(has_database(spec, candidate.name) for candidate in spec.hosts)
     return has_database(spec, host) or (
         any_database and bool(repositories_served_by(spec, layer, host, storage_maintainers(spec)))
@@ -57,7 +58,7 @@ def signed_layers(spec: Spec, layer: Layer, host: str) -> tuple[str, ...]:
 
 
 def has_untrusted_writers(spec: Spec, layer: Layer, owner: str) -> bool:
-    """Return whether a host without the signing key of the layer ``owner`` can add backups under its name."""
+    """Return whether a host without the signing key of the layer ``owner`` can add backups in that layer's name."""
     others = set(source_hosts_of(spec)).difference(spec.layers[owner].hosts)
     return any(owner not in signed_layers(spec, layer, host) for host in others)
 

@@ -12,7 +12,7 @@ from holdfast.model.terms import KeptFilesTerms
 
 
 def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task, ...]:
-    """Return a task that backs up the applications' files now, for every host that has any."""
+    """Return one task for each host that has files of applications. The task backs them up now."""
     tasks, participating_hosts = [], {context.host.name for context in contexts}
     for context in contexts:
         if names := layers_with_files(context.spec, context.host.name):
@@ -31,7 +31,7 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
 def restore_files(
     context: Context, layer: str, target: str, only_missing: bool, requested_at: datetime
 ) -> Task | None:
-    """Return the task that restores an application's files on this host, or None if it has none here."""
+    """Return the task that restores the files of the application ``layer`` on this host; None if it has none here."""
     applications = (binding.offer.terms for binding in context.bindings_of(KeptFilesTerms))
     if not any(terms.application == layer and terms.folders for terms in applications):
         return None

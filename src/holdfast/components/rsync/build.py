@@ -1,6 +1,6 @@
 """The parts of one host: an rsync server, and the mirror service.
 
-The server offers this site's shared folder to the other site. The mirror copies that site's folder to this one.
+The server offers this site's shared folder to the other site. The mirror copies the other site's folder to this site.
 """
 
 import json

@@ -11,7 +11,7 @@ def read_mirror(answer: Answer) -> Reading:
     """
     server, mirror = answer["units"]
     if {server, mirror} != {"active"}:
-        return Reading(State.DOWN, reason=f"its server is {server}, and its mirror {mirror}")
+        return Reading(State.DOWN, reason=f"the rsync server is {server}, and the mirror service is {mirror}")
     warnings = {}
     if answer["failure"]:
         warnings[Code.MIRROR_FAILING] = f"mirroring fails: {answer['failure'].splitlines()[0]}"

@@ -1,4 +1,4 @@
-"""Build the service that keeps the term on every host, and the host's gate.
+"""Build the service that maintains a host's copy of the term, and opens and closes the host's gate.
 
 The gate is a file that exists while the host's site is in charge. The gate is called open while that file exists.
 Programs of applications run only while the gate is open.
@@ -76,7 +76,7 @@ def _settings(context: Context) -> str:
 
 
 def replicated_layers(spec: Spec) -> dict[str, tuple[str, ...]]:
-    """Return the layers whose data is replicated between the sites, with their hosts at one site."""
+    """Map each layer whose data is replicated between the sites to its hosts at the site that ``spec`` describes."""
     return {layer.name: layer.hosts for layer in (*spec.of_kind("database"), *spec.of_kind("files"))}
 
 

@@ -19,13 +19,13 @@ Layers = Mapping[str, Sequence[str]]
 def read_site(
     answer: Answer, site: str, local_layers: Layers, remote_layers: Layers, file_layers: Sequence[str] = ()
 ) -> Reading:
-    """Interpret a host's `SiteView`. Its age is measured with that host's own clock.
+    """Interpret a host's `SiteView`. The age of the view is measured with that host's own clock.
 
     ``local_layers`` and ``remote_layers`` map each replicated layer to its hosts at this site and at the other
     site. ``file_layers`` names the layers that hold shared folders.
     """
     if not answer.get("view"):
-        return Reading(State.DOWN, reason=f"does not run: {answer.get('error', 'it has written no view')}")
+        return Reading(State.DOWN, reason=f"does not run: {answer.get('error', 'it has written no status file')}")
     now, view = answer["now"], records.load(SiteView, answer["view"])
     if now - view.at > site_state.FRESH_S:
         return Reading(
@@ -40,7 +40,7 @@ def read_site(
     ]
     if view.term.lost and not is_active_site:
         # When a site that was declared lost returns, its shared folders are still writable for a few seconds. That is
-        # not reported, because its closed gate already blocks uploads.
+        # not reported, because its applications do not run while the other site is in charge.
         writing_layers = [name for name in writing_layers if name not in file_layers]
     standby_problems = "; ".join(_not_ready_reasons(view, standby_layers, file_layers))
     facts = {
@@ -54,8 +54,8 @@ def read_site(
         **dict(_transaction_facts(view, local_layers)),
     }
     if is_active_site and not view.in_charge:
-        reason = "serves nothing until most hosts of both sites confirm that this one is in charge"
-        remedy = f"if the other site is off: holdfast site switch {site} --lost OTHER"
+        reason = "serves nothing until a majority of the hosts at each site confirms that this site is in charge"
+        remedy = f"if the other site is off: holdfast site switch {site} --lost OTHER_SITE"
         return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
     # This is only a warning, because changes to the site in charge must remain possible without the standby.
     warning = f"the standby site is not ready: {standby_problems}"
@@ -84,6 +84,6 @@ def _not_ready_reasons(view: SiteView, standby_layers: Layers, file_layers: Sequ
             if host not in reports:
                 yield f"no report from {layer} on {host}"
             elif not reports[host].is_following or reports[host].term != view.term.number:
-                yield f"{layer} on {host} does not follow"
+                yield f"{layer} on {host} does not replicate from the site in charge"
             elif view.at - reports[host].complete_until > max_lag_s:
                 yield f"{layer} on {host} is more than {max_lag_s:.0f} s behind"

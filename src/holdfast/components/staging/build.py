@@ -60,9 +60,9 @@ def find_obstacle(spec: Spec, production: Layer) -> str:
     if spec.sites:
         return "staging does not work with two sites yet"
     if not spec.of_kind("edge"):
-        return "staging needs a layer edge"
+        return "staging needs an `edge` layer"
     if options.image or not options.source:
-        return f"staging needs a source directory, and {production.name} is a package or a container"
+        return f"staging needs a `source` directory, but {production.name} is a package or a container"
     if names.member in spec.layers:
         return f"the copy would be called {names.member}, which is the name of a layer"
     if len(names.user) > 32:
@@ -104,7 +104,7 @@ def staging_layer(spec: Spec, production: Layer) -> Layer:
         php=production_options.php and posixpath.normpath(f"{working_dir(production)}/{production_options.php}"),
         port=names.port,
         environment=environment | ({"PHP_CHILDREN": str(PHP_CHILDREN)} if production_options.php else {}),
-        # The copy gets new values for these secrets. Otherwise an intruder could forge production's cookies.
+        # The copy gets new values for these secrets. Otherwise an intruder in it could forge production's cookies.
         secrets=production_options.secrets,
         workers={"database": database} if _has_database(spec, production) else {},
         database=NO_DATABASE,
@@ -186,7 +186,8 @@ def _as_application(context: Context) -> Context:
         # Keep production's account name, because the views and triggers in its dump name that account as their owner.
         need = replace(binding.need, account=database_account(context.layer))
         bindings.append(replace(binding, offer=Offer(terms, port), need=need))
-        route = Offer(LocalSqlTerms(port, (port, port)), port)
+        # The copy has no router. All ports that a router would offer lead directly to the copy's database server.
+        route = Offer(LocalSqlTerms(replica_port=port, plain_ports=(port, port)), port)
         bindings.append(Binding(binding.client, binding.client, context.host, route, need))
     other_ports = tuple(other_port for other_port in context.egress.ports if other_port != port)
     layer, egress = staging_layer(context.spec, context.layer), replace(context.egress, ports=other_ports)

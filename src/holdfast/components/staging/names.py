@@ -25,7 +25,8 @@ class StagingNames:
     def layer(self) -> str:
         """The copy's layer name.
 
-        No layer of the cluster file has _ in its name, so the copy's user and folders cannot collide with a layer's.
+        A layer name in the cluster file cannot contain an underscore. So the copy's user and folders cannot collide
+        with those of another layer.
         """
         return f"staging_{self.production.name}"
 

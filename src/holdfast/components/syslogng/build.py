@@ -62,7 +62,7 @@ def _sender_parts(context: Context, server: Binding[LogStoreTerms]) -> Iterable[
         files=[_log_file_variables(log_file.offer.terms) for log_file in context.bindings_of(LogFileTerms)],
         line_max_bytes=LINE_MAX_BYTES,
     )
-    # This comment changes when the trusted CAs do, which restarts the sender.
+    # Append a comment that changes whenever the trusted CAs change. The changed file then restarts the sender.
     text += context.spec.rotation.comment
     yield File.private(config, text, NAME, unit, Effect.RESTART)
     service = render(__package__, "sender.service.j2", name=NAME, to=server_name, config=config)

@@ -17,5 +17,7 @@ def read_statistics(answer: Answer) -> Reading:
     dropped_counts = {server: sum(map(int, _DROPPED.findall(output.stdout))) for server, output in outputs.items()}
     if lost_counts := {server: count for server, count in dropped_counts.items() if count}:
         reason = ", ".join(f"{count} lines were not accepted by {server}" for server, count in lost_counts.items())
-        return Reading(State.DEGRADED, reason=reason, remedy="journalctl on that host still shows them")
+        return Reading(
+            State.DEGRADED, reason=reason, remedy="journalctl on the sending host still shows the lost lines"
+        )
     return Reading(State.OK)

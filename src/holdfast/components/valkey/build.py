@@ -53,7 +53,8 @@ def build(context: Context) -> tuple[Part, ...]:
         *(Secret(names.secret(user)) for user in USERS),
         Package("valkey-tools"),
         File(names.settings_file, _render_settings(context), mode=0o600, sensitive=True),
-        # The launcher is written before all other files, because a primary runs it to switch over before its update.
+        # The launcher is written before all other files. A primary switches over before it is updated, and the
+        # switchover needs the launcher.
         replace(launcher_file(TOOL, "valkey"), early=True),
         *(_server_parts(context) if host_name in context.layer.hosts else ()),
         *(_sentinel_parts(context) if host_name in sentinel_hosts(context.spec, context.layer) else ()),
@@ -76,7 +77,7 @@ def switchover(context: Context, to_host: str) -> Task:
         context.member,
         (*names_of(context.layer).program("handover"), *target),
         description=f"switchover: {context.member.name} gives the lead to {to_host or 'another member'}",
-        reason="writes pause until a replica has all of them and is promoted: nothing is lost",
+        reason="new writes pause until a replica has caught up and is promoted: nothing is lost",
         interruption="writes wait for about half a second",
         pending=until_role_left(context.member, "primary"),
     )
@@ -187,7 +188,10 @@ def _private_file(path: str, template: str, unit: str, effect: Effect, **values:
 
 
 def _certificate_files(context: Context, folder: str, unit: str) -> tuple[Part, ...]:
-    """Return a copy of the host's certificate for one unit, because a changed file can reload only one unit."""
+    """Return a copy of the host's certificate for ``unit``.
+
+    The server and the sentinel each have their own copy, because a `File` can name only one unit to reload.
+    """
     return tls_files(folder, context.host.name, "", owner="root", group=USER, unit=unit, modes=(0o640, 0o640))
 
 

@@ -60,7 +60,7 @@ class CacheNames:
         return (TOOL, name, self.settings_file)
 
     def secret(self, user: str) -> str:
-        """Return the name of a user's password."""
+        """Return the name of the secret that holds a user's password."""
         return f"{self.secret_prefix}/{user}"
 
 

@@ -12,7 +12,7 @@ from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, State
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Return the probes for this host's server and sentinel, if it runs them."""
+    """Return a probe for this host's server and one for its sentinel, each only if the host runs it."""
     host_name, names = context.host.name, names_of(context.layer)
     ask = partial(own_collector, __package__, settings_file=names.settings_file)
     info = ask(port=names.port, query=("INFO", "replication", "persistence", "memory", "stats", "commandstats"))
@@ -34,11 +34,11 @@ def watches(context: Context) -> tuple[Watch, ...]:
         return ()
     return (
         Watch(
-            f"{_cache_name(context)} primary",
-            "accepts the cache's writes",
-            names_of(context.layer).program("watch"),
-            "?",
-            read_accepts_writes,
+            role=f"{_cache_name(context)} primary",
+            activity="accepts the cache's writes",
+            argv=names_of(context.layer).program("watch"),
+            question="?",
+            read=read_accepts_writes,
         ),
     )
 
@@ -75,7 +75,7 @@ def irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
     Returns "" if another member is the primary and a majority of the sentinels remains.
     """
     if not any(reading.role == PRIMARY for reading in other_readings.values()):
-        return "no other member is the primary, so the data may be on its disk alone"
+        return "no other member is the primary, so this member may have the only copy of the data"
     reachable_hosts = [
         member.host for member, reading in other_readings.items() if reading.state not in (State.DOWN, State.UNKNOWN)
     ]

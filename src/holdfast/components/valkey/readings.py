@@ -54,7 +54,7 @@ def _eviction_warning(info: dict[str, str]) -> str:
         return ""
     return (
         f"it ran out of memory and evicted {evicted_keys} keys, including keys without expiry. It holds a queue, so "
-        "jobs may be lost. Give the queue a cache of its own, with eviction: noeviction"
+        "jobs may be lost. Give the queue a cache of its own, with `eviction: noeviction`"
     )
 
 
@@ -63,7 +63,7 @@ def _nearly_full_warning(info: dict[str, str]) -> str:
     limit_bytes, used_bytes = int(info.get("maxmemory", "0")), int(info.get("used_memory", "0"))
     if info.get("maxmemory_policy") != "noeviction" or used_bytes < limit_bytes * _NEARLY_FULL or not limit_bytes:
         return ""
-    return f"{used_bytes / limit_bytes:.0%} of maxmemory is in use and eviction is off: once full, it refuses writes"
+    return f"{used_bytes / limit_bytes:.0%} of `maxmemory` is in use and eviction is off: writes will fail at 100%"
 
 
 def _read_replica(info: dict[str, str]) -> Reading:
@@ -76,7 +76,7 @@ def _read_replica(info: dict[str, str]) -> Reading:
         down_s = info.get("master_link_down_since_seconds", "?")
         return Reading(State.DEGRADED, REPLICA, f"no connection to the primary {primary} for {down_s} s", facts)
     if info.get("slave_priority") == "0":
-        reason = "it cannot be promoted until it has saved its first copy"
+        reason = "it cannot be promoted until it has saved its first copy of the data"
         return Reading(State.STARTING, REPLICA, reason, facts, progress=Progress())
     return Reading(State.OK, REPLICA, facts=facts)
 

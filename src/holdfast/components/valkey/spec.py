@@ -45,12 +45,13 @@ class ValkeyOptions(Options):
 
     maxmemory: Memory = Field(
         default="256mb",
-        description="Memory for data (256mb, 2gb). Unless it is set, it grows with the smallest server.",
+        description="Memory for data, such as 256mb or 2gb. If it is not set, it is derived from the memory of the "
+        "cache's smallest host.",
     )
     eviction: Literal["allkeys-lru", "volatile-lru", "noeviction"] = Field(
         default="allkeys-lru",
-        description="What a full cache evicts: the least recently used of all keys, or of expiring keys "
-        "(volatile-lru). With noeviction, meant for queues, it refuses new data instead.",
+        description="What a full cache evicts. `allkeys-lru`: the least recently used keys. `volatile-lru`: the "
+        "same, but only keys with an expiry. `noeviction`: nothing; it refuses new data instead, which suits queues.",
     )
 
     def memory_bytes(self, _host: str) -> int:
@@ -74,7 +75,7 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
         Problem(
             ("layers", layer.owner or layer.name),
             f"caches {other.name} and {layer.name} would have the same ports, which are derived from their names",
-            "give the new one another name",
+            "give the new cache another name",
             on_key=True,
         )
         for other in other_caches
@@ -120,14 +121,14 @@ def _eviction_findings(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     if any(ValkeyOptions.of(cache).eviction != EVICT_ANY_KEY for cache in spec.caches_of(app)):
         return ()
     description = f"{layer.name_in_file} may evict any key when it is full, including jobs queued for {app.name}"
-    remedy = "keep jobs in the database, or in a cache of their own: queue: {kind: cache, eviction: noeviction}"
+    remedy = "keep jobs in the database, or in a cache of their own: `queue: {kind: cache, eviction: noeviction}`"
     return (Finding(description, f"layers.{layer.name_in_file}.eviction", remedy),)
 
 
 def _redundancy_findings(spec: Spec, layer: Layer) -> Iterator[Finding]:
     data_hosts, sentinels = layer.hosts, sentinel_hosts(spec, layer)
     if len(data_hosts) == 1:
-        description = "one host keeps the cache: without it the cache is gone"
+        description = "one host keeps the cache: if that host fails, the cache is gone"
         yield Finding(description, data_hosts[0], "add a second and a third host")
     elif len(sentinels) < SENTINEL_COUNT:
         description = "two sentinels cannot agree when one of them is gone: the cache does not fail over"
@@ -152,11 +153,11 @@ def outage(context: Context, loss: Loss) -> Outage:
     spec, layer = context.spec, context.layer
     data_hosts = loss.surviving_hosts & set(layer.hosts)
     if not data_hosts:
-        return _cache_outage(UNTIL_REPAIRED, "the cache is down", "all its entries")
+        return _cache_outage(UNTIL_REPAIRED, "the cache is down", lost_data="all its entries")
     if len(data_hosts) == len(layer.hosts) == 1:
         return NO_OUTAGE
     if len(loss.surviving_hosts & set(sentinel_hosts(spec, layer))) < quorum(spec, layer):
         return _cache_outage(UNTIL_REPAIRED, "the cache has no quorum and refuses writes", "its newest entries")
     if len(data_hosts) <= min_replicas(layer):
         return _cache_outage(UNTIL_REPAIRED, "the cache has no replica and refuses writes", "its newest entries")
-    return _cache_outage(FAILOVER_S, "the cache fails over", "its newest entries")
+    return _cache_outage(FAILOVER_S, "the cache fails over", lost_data="its newest entries")

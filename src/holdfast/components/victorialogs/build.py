@@ -30,7 +30,7 @@ BUILD_TIMEOUT_S = 1800.0
 
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """Offer log storage to every host. A log server needs the other one, from which it fetches missing lines."""
+    """Offer log storage to every host. Each of the two log servers needs the other, to fetch missing lines."""
     store = Offer(LogStoreTerms(path=INSERT_PATH, user=LOGIN, secret=PASSWORD), PORT)
     archive = Offer(KeptFilesTerms(layer.name, folders=(ARCHIVE,), user=NAME), PORT)
     offers = (store, archive) if is_archived(spec) else (store,)
@@ -76,7 +76,7 @@ def _render_unit(context: Context) -> str:
         __package__,
         "server.service.j2",
         server=SERVER,
-        before=quarantine_setting(UNIT, NAME, PARTITIONS, "FATAL|panic"),
+        before=quarantine_setting(UNIT, user=NAME, folder=PARTITIONS, error_pattern="FATAL|panic"),
         name=NAME,
         address=context.host.address,
         port=PORT,
@@ -110,9 +110,10 @@ def _maintenance_parts(context: Context) -> Iterable[Part]:
 
 
 def history(context: Context) -> History:
-    """Return how a leaving server's logs reach a new one: its archive is copied, and its live lines are backfilled.
+    """Return how the logs of a server that leaves reach its successor.
 
-    Copying the live data as files would duplicate lines, because hosts also send their journals to a new server.
+    The archive is copied as files. The live lines are *backfilled*: the old server sends those that the new one
+    lacks. Copying them as files would duplicate lines, because hosts also send their journals to a new server.
     """
     # The source of `service/upkeep.py` is passed as an argument, because a leaving host may have an older version
     # installed. It imports Holdfast's modules from `CURRENT_VERSION` or, on a host with Holdfast 1.0, from the
@@ -120,4 +121,4 @@ def history(context: Context) -> History:
     environment = ("env", f"--chdir={LIBRARY}", f"PYTHONPATH={CURRENT_VERSION}")
     python = (*environment, "python3", "-Bs", "-c", program_source(__package__, "upkeep"))
     backfill = ("runuser", "-u", NAME, "--", "flock", ARCHIVE, *python, FOLDER, f"{context.host.name}:{PORT}")
-    return History(ARCHIVE, NAME, ("[0-9]*", "[0-9]*/*.gz"), lock=ARCHIVE, backfill_argv=backfill)
+    return History(ARCHIVE, user=NAME, files=("[0-9]*", "[0-9]*/*.gz"), lock=ARCHIVE, backfill_argv=backfill)

@@ -10,7 +10,7 @@ _METRIC = re.compile(r"^(vl_[a-z_]+)(?:\{[^}]*\})? ([0-9.e+-]+)$", re.MULTILINE)
 def read_metrics(answer: Answer) -> Reading:
     """Read the server's metrics. A server with a nearly full disk becomes read-only."""
     if "error" in answer or answer["status"] != 200:
-        return Reading(State.DOWN, reason=answer.get("error") or f"answers {answer['status']}")
+        return Reading(State.DOWN, reason=answer.get("error") or f"answers with HTTP status {answer['status']}")
     metrics: dict[str, float] = {}
     for name, number in _METRIC.findall(answer["body"]):
         metrics[name] = metrics.get(name, 0.0) + float(number)

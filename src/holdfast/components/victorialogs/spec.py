@@ -19,16 +19,18 @@ DiskQuota = Annotated[str, PlainValidator(size_validator("10gb", ("gb", "tb"))),
 
 
 class LogsOptions(Options):
-    """Options of the layer."""
+    """Options of the logs layer."""
 
     keep: Days = Field(default="30d", description="Retention: how long lines are kept.")
     archive: Days = Field(
         default="90d",
-        description="With a backup layer: how long each hour is also kept as a compressed file, for the backups.",
+        description="How long the archive is kept. It has one compressed file for each hour, which the backups save. "
+        "There is no archive without a `backup` layer.",
     )
     room: DiskQuota = Field(
         default="10gb",
-        description="Disk limit on each server (about 50 bytes a line). Beyond it, the oldest day is deleted.",
+        description="The disk space that logs may take on each log server. A line takes about 50 bytes. Beyond this "
+        "limit, the lines of the oldest day are deleted.",
     )
 
     @property
@@ -58,5 +60,9 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         yield Finding(description, f"layers.{layer.name}.hosts", "name two hosts", severity=Severity.LOW)
     options = LogsOptions.of(layer)
     if layer.hosts and (lines := options.max_lines_per_day) < QUIET_LINES_PER_DAY * len(spec.hosts):
-        description = f"logs will be deleted before {options.keep}: {options.room} hold only {lines:,} lines a day"
-        yield Finding(description, f"layers.{layer.name}.room", "raise room: a million lines a day take 18 GB a year")
+        yield Finding(
+            f"logs will be deleted before {options.keep} have passed: `room: {options.room}` is enough for only "
+            f"{lines:,} lines a day",
+            f"layers.{layer.name}.room",
+            "raise `room`: a million lines a day take 18 GB a year",
+        )

@@ -57,12 +57,12 @@ class WatcherNames:
 def names_of(layer: Layer) -> WatcherNames:
     """Return the names of a database layer's watcher."""
     if layer.name == layer.kind:
-        return WatcherNames("", 7901)
+        return WatcherNames(suffix="", port=7901)
     return WatcherNames(f"-{layer.name}", FIRST_PORT + layer.name_hash(PORT_COUNT))
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the hosts of the database, if it has early failover."""
+    """Return the hosts of the database if it has early failover, that is, before the leader's lease expires."""
     return layer.hosts if layer.options.fails_over_early(spec, layer.hosts) else ()
 
 

@@ -39,7 +39,7 @@ def _describe_problem(status: dict[str, Any], now: float) -> str:
     if hang := status.get("hang"):
         return f"since {hang['since']}: {hang['why']}"
     if status.get("dcs_silent_s", 0) > DCS_SILENT_S:
-        return f"the dcs has not answered it for {status['dcs_silent_s']:.0f} s"
+        return f"has had no answer from the dcs for {status['dcs_silent_s']:.0f} s"
     return ""
 
 
@@ -51,7 +51,7 @@ def _describe_recent_kill(status: dict[str, Any], now: float) -> str:
 
 
 def _describe_fence(fence: dict[str, Any], reason: str) -> str:
-    limit = "until it is back as a replica" if fence["used"] else f"for at most {fence['limit_s']:.0f} s"
+    limit = "until that host is back as a replica" if fence["used"] else f"for at most {fence['limit_s']:.0f} s"
     return f"fences {fence['against']} since {fence['since']} ({fence['owner']}), {limit}: {reason}"
 
 

@@ -56,7 +56,7 @@ def build(context: Context) -> tuple[Part, ...]:
         # The unit stays "active" when somebody removes the interface or adds a peer, so this step checks the
         # interface itself.
         Step("load the peers", ("systemctl", "reload-or-restart", UNIT), unless=(PROGRAM, "check")),
-        # This step runs only once, so that a dead host does not block later applies.
+        # This step is skipped once it has succeeded, so that a dead host does not block later applies.
         Step(
             "reach the other hosts",
             (PROGRAM, "greet"),
@@ -76,9 +76,8 @@ def _switch_phase_parts() -> tuple[Part, ...]:
     follower = running_unit(FOLLOWER_UNIT, render(__package__, "follow.service.j2", program=PROGRAM, tunnel=UNIT))
     # The effect RESTART makes hosts switch one at a time. If two switched at once, their handshakes could collide and
     # be delayed by 5 s.
-    switch = Step(
-        "use the new key", (PROGRAM, "switch"), ("test", "!", "-e", f"{KEYS_FOLDER}/next"), Effect.RESTART, 120
-    )
+    has_switched = ("test", "!", "-e", f"{KEYS_FOLDER}/next")
+    switch = Step("use the new key", (PROGRAM, "switch"), unless=has_switched, effect=Effect.RESTART, timeout_s=120)
     return (*follower, switch)
 
 

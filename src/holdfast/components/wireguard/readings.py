@@ -17,5 +17,5 @@ def read_tunnel(output: Output, port: int) -> Reading:
     if status["differs"]:
         return Reading(State.DEGRADED, reason=status["differs"])
     silent_peers = [name for name, age_s in status["handshakes"].items() if age_s is None or age_s > SESSION_S]
-    warning = f"no handshake with {', '.join(silent_peers)}: it is down, or {port}/udp is blocked on the way"
+    warning = f"no handshake with {', '.join(silent_peers)}: the peer is down, or a firewall blocks {port}/udp"
     return Reading(State.OK, warnings={Code.TUNNEL_PEER_SILENT: warning} if silent_peers else {})

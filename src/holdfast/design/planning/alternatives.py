@@ -57,7 +57,7 @@ HOSTER_S, MANAGED_S, DNS_S = 2 * HOUR_S, 2 * MINUTE_S, 3 * MINUTE_S
 REBUILD_S, RESTORE_GB_S = 2 * HOUR_S, 40.0
 # The limits of shared hosting for one website, and the largest disk of a VPS.
 SHARED_PROCESSORS, SHARED_GB, VPS_GB = 2, 50, 600
-# Application servers get at most this many processors, so that the failure of one removes little capacity.
+# Each application server gets at most this many processors, so that its failure removes little capacity.
 APP_PROCESSORS = 16
 DNS_FAILOVER = "DNS failover"
 
@@ -82,8 +82,10 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
     has_failover, outage_s, data_loss = (
         _cluster_resilience(answers, design) if count > 1 else _single_server_resilience(answers, bool(standby_sites))
     )
-    sizes = size_servers(answers, prices, _host_duties(main_site), int(has_failover))
-    standby_sizes = size_servers(answers, prices, _host_duties(standby_sites[0]), 0) if standby_sites else ()
+    sizes = size_servers(answers, prices, _host_duties(main_site), hosts_down=int(has_failover))
+    standby_sizes = (
+        size_servers(answers, prices, _host_duties(standby_sites[0]), hosts_down=0) if standby_sites else ()
+    )
     if not sizes or (standby_sites and not standby_sizes):
         return None
     sizes += tuple(replace(size, role=f"standby {size.role}".strip()) for size in standby_sizes)
@@ -167,9 +169,10 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
     load, has_database = estimate_load(answers), bool(answers.databases)
     rented_answers = replace(answers, existing=0, hosting=Hosting.RENTED)
     if answers.fits_web_host and (
-        sizes := size_servers(answers, prices, [frozenset({"app", "files", "database"})], 0)
+        sizes := size_servers(answers, prices, [frozenset({"app", "files", "database"})], hosts_down=0)
     ):
-        name, costs = "managed hosting", _monthly_costs(rented_answers, prices, sizes, 0, prices.managed)
+        name = "managed hosting"
+        costs = _monthly_costs(rented_answers, prices, sizes, entry_count=0, managed_factor=prices.managed)
         is_small = processors_needed(answers, load) < SHARED_PROCESSORS and load.data_gb + load.uploads_gb < SHARED_GB
         if is_small and answers.business in (Business.SITE, Business.ASSOCIATION, Business.OTHER):
             name, costs = "shared hosting", (("web space", ceil(prices.shared * answers.app_count)),)
@@ -180,13 +183,14 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
     hosts = [frozenset({"app", "files"})] * app_server_count(answers)
     if has_database:
         hosts += [frozenset({"database", "backup"})] * 2
-    if sizes := size_servers(answers, prices, hosts, 1):
+    if sizes := size_servers(answers, prices, hosts, hosts_down=1):
         cloud_answers = (
             replace(rented_answers, hosting=answers.hosting)
             if answers.hosting is Hosting.HYPERSCALER
             else rented_answers
         )
-        name, costs = "managed cloud hosting", _monthly_costs(cloud_answers, prices, sizes, 1, prices.managed)
+        name = "managed cloud hosting"
+        costs = _monthly_costs(cloud_answers, prices, sizes, entry_count=1, managed_factor=prices.managed)
         downtime_s = (
             FAILURES_PER_YEAR * MANAGED_S + UPDATES_PER_YEAR * MINUTE_S + SITE_DOWNTIME_S[cloud_answers.hosting]
         )
@@ -250,7 +254,7 @@ def _monthly_costs(
 
 def _unmet_goals(alternative: Alternative, answers: Answers, prices: Prices) -> Iterator[tuple[str, str]]:
     if alternative.outage_s > answers.outage_s:
-        duration = "until it is back"
+        duration = "until that server is back"
         if not isinf(alternative.outage_s):
             duration = f"for up to {format_rough_duration(alternative.outage_s)}"
         limit_name = "your limit" if "outage" in answers.texts else "the assumed limit"

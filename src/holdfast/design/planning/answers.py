@@ -224,7 +224,7 @@ class Answers:
 
     @property
     def uploads_share_on_disk(self) -> float:
-        """The share of uploads that is on the servers. Even with object storage, PHP keeps some files there."""
+        """The share of uploads that is on the servers. Even with object storage, PHP keeps some on disk."""
         if self.storage is Storage.FOLDERS:
             return 1
         return 0.05 if any(app.software.fits_web_host for app in self.apps) else 0.0

@@ -25,7 +25,7 @@ MIN_SERVERS, SERVERS_FOR_TWO_FAILURES = 3, 5
 USUAL_RTO_S = 30.0
 _LAB_PREFIX, _LAB_STANDBY_PREFIX = "10.77.0", "10.78.0"
 LAB_VIP = f"{_LAB_PREFIX}.100"
-TOKEN_FILE = "provider.token"  # noqa: S105 (its name)
+TOKEN_FILE = "provider.token"  # noqa: S105 (a file name, not a token)
 # The answers assumed when a file is generated without any.
 DEFAULT_ANSWERS = interpret_answers({"software": "python", "uploads": "none", "hosting": "own"})
 # The source folder of a cluster's only application, by its `Software.sample`. By default the sample's name is used.
@@ -87,11 +87,11 @@ class Servers:
         if bool(self.standby) != (answers.second_place is SecondPlace.STANDBY):
             raise UsageError("a second site needs both the answer second_place=standby and --standby ADDRESS")
         if has_several_hosts and not self.vip and (hosting is Hosting.OWN or hosting.provider):
-            raise UsageError("name a floating address with --vip; or for a load balancer, add -a hosting=rented")
+            raise UsageError("give a floating address with --vip, or add -a hosting=rented to use a load balancer")
         if self.vip and not (hosting is Hosting.OWN or hosting.provider):
             raise UsageError("--vip needs -a hosting=own, Hetzner or DigitalOcean (docs/how-to/announce.md)")
         if has_several_hosts and self.tunnelled and not self.vip and hosting is not Hosting.VPS:
-            raise UsageError("give the servers' private addresses; or if they have none, add -a hosting=VPS")
+            raise UsageError("give the servers' private addresses, or add -a hosting=VPS if they have none")
         return self
 
 
@@ -196,7 +196,7 @@ def _backup_hosts(names: list[str], has_database: bool) -> list[str]:
 
 def spec_of(text: str) -> Spec:
     """Parse a generated cluster file, whose application sources need not exist yet. Raises SpecError."""
-    return parse(text, "cluster.yaml", lambda *_: "0" * 64)
+    return parse(text, "cluster.yaml", read_source=lambda *_: "0" * 64)
 
 
 def add_stamp(text: str, stamp: str = _STAMP) -> str:

@@ -205,7 +205,7 @@ def parse_downtime_s(text: str) -> float:
     if re.fullmatch("no|no goal|no limit|any", text):
         return inf
     if text == "none":
-        raise FieldError("'none' can be read in two ways", "write no goal or 100 %")
+        raise FieldError("'none' can be read in two ways", "write `no goal` or `100 %`")
     if match := re.fullmatch("([0-9]{1,3}(?:[.,][0-9]+)?) ?(?:%|percent)", re.sub("^(99[.,0-9]*)$", r"\1%", text)):
         return round((1 - _check_range(float(match[1].replace(",", ".")), 50, 100, " %") / 100) * YEAR_S, 3)
     quantity_text, period_s = split_period(text)

@@ -70,7 +70,7 @@ def assess(answers: Answers, prices: Prices, design: Design) -> Proposal:
 
 
 def _candidates(answers: Answers, prices: Prices) -> Iterator[tuple[Servers, Alternative]]:
-    """Yield the clusters worth comparing, each with the smallest sufficient standby site if one is requested."""
+    """Yield the clusters worth comparing. If a standby site is requested, each gets the smallest that suffices."""
     counts = {1, MIN_SERVERS, SERVERS_FOR_TWO_FAILURES, answers.servers or 1}
     if (needed_processors := processors_needed(answers, estimate_load(answers))) > MIN_SERVERS:
         # Four servers survive no more failures than three, but each of them may be one size smaller.

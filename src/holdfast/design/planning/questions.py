@@ -35,8 +35,10 @@ _PEAK = "10 times; the same; 3,000 orders a day; 800 orders in 10 minutes; 500 u
 _MACHINES = "2; 3 with 8 cores, 32 GB, 2 TB"
 QUESTIONS = {
     "software": Question("Which applications will run?", "other", "1, 7; Moodle; 12 WordPress", menu=SOFTWARE),
-    "database": Question("Which database, not counting caches? Name one for all, or one each.", menu=DATABASES),
-    "trust": Question("A hacked MySQL application can reach the others' data. May they share?", "yes", menu=_TRUST),
+    "database": Question("Which database, not counting caches? Name one, or one per application.", menu=DATABASES),
+    "trust": Question(
+        "May applications share MySQL, though a hacked one can reach all its data?", "yes", menu=_TRUST
+    ),
     "staff": Question("Who will look after the servers?", "developer", menu=Staff.menu()),
     "hosting": Question("Where will the servers be?", "rented", menu=Hosting.menu()),
     "existing": Question(
@@ -45,7 +47,7 @@ QUESTIONS = {
     "budget": Question(
         "What is your monthly budget, without wages?", "no limit", "0; $90; 5k EUR once", parsers.parse_budget
     ),
-    "business": Question("How is it mainly used?", "other", menu=Business.menu()),
+    "business": Question("What are the applications mainly used for?", "other", menu=Business.menu()),
     "extras": Question("What else do the applications need?", "mail", "queue, cache, mail", menu=Extra.menu()),
     "traffic": Question(
         "How much traffic is usual, in total?", "1,000 visits a day", _TRAFFIC, parsers.parse_traffic
@@ -54,7 +56,9 @@ QUESTIONS = {
     "growth": Question(
         "How much will traffic grow in a year?", "20 %", "none; 3 times in 6 months", parsers.parse_growth
     ),
-    "horizon": Question("How long must the sizes last?", "", "6 months; 2 years", parsers.parse_horizon_s, "_s"),
+    "horizon": Question(
+        "For how long must the servers be large enough?", "", "6 months; 2 years", parsers.parse_horizon_s, "_s"
+    ),
     "data": Question(
         "How large are the databases, without uploads?", "2 GB", "500 MB; 1 TB", parsers.parse_data_gb, "_gb"
     ),

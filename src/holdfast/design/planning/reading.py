@@ -195,7 +195,8 @@ def _build_apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> It
         raise FieldError(f"{app_picks[0].name} is planned with the database {app_picks[0].choice.database} only")
     if len(set(databases)) > 1 and len(databases) != len(configurable_apps):
         raise FieldError(
-            "each application has one database", f"name one for all, or one each for {', '.join(configurable_apps)}"
+            "each application needs exactly one database",
+            f"name one for all, or one for each of {', '.join(configurable_apps)}",
         )
     database_cycle = cycle(databases)
     for kind, name, count, _ in app_picks:
@@ -294,7 +295,7 @@ def read_answers(text: str, file: str) -> Answers:
     root, syntax_errors = yamltext.read(text, file)
     if syntax_errors or root is None or not isinstance(root.value, dict) or not root.value:
         raise SpecError(
-            syntax_errors or [LocatedError(file, 1, 1, "this file contains no answers", "write software: PHP")]
+            syntax_errors or [LocatedError(file, 1, 1, "this file contains no answers", "write `software: PHP`")]
         )
     texts = {}
     errors: list[LocatedError] = []

@@ -60,12 +60,12 @@ def estimate_load(answers: Answers) -> Load:
     lines = (per_day * LINES_PER_REQUEST + QUIET_LINES_PER_DAY) * answers.logs_s / DAY_S
     uploads_gb = answers.uploads_gb + years * answers.uploads_growth_gb
     return Load(
-        usual_per_s * answers.peak * growth,
-        ((str(traffic), "at the peak" if answers.peak_traffic else "usually"), *per_second, *steps),
-        answers.data_gb + years * answers.data_growth_gb,
-        uploads_gb * answers.uploads_share_on_disk,
-        uploads_gb if answers.storage is Storage.BUCKET else 0,
-        _round_up(lines * LINE_GB, MIN_LOGS_GB),
+        planned_per_s=usual_per_s * answers.peak * growth,
+        factors=((str(traffic), "at the peak" if answers.peak_traffic else "usually"), *per_second, *steps),
+        data_gb=answers.data_gb + years * answers.data_growth_gb,
+        uploads_gb=uploads_gb * answers.uploads_share_on_disk,
+        bucket_gb=uploads_gb if answers.storage is Storage.BUCKET else 0,
+        logs_gb=_round_up(lines * LINE_GB, MIN_LOGS_GB),
     )
 
 

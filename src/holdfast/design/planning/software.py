@@ -21,8 +21,8 @@ class Database:
         return self.name
 
 
-DEFAULT_DATABASE = Database("PostgreSQL", "postgres", 200)
-MYSQL = Database("MySQL", "galera", 500)
+DEFAULT_DATABASE = Database("PostgreSQL", engine="postgres", connections=200)
+MYSQL = Database("MySQL", engine="galera", connections=500)
 NO_DATABASE, EXTERNAL = Database("none"), Database("external")
 SQLITE = Database("SQLite", alternative_protection="continuous off-site backups, such as Litestream's, on one server")
 # DATABASES and SOFTWARE are menus (see `choices.Menu`). Each value is a description, in which a colon introduces
@@ -79,25 +79,29 @@ class Software:
         return self.name
 
 
-OLD_PHP = Software("old PHP", 100, "php", MYSQL)
-PHP = Software("PHP", 100, "php", MYSQL)
+OLD_PHP = Software("old PHP", page_ms=100, sample="php", database=MYSQL)
+PHP = Software("PHP", page_ms=100, sample="php", database=MYSQL)
 CONTAINER = Software("container", sample="container")
 # Products whose pages are mostly the same for every visitor.
 CACHEABLE = ("WordPress", "Drupal", "Joomla", "TYPO3", "MediaWiki")
 SOFTWARE = {
-    Software("WordPress", 150, "wordpress", MYSQL): "",
-    Software("WooCommerce", 300, "wordpress", MYSQL): ": WordPress with WooCommerce",
+    Software("WordPress", page_ms=150, sample="wordpress", database=MYSQL): "",
+    Software("WooCommerce", page_ms=300, sample="wordpress", database=MYSQL): ": WordPress with WooCommerce",
     PHP: ": Laravel, Symfony, Drupal, Joomla, TYPO3, Moodle, Nextcloud, MediaWiki, Matomo, phpBB",
-    Software("PHP shop", 300, "php", MYSQL): ": Magento, Shopware, PrestaShop",
+    Software("PHP shop", page_ms=300, sample="php", database=MYSQL): ": Magento, Shopware, PrestaShop",
     OLD_PHP: "written before 2021 and not ported since: PHP 5, PHP 7",
     Software("Python"): ": Django, Flask, FastAPI, Wagtail",
-    Software("Node.js", 20, "node"): ": Node, NodeJS, Express, Next.js, NestJS, Nuxt, Strapi",
-    Software("Rails", 80, worker_gb=0.75): ": Ruby, Ruby on Rails",
-    Software("Java", 30, worker_gb=1.0): ": Spring Boot, Tomcat, Kotlin",
-    Software("binary", 20): "compiled for Linux, as newer C# can be: Go, Rust, Elixir, .NET Core, ASP.NET Core",
+    Software("Node.js", page_ms=20, sample="node"): ": Node, NodeJS, Express, Next.js, NestJS, Nuxt, Strapi",
+    Software("Rails", page_ms=80, worker_gb=0.75): ": Ruby, Ruby on Rails",
+    Software("Java", page_ms=30, worker_gb=1.0): ": Spring Boot, Tomcat, Kotlin",
+    Software(
+        "binary", page_ms=20
+    ): "compiled for Linux, as newer C# can be: Go, Rust, Elixir, .NET Core, ASP.NET Core",
     CONTAINER: "one image that serves HTTP: Docker",
-    Software("static", 2, "static", NO_DATABASE, 0.1): "only files: HTML, Hugo, Jekyll",
-    Software("other", 100, worker_gb=1.0): "any other web application for Linux",
+    Software(
+        "static", page_ms=2, sample="static", database=NO_DATABASE, worker_gb=0.1
+    ): "only files: HTML, Hugo, Jekyll",
+    Software("other", page_ms=100, worker_gb=1.0): "any other web application for Linux",
     Software(
         "Windows",
         unsupported_reason="your application needs Windows, and Holdfast runs on Debian only",
@@ -131,15 +135,16 @@ class FolderLayout:
     root: str = "public"
 
 
+# The layout of each product, by the name under which the user selects it in SOFTWARE.
 LAYOUTS = {
     "Laravel": FolderLayout("storage", "php artisan schedule:run"),
-    "Drupal": FolderLayout("web/sites/default/files, private", "vendor/bin/drush cron", "web"),
+    "Drupal": FolderLayout("web/sites/default/files, private", "vendor/bin/drush cron", root="web"),
     "Joomla": FolderLayout("public/images, cache, logs, tmp", "php public/cli/joomla.php scheduler:run --all"),
     "TYPO3": FolderLayout("public/fileadmin, public/typo3temp, var", "vendor/bin/typo3 scheduler:run"),
     "Moodle": FolderLayout("moodledata", "php admin/cli/cron.php"),
     "Nextcloud": FolderLayout("data", "php public/cron.php"),
     "MediaWiki": FolderLayout("images", "php public/maintenance/run.php runJobs"),
-    "Magento": FolderLayout("pub/media, var", "php bin/magento cron:run", "pub"),
+    "Magento": FolderLayout("pub/media, var", "php bin/magento cron:run", root="pub"),
     "Shopware": FolderLayout(
         "public/media, public/thumbnail, files, var", "php bin/console scheduled-task:run --no-wait"
     ),

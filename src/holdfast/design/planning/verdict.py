@@ -26,7 +26,9 @@ MAX_APPS = 60
 AGENCY_HOURS = 5
 # A peak of at least this multiple of the usual traffic is too rare to buy servers for.
 RARE_PEAK = 10
-_DOWNTIME = "That counts one outage of the whole site a year. Holdfast never switches sites without a person."
+_DOWNTIME = (
+    "That figure includes one outage of the whole site a year. Holdfast never switches sites without a person."
+)
 _SINGLE_SERVER = Change(
     "do without failover (a dead server then costs hours, and the latest changes)", {"servers": "1"}
 )
@@ -48,7 +50,9 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
             "Keep a copy of the backups yourself."
         )
     if answers.shares_mysql and answers.trust == "no":
-        separation_advice = "Plan a separate server or cluster for each owner. Or give each an account at a web host."
+        separation_advice = (
+            "Plan a separate server or cluster for each owner. Or give each owner a web hosting account."
+        )
         accept = Change("have all owners accept the shared database", {"trust": "yes"})
         yield Refusal(
             "trust", "it cannot isolate applications that share MySQL from each other", separation_advice, (accept,)
@@ -56,7 +60,7 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
     budget = prices.convert(answers.budget) if answers.budget else float("inf")
     if answers.staff is Staff.NOBODY:
         wages = AGENCY_HOURS * prices.hour
-        hire = Change(f"hire an agency, for about {prices.format_price(wages)} a month on top", {"staff": "agency"})
+        hire = Change(f"hire an agency, for about {prices.format_price(wages)} more a month", {"staff": "agency"})
         reason = "somebody must read alerts and replace dead servers, and you have nobody"
         yield Refusal("staff", reason, hosting_advice, (hire,) if budget >= wages else ())
     if answers.hosting is Hosting.SHARED:
@@ -90,11 +94,13 @@ def _unsupported_software(answers: Answers) -> Iterator[Refusal]:
             "software",
             reason,
             kind.advice,
-            (Change("plan for the rest only", reduced_answers),) if supported_apps else (),
+            (Change("plan only for the other applications", reduced_answers),) if supported_apps else (),
         )
     if answers.app_count > MAX_APPS:
         reason = f"it plans at most {MAX_APPS} applications for one cluster"
-        yield Refusal("software", reason, "Divide them into groups, and plan each group in a folder of its own.")
+        yield Refusal(
+            "software", reason, "Divide the applications into groups, and plan each group in a folder of its own."
+        )
     for database in dict.fromkeys(app.database for app in supported_apps if app.database.alternative_protection):
         options = {software.DEFAULT_DATABASE: f"migrate from {database} to {software.DEFAULT_DATABASE} first"}
         if database is not software.SQLITE:
@@ -149,7 +155,7 @@ def missed_goals(proposal: Proposal) -> Iterator[Refusal]:
         f"a server would need more than the price table offers ({max_cpus} processors, {MAX_DISK_GB:,} GB of disk). "
         f"{format_estimate(load.planned_per_s)} requests a second take {format_estimate(needed_cpus)} processors. "
         f"Data and uploads reach {format_estimate(load.data_gb + load.uploads_gb)} GB",
-        "Check the factors of the load first. If they hold, you need a specialist to design for this scale.",
+        "First check the estimate of the load. If it is right, you need a specialist to design for this scale.",
         (_ANY_SERVER_COUNT, *savings(proposal), _NO_STANDBY),
     )
 

@@ -36,7 +36,7 @@ def check_cache(history: CacheHistory) -> tuple[CheckResult, ...]:
             ],
             f"{counts}{_describe_loss_window(lost_writes, history)} (allowed: {history.bound_s:g} s).",
             f"{counts}{_describe_loss_window(lost_writes, history)}; "
-            f"{{count}} of them farther from the start of a failure than the allowed {history.bound_s:g} s.",
+            f"{{count}} of them were acknowledged more than {history.bound_s:g} s from the start of a failure.",
         ),
     )
 
@@ -45,7 +45,8 @@ def age_at_failure_s(write: Request, failures_s: Iterable[tuple[float, float]]) 
     """Return how long before the start of a failure a write was acknowledged; negative if it was after the start.
 
     A failure that ended before the write cannot explain its loss. Of the other failures, the one whose start is
-    nearest to the write is used. Returns infinity if there is no such failure.
+    nearest to the write is used. Returns infinity if there is no such failure. ``failures_s`` has the start and the
+    end of each failure.
     """
     ages_s = [begin_s - write.ended_s for begin_s, end_s in failures_s if write.ended_s <= end_s]
     return min(ages_s, key=abs, default=math.inf)

@@ -109,7 +109,7 @@ def _check_vanished(index: LedgerIndex) -> CheckResult:
     if not index.final_keys:
         return unknown_result("vanished", NO_FINAL_READ)
     if not seen_bits:
-        return unknown_result("vanished", "No read saw any key before the end.")
+        return unknown_result("vanished", "No read before the final one saw any key.")
     return make_result(
         "vanished",
         index.key_names(seen_bits & ~index.bits_on_all_members),

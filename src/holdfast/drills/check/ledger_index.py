@@ -92,8 +92,8 @@ def build_index(history: LedgerHistory) -> LedgerIndex:
     """
     _validate_history(history)
     writes = tuple(sorted(history.writes, key=lambda write: write.started_s))
-    index = {write.key: position for position, write in enumerate(writes)}
-    reads = tuple(IndexedRead(read, encode_keys(read.keys, index)) for read in history.reads)
+    position_by_key = {write.key: position for position, write in enumerate(writes)}
+    reads = tuple(IndexedRead(read, encode_keys(read.keys, position_by_key)) for read in history.reads)
     primary = tuple(indexed_read for indexed_read in reads if indexed_read.read.endpoint == PRIMARY)
     return LedgerIndex(
         writes=writes,
@@ -101,7 +101,7 @@ def build_index(history: LedgerHistory) -> LedgerIndex:
         refused_bits=_outcome_bitset(writes, Outcome.FAIL),
         primary_reads=primary,
         replica_reads=tuple(indexed_read for indexed_read in reads if indexed_read.read.endpoint == REPLICA),
-        final_keys={member: encode_keys(keys, index) for member, keys in history.final_keys.items()},
+        final_keys={member: encode_keys(keys, position_by_key) for member, keys in history.final_keys.items()},
         known_since_s=visibility_deadlines(writes, primary),
     )
 
@@ -167,4 +167,4 @@ def _validate_history(history: LedgerHistory) -> None:
     require_ordered_times((*history.writes, *history.reads))
     invalid_endpoints = sorted({read.endpoint for read in history.reads} - {PRIMARY, REPLICA})
     if invalid_endpoints:
-        raise ValueError(f"unknown endpoint {invalid_endpoints[0]!r}: a read is judged as {PRIMARY} or as {REPLICA}")
+        raise ValueError(f"unknown endpoint {invalid_endpoints[0]!r}: it must be {PRIMARY} or {REPLICA}")

@@ -3,7 +3,7 @@
 The ledger is a set to which clients only add keys. A *primary read* reads the whole set at the primary endpoint,
 which is the address that leads to the database's leader. Sets of keys are stored as bitsets; see `ledger_index`.
 
-The rules are numbered as in docs/explanation/checker.md. One operation precedes another only if it ended strictly
+docs/explanation/checker.md explains the rules. One operation precedes another only if it ended strictly
 before the other began. Overlapping operations may take effect in either order, so they cause no false alarm.
 """
 
@@ -24,7 +24,7 @@ Requirement = tuple[float, int, int]
 
 
 def check_stale(index: LedgerIndex) -> CheckResult:
-    """Rule 6: a primary read contains every key that was known before the read could take effect.
+    """Check that a primary read contains every key that was known before the read could take effect.
 
     A key is known once its write was acknowledged or a primary read returned it. Replica reads are exempt, because
     nothing limits how far a replica may lag.
@@ -78,7 +78,7 @@ def format_read(indexed_read: IndexedRead) -> str:
 
 
 def check_fork(index: LedgerIndex) -> CheckResult:
-    """Rule 7: of any two primary reads, one contains the other.
+    """Check that, of any two primary reads, one contains all keys of the other.
 
     Replica reads are exempt: two healthy replicas may show concurrent commits in different orders.
     """
@@ -91,7 +91,8 @@ def check_fork(index: LedgerIndex) -> CheckResult:
         "fork",
         [_describe_fork(index, small, large) for small, large in pairwise(by_size) if small.bits & ~large.bits],
         f"One order of writes explains all {len(index.primary_reads)} reads at the primary endpoint.",
-        f"{{count}} pairs of {len(index.primary_reads)} reads at the primary endpoint each lack what the other saw.",
+        f"In {{count}} pairs among {len(index.primary_reads)} reads at the primary endpoint, "
+        "each read lacks a key that the other saw.",
     )
 
 
@@ -103,9 +104,9 @@ def _describe_fork(index: LedgerIndex, small: IndexedRead, large: IndexedRead) -
 
 
 def check_future(index: LedgerIndex) -> CheckResult:
-    """Rule 7, second half: no read sees a write that had not begun. A violation means the drill's clock is wrong."""
+    """Check that no read sees a write that had not begun. A violation means the drill's clock is wrong."""
     if not index.reads:
-        return unknown_result("future", "No read before the end.")
+        return unknown_result("future", "There was no read before the final one.")
     starts_s = [write.started_s for write in index.writes]
     return make_result(
         "future",
@@ -125,7 +126,7 @@ def _bits_from(bits: int, position: int) -> int:
 
 
 def check_dual_primary(index: LedgerIndex) -> CheckResult:
-    """Rule 8: once a newer timeline has acknowledged a write, no write begun later succeeds on an older one.
+    """Check that no write succeeds on an old timeline if it began after a newer timeline had acknowledged a write.
 
     A timeline is a number that the database reports with each write. It rises when a new leader takes over.
     """
@@ -164,7 +165,7 @@ def _find_old_timeline_writes(acked_writes: Sequence[tuple[Request, int]]) -> It
 
 
 def check_session(index: LedgerIndex) -> CheckResult:
-    """Rule 9: at the primary endpoint a session sees its own acknowledged writes and every key it read before."""
+    """Check that a primary read contains its session's acknowledged writes, and every key the session read before."""
     reads_by_session = group_by_key((indexed_read.read.session, indexed_read) for indexed_read in index.primary_reads)
     write_positions = group_by_key(
         (index.writes[position].session, position) for position in bit_positions(index.acked_bits)

@@ -15,7 +15,7 @@ from holdfast.drills.record import CheckResult
 from holdfast.model.grouping import group_by_key
 
 MAX_SEARCH_OPERATIONS = 5_000
-"""Registers with more operations than this skip the linearizability search."""
+"""The linearizability search skips registers with more operations than this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +82,7 @@ class Rule:
 def check_register(history: RegisterHistory, max_operations: int = MAX_SEARCH_OPERATIONS) -> tuple[CheckResult, ...]:
     """Check a register history and return one result per rule, in a fixed order.
 
-    Registers with more than ``max_operations`` operations skip the linearizability search. Raises ValueError if a
+    The linearizability search skips registers with more than ``max_operations`` operations. Raises ValueError if a
     register has no initial value, an acknowledged write has no version, or an operation ended before it began.
     """
     registers = split_by_register(history)
@@ -157,7 +157,7 @@ def _find_value_conflicts(register: Register) -> Iterator[str]:
         if previous_value != write.expected_value:
             yield (
                 f"{write.session} expected {write.expected_value} when it created version {write.version}, "
-                f"but before it was {previous_value}"
+                f"but the previous value was {previous_value}"
             )
     read_values: dict[int, str] = {}
     for read in register.reads:
@@ -175,11 +175,12 @@ def _may_have_been_written(register: Register, value: str, until_s: float) -> bo
 
 def _version_events(register: Register) -> tuple[VersionEvent, ...]:
     write_events = [
-        VersionEvent(write.started_s, write.ended_s, version_of(write), True, write.session)
+        VersionEvent(write.started_s, write.ended_s, version_of(write), is_write=True, session=write.session)
         for write in register.acked_writes
     ]
     read_events = [
-        VersionEvent(read.started_s, read.ended_s, read.version, False, read.session) for read in register.reads
+        VersionEvent(read.started_s, read.ended_s, read.version, is_write=False, session=read.session)
+        for read in register.reads
     ]
     return tuple(sorted((*write_events, *read_events), key=lambda event: event.started_s))
 
@@ -191,7 +192,7 @@ def _find_stale_events(register: Register) -> Iterator[tuple[VersionEvent, str]]
     """
     events = _version_events(register)
     by_end_time = sorted(events, key=lambda event: event.ended_s)
-    newest_version, newest_description, cursor = register.initial_state[1], "the initial one", 0
+    newest_version, newest_description, cursor = register.initial_state[1], "the initial version", 0
     for event in events:
         while by_end_time[cursor].ended_s < event.started_s:
             if by_end_time[cursor].version > newest_version:
@@ -216,9 +217,9 @@ def _find_final_conflicts(register: Register) -> Iterator[str]:
     if version < newest_version:
         yield f"it ended with version {version}, but version {newest_version} was known"
     if values.get(version, value) != value:
-        yield f"it ended as {value}, but version {version} was {values[version]}"
+        yield f"its final value is {value}, but version {version} had the value {values[version]}"
     if version not in values and not any(write.value == value for write in register.indeterminate_writes):
-        yield f"it ended as {value}, which was never written"
+        yield f"its final value is {value}, which was never written"
     initial_version = register.initial_state[1]
     acked_count = sum(initial_version < known_version <= version for known_version in values)
     unacked_count = version - initial_version - acked_count
@@ -299,6 +300,6 @@ def _check_linearizable(registers: Sequence[Register], max_operations: int) -> C
     return make_result(
         name,
         violations,
-        f"One order explains all {total} operations on each of {len(registers)} registers.",
+        f"For each of {len(registers)} registers, one order explains all its operations ({total} in total).",
         f"{{count}} of {len(registers)} registers have operations that no order explains ({total} operations).",
     )

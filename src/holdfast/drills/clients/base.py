@@ -49,7 +49,7 @@ class CustomerPace:
 class LoadPace:
     """The request rates and timeouts of all loads. A rate of zero disables that kind of request.
 
-    - ``sessions_per_host``: how many sessions the ledger and the cache load open on each host at the start.
+    - ``sessions_per_host``: the initial number of sessions on each host, for the ledger load and for the cache load.
     - ``max_sessions_per_host``: how many sessions a load may have on one host when the existing ones are busy.
     - ``give_up_s``: the timeout of a statement, after which its outcome is indeterminate.
     - ``grace_s``: how long a load that is being stopped waits for its running requests.

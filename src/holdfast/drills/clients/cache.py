@@ -12,8 +12,9 @@ from holdfast.drills.history import RequestKind
 from holdfast.wire.cache import CacheAddress, CacheSession, open_cache
 
 T = TypeVar("T")
+# The path (type of request) under which this load records its requests.
 WRITE = "cache write"
-# Longer than any drill. Expiry removes the keys that an aborted drill leaves behind.
+# Keys live longer than any drill. Expiry removes the keys that an aborted drill leaves behind.
 EXPIRE_S = 3600
 READ_TIMEOUT_S = 10.0
 FINAL_READ_TIMEOUT_S = 30.0

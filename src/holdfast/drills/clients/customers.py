@@ -15,8 +15,10 @@ from holdfast.wire.http import HttpRequester
 
 # The paths (types of request) under which this load records its requests. They are not URL paths.
 READ, STATIC, WRITE = "read page", "read static", "write order"
-# The final read of the orders goes through the edge to any host, so it is recorded under this name, not a member's.
+# Final reads are normally recorded by member. That of the orders goes through the edge to any host, so it is recorded
+# under this name.
 EDGE = "edge"
+# The session name of the client that lists the orders; see `CustomerLoad`.
 AUDITOR = "auditor"
 PAGES, STATIC_PAGE = ("/api/products", "/"), "/static/shop.css"
 TIMEOUT_S = 5.0

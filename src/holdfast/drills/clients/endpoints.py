@@ -146,7 +146,7 @@ def cache_endpoints(design: Design) -> Endpoints | None:
 
 
 def _server_bindings(design: Design, terms: type[T]) -> list[Binding[T]]:
-    """Return one binding for each server that offers the kind ``terms``.
+    """Return one binding for each server whose offer has terms of the class ``terms``.
 
     If the design has several databases or caches, only the default one is included; see `is_additional_layer`.
     """
@@ -155,7 +155,7 @@ def _server_bindings(design: Design, terms: type[T]) -> list[Binding[T]]:
 
 
 def _router_bindings(design: Design, terms: type[T], servers: Sequence[Binding[Terms]]) -> list[Binding[T]]:
-    """Return one binding for each router that offers the kind ``terms`` and leads to the layer of ``servers``."""
+    """Return one binding for each router to the layer of ``servers``. ``terms`` is the class of its terms."""
     layers = ("", *(design.contexts[binding.server].layer.name for binding in servers[:1]))
     return _unique_by_server(
         binding for binding in bindings_of_kind(design.bindings, terms) if binding.offer.layer in layers

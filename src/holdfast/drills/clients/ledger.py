@@ -43,8 +43,8 @@ class Ledger(SqlLoad):
 
     def __init__(self, connector: SqlConnector, pace: LoadPace, run_name: str, clock: Clock = time.monotonic) -> None:
         super().__init__(connector, pace, run_name, clock, pace.sessions_per_host)
-        self._replica_pool = self._add_pool(connector.open_replica, 1, 2)
-        self._long_lived_pool = self._add_pool(connector.open_leader, 1, 1)
+        self._replica_pool = self._add_pool(connector.open_replica, per_host=1, max_per_host=2)
+        self._long_lived_pool = self._add_pool(connector.open_leader, per_host=1, max_per_host=1)
         self._query_keys = partial(_read_keys, statement=connector.dialect.keys)
         self._reads: list[SetRead] = []
         self._final_by_member: dict[str, tuple[str, ...]] = {}

@@ -63,9 +63,7 @@ class Loads:
         - ``changes_files``: add a client of the shared folder.
         """
         if not re.fullmatch(r"[A-Za-z0-9-]{1,40}", run_name):
-            raise ValueError(
-                f"{run_name!r} is not a valid run name: it becomes part of keys; use letters, digits and -"
-            )
+            raise ValueError(f"{run_name!r} is not a valid run name: use 1 to 40 letters, digits and hyphens")
         pace = LoadPace(CustomerPace(reads_per_s=design.spec.drills_pages_per_s))
         self._tunnels, self._clock = Tunnels(connect), clock
         sql = None if shop_only else sql_endpoints(design)
@@ -135,7 +133,7 @@ class Loads:
     async def read_back(self) -> Mapping[str, str]:
         """Read the final data on every member; return the reason for each source that could not be read.
 
-        Call this after the cluster has recovered. Replicas are given time to replay.
+        Call this after the cluster has recovered. Replicas are given time to catch up with the leader.
         """
         errors = await asyncio.gather(*(load.read_back() for load in self.active_loads), return_exceptions=True)
         read_errors: dict[str, str] = {}

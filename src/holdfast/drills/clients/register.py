@@ -1,4 +1,4 @@
-"""The register workload: many sessions compare-and-set a few keys, which exposes two concurrent leaders."""
+"""The register workload: many sessions compare-and-set a few keys, to detect two leaders that write at once."""
 
 import time
 from functools import partial

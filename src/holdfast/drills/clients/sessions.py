@@ -28,7 +28,7 @@ class Connection(Protocol):
 
 ConnectionT = TypeVar("ConnectionT", bound=Connection)
 T = TypeVar("T")
-# The longest time for which one login holds up the next; see `LoginQueue`.
+# The longest time for which one login delays the next; see `LoginQueue`.
 TURN_S = 1.0
 # The pause before `run_from_any_host` tries all hosts again.
 PAUSE_S = 0.5

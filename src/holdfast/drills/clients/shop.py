@@ -33,7 +33,7 @@ class Attempt:
 
     @property
     def should_retry(self) -> bool:
-        """Whether a customer retries: if the try is indeterminate or was never sent, but not after a 4xx."""
+        """Whether a customer retries, because the outcome is indeterminate or the request was never sent."""
         return self.outcome is Outcome.INDETERMINATE or not self.was_sent
 
 
@@ -130,7 +130,7 @@ async def read_all_orders(
             await asyncio.sleep(pause_s)
             continue
         if any(later <= earlier for earlier, later in pairwise([last_number, *(number for _, number in page)])):
-            raise LoadError(f"the shop lists orders after {last_number} that are not in the order of their numbers")
+            raise LoadError(f"the shop lists orders after {last_number} that are not sorted by number")
         orders += page
 
 

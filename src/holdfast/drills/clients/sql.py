@@ -116,7 +116,7 @@ async def read_all_members(
 
     async def read_if_replayed(session: SqlSession) -> T:
         if not (await session.ask(dialect.has_replayed, (position,), timeout_s=READ_TIMEOUT_S)).rows[0][0]:
-            raise LoadError(f"it has not replayed {position} yet")
+            raise LoadError(f"the member has not replayed up to the leader's position {position} yet")
         return await read(session)
 
     async def read_member(server: MemberEndpoint) -> None:

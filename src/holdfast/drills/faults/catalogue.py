@@ -17,7 +17,7 @@ from holdfast.model.fault import Fault
 
 # The reasons why no drill simulates a disaster; see `_UNSUPPORTED`.
 NEEDS_BACKUPS = "the file has no backup layer with repositories on hosts"
-NEEDS_RESTORE = "a drill would count the writes that a restore discards as lost: try holdfast restore on a lab"
+NEEDS_RESTORE = "a restore discards writes, which a drill would count as lost: try holdfast restore on a lab"
 NEEDS_LOGS = "no drill simulates it; with a logs layer, use holdfast lab power off on both log servers"
 _NO_IO_ERRORS = "I/O errors cannot be injected into a running server: the servers have no strace and no device mapper"
 _NO_CLOCK = "the machines share one clock, and a server's clock cannot be set back safely"

@@ -12,7 +12,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
 
 # The default target of a member's faults, by the kind of service that the member offers. If it offers none of these
-# kinds, the kind that it uses on its own host decides. The module `targets` defines the targets.
+# kinds, the kind of service that it uses on its own host is looked up instead. `targets` defines the targets.
 _TARGET_OF_KIND = {
     "sql": "leader",
     "dcs": "dcs_leader",
@@ -113,9 +113,14 @@ _ACTIONS: dict[str, tuple[Callable[[str, str], Injection], str, str]] = {
 
 
 def _unit_fault(prefix: str, action: str, unit: str, hosts: frozenset[str], target: str) -> Fault:
-    injection, title, diagnosis = _ACTIONS[action]
+    make_injection, title, diagnosis = _ACTIONS[action]
     promise = _CACHE_PROMISE if target == "cache_primary" else SERVICE_PROMISE
     name, unit_title, unit_diagnosis = f"{prefix}-{action}", title.format(unit=unit), diagnosis.format(unit=unit)
     return Fault(
-        name, unit_title, target, promise, unit_diagnosis, on_each_host(hosts, lambda host: injection(host, unit))
+        name,
+        unit_title,
+        target,
+        promise,
+        unit_diagnosis,
+        on_each_host(hosts, lambda host: make_injection(host, unit)),
     )

@@ -174,5 +174,5 @@ class Injector:
 
 
 def _format_machine(machine: str) -> str:
-    """Return a machine's name for messages. The name of the HYPERVISOR is empty."""
+    """Return a machine's name for messages. The constant HYPERVISOR is "", which is shown as "this computer"."""
     return machine or "this computer"

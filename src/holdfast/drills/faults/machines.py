@@ -1,4 +1,4 @@
-"""Faults that every machine has: power, links, packets, processors, disks, memory."""
+"""Faults that apply to any machine: those of its power, links, packets, processors, disks and memory."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -36,7 +36,7 @@ with open(sys.argv[1], "wb", buffering=0) as file:
 """
 _FILL_PATH = "/var/lib/holdfast-drill.fill"
 # A disk counts as full with up to this much free space. The limit is not zero, because services that crash on a full
-# disk free their temporary files. No database starts with so little space.
+# disk free their temporary files. Even so, no database can start with so little space.
 _FULL_BYTES = START_FREE_MIB * MIB
 # This program allocates space in ever smaller steps, up to the last block available to root.
 _FILL = """
@@ -96,6 +96,8 @@ def _hypervisor_fault(
     promise: str = SERVICE_PROMISE,
     hold_s: float = 30.0,
 ) -> Fault:
+    """Return a fault that is injected from outside the machines, with one ``capability`` of a lab's hypervisor."""
+
     def injections(targets: Targets, hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         return make_injections(hypervisor, targets) if hypervisor else ()
 
@@ -108,32 +110,32 @@ def _power_faults() -> tuple[Fault, ...]:
             "machine-power-off",
             "cut the power of {hosts}",
             "{hosts} went down without warning and came back later",
-            "power",
-            lambda hypervisor, targets: (hypervisor.power_off(*targets.hosts),),
+            capability="power",
+            make_injections=lambda hypervisor, targets: (hypervisor.power_off(*targets.hosts),),
             hold_s=40.0,
         ),
         _hypervisor_fault(
             "machine-snapshot",
             "cut the power of {hosts}, and take a snapshot of the disk",
             "{hosts} lost power for a moment",
-            "snapshot",
-            lambda hypervisor, targets: tuple(map(hypervisor.snapshot, targets.hosts)),
+            capability="snapshot",
+            make_injections=lambda hypervisor, targets: tuple(map(hypervisor.snapshot, targets.hosts)),
             hold_s=10.0,
         ),
         _hypervisor_fault(
             "machine-revert",
             "revert {hosts} to the last snapshot",
             "{hosts} came back with an older disk",
-            "snapshot",
-            lambda hypervisor, targets: tuple(map(hypervisor.revert, targets.hosts)),
+            capability="snapshot",
+            make_injections=lambda hypervisor, targets: tuple(map(hypervisor.revert, targets.hosts)),
             hold_s=10.0,
         ),
         _hypervisor_fault(
             "machine-freeze",
             "freeze {hosts} as a paused virtual machine, then resume it",
             "{hosts} was paused and resumed later, with an outdated view of the leader",
-            "freeze",
-            lambda hypervisor, targets: tuple(hypervisor.freeze(host) for host in targets.hosts),
+            capability="freeze",
+            make_injections=lambda hypervisor, targets: tuple(hypervisor.freeze(host) for host in targets.hosts),
             hold_s=60.0,
         ),
     )
@@ -188,8 +190,8 @@ def _partition_fault(
         name,
         title,
         diagnosis,
-        "cut",
-        lambda hypervisor, targets: (hypervisor.cut(directions(targets)),),
+        capability="cut",
+        make_injections=lambda hypervisor, targets: (hypervisor.cut(directions(targets)),),
         target=target,
         hold_s=40.0,
     )
@@ -213,8 +215,8 @@ def _packet_loss_fault(percent: int) -> Fault:
         f"machine-loss-{percent}",
         f"lose {percent} % of all frames to and from {{hosts}}",
         f"{percent} % of the frames to and from {{hosts}} are lost",
-        "loss",
-        lambda hypervisor, targets: (hypervisor.drop_frames(targets.hosts, percent),),
+        capability="loss",
+        make_injections=lambda hypervisor, targets: (hypervisor.drop_frames(targets.hosts, percent),),
         promise=_SLOWDOWN_PROMISE if percent < 10 else SERVICE_PROMISE,
     )
 
@@ -224,8 +226,10 @@ def _delay_fault(delay_ms: int) -> Fault:
         f"machine-delay-{delay_ms}",
         f"delay all frames to and from {{hosts}} by {delay_ms} ms",
         f"the link to {{hosts}} has {delay_ms} ms more latency in each direction",
-        "delay",
-        lambda hypervisor, targets: tuple(hypervisor.delay(host, delay_ms, delay_ms // 5) for host in targets.hosts),
+        capability="delay",
+        make_injections=lambda hypervisor, targets: tuple(
+            hypervisor.delay(host, delay_ms, delay_ms // 5) for host in targets.hosts
+        ),
         promise=_SLOWDOWN_PROMISE if delay_ms < 100 else SERVICE_PROMISE,
     )
 
@@ -250,18 +254,18 @@ def _resource_faults() -> tuple[Fault, ...]:
         Fault(
             "machine-cpu",
             "overload the processors of {hosts} with two busy loops per core",
-            "leader",
-            _SLOWDOWN_PROMISE,
-            "the processors of {hosts} are busy with unrelated processes",
-            _starve_cpu,
+            target="leader",
+            promise=_SLOWDOWN_PROMISE,
+            diagnosis="the processors of {hosts} are busy with unrelated processes",
+            injections=_starve_cpu,
         ),
         Fault(
             "machine-disk-full",
             "fill the disk of {hosts} to the last byte",
-            "leader",
-            SERVICE_PROMISE,
-            "the disk of {hosts} is full",
-            _fill_disk,
+            target="leader",
+            promise=SERVICE_PROMISE,
+            diagnosis="the disk of {hosts} is full",
+            injections=_fill_disk,
             hold_s=35.0,
             needs=("full_disk",),
         ),
@@ -271,16 +275,16 @@ def _resource_faults() -> tuple[Fault, ...]:
             "machine-disk-hang",
             "let every write to the disk of {hosts} hang",
             "the disk of {hosts} completes no write, and reports no error",
-            "slow_disk",
-            lambda hypervisor, targets: tuple(hypervisor.hang_disk(host) for host in targets.hosts),
+            capability="slow_disk",
+            make_injections=lambda hypervisor, targets: tuple(hypervisor.hang_disk(host) for host in targets.hosts),
             hold_s=45.0,
         ),
         _hypervisor_fault(
             "machine-no-memory",
             "leave {hosts} no memory to spare, and let a process leak 128 MiB there",
             "{hosts} has run out of memory",
-            "memory",
-            _leak_memory,
+            capability="memory",
+            make_injections=_leak_memory,
         ),
     )
 
@@ -306,8 +310,10 @@ def _slow_disk_fault(name: str, writes_per_s: int, promise: str) -> Fault:
         name,
         f"slow the disk of {{hosts}} down to {writes_per_s} writes a second",
         "writing to the disk of {hosts} takes far longer than usual",
-        "slow_disk",
-        lambda hypervisor, targets: tuple(hypervisor.slow_disk(host, writes_per_s) for host in targets.hosts),
+        capability="slow_disk",
+        make_injections=lambda hypervisor, targets: tuple(
+            hypervisor.slow_disk(host, writes_per_s) for host in targets.hosts
+        ),
         promise=promise,
     )
 

@@ -32,24 +32,24 @@ def partial_partition_faults(design: Design) -> tuple[Fault, ...]:
             "inside-no-dcs",
             "cut {hosts} off from the other members of the dcs, and from nothing else",
             "{hosts} reaches everything except the other members of the dcs",
-            "leader",
-            lambda peer_set, _second_address: _port_rules(peer_set, dcs_ports, _DROP),
+            target="leader",
+            rules=lambda peer_set, _second_address: _port_rules(peer_set, dcs_ports, _DROP),
         ),
         _partial_fault(
             design,
             "inside-only-dcs",
             "cut {hosts} off from the other hosts, except for their members of the dcs",
-            "{hosts} reaches the dcs and nothing else of the other hosts",
-            "leader",
-            lambda peer_set, _second_address: _drop_all_except(ssh_port, peer_set, *_port_rules("", dcs_ports)),
+            "{hosts} reaches the dcs, but no other service on the other hosts",
+            target="leader",
+            rules=lambda peer_set, _second_address: _drop_all_except(ssh_port, peer_set, *_port_rules("", dcs_ports)),
         ),
         _partial_fault(
             design,
             "inside-only-sql",
             "cut the first of {hosts} off from the other hosts, except for its database's link to the second",
             "the first of {hosts} is cut off from all hosts and the dcs, but the second still streams from it",
-            "leader+sync_standby",
-            lambda peer_set, second_address: _drop_all_except(
+            target="leader+sync_standby",
+            rules=lambda peer_set, second_address: _drop_all_except(
                 ssh_port, peer_set, *_port_rules(second_address, sql_ports)
             ),
         ),

@@ -17,7 +17,7 @@ _SERVICE_PROMISE = "clients are served within the promised time"
 _UNDER_WAY_S = 2.0
 
 # A planned fault refers to a fault by its name (``machine-cut``), by a kind and an action (``sql:kill``), or by the
-# code of a known disaster (``#A1``). Its other arguments are its target, its start time and its duration.
+# code of a known disaster (``#A1``). Its second argument is its target; see `targets`.
 SCENARIOS = (
     Scenario(
         "leader-crash",
@@ -29,7 +29,7 @@ SCENARIOS = (
     Scenario(
         "router-dead",
         "kill the local router of an application host, then hang it",
-        (PlannedFault("local-sql:kill", "app"), PlannedFault("local-sql:hang", "app", 10.0, 15.0)),
+        (PlannedFault("local-sql:kill", "app"), PlannedFault("local-sql:hang", "app", at_s=10.0, hold_s=15.0)),
         codes=("A6",),
         promise=_SERVICE_PROMISE,
     ),
@@ -38,14 +38,14 @@ SCENARIOS = (
         "kill the service that holds the floating address, with all its processes",
         (PlannedFault("vip:kill", "vip_holder"),),
         codes=("A8",),
-        promise="one host at most answers for the address, and clients are served within the promised time",
+        promise="at most one host answers for the address, and clients are served within the promised time",
     ),
     Scenario(
         "cache-primary-kill",
         "kill the primary of the cache",
         (PlannedFault("cache:kill", "cache_primary"),),
         codes=("A9",),
-        promise="the cache takes writes again; shoppers notice nothing",
+        promise="the cache takes writes again; customers notice nothing",
         is_in_fast_suite=True,
     ),
     Scenario(
@@ -59,14 +59,14 @@ SCENARIOS = (
         "cache-primary-power-off",
         "cut the power of the cache's primary",
         (PlannedFault("machine-power-off", "cache_primary"),),
-        promise="a replica takes over; what was lost of the cache stays within its declared bound",
+        promise="a replica takes over; the cache loses only writes made close to the failure",
     ),
     Scenario(
         "cache-primary-isolated",
         "cut the cache's primary off from the other hosts, with clients on both sides",
         (PlannedFault("group-cut", "cache_primary"),),
         codes=("H1",),
-        promise="the old primary stops accepting writes; what was lost of the cache stays within its declared bound",
+        promise="the old primary stops accepting writes; the cache loses only writes made close to the failure",
     ),
     Scenario(
         "leader-power-off",
@@ -85,9 +85,9 @@ SCENARIOS = (
     ),
     Scenario(
         "snapshot-revert",
-        "take a snapshot of the leader's host, let it rejoin, then revert it to the snapshot",
-        (PlannedFault("machine-snapshot", "leader"), PlannedFault("machine-revert", "leader", 80.0)),
-        promise="the host serves nothing stale, and is healed from the others; nothing acknowledged is lost",
+        "take a snapshot of the leader's host, let the host rejoin, then revert it to the snapshot",
+        (PlannedFault("machine-snapshot", "leader"), PlannedFault("machine-revert", "leader", at_s=80.0)),
+        promise="the host serves no stale data, and catches up from the others; nothing acknowledged is lost",
         settle_s=180.0,
         keeps_targets=True,
         changes_files=True,
@@ -97,7 +97,7 @@ SCENARIOS = (
         "cut the power of all machines at once, and restore it",
         (PlannedFault("machine-power-off", "everyone", hold_s=10.0),),
         codes=("B4",),
-        promise="the cluster comes up by itself with all that was acknowledged",
+        promise="the cluster comes up by itself with every acknowledged write",
         settle_s=120.0,
     ),
     Scenario(
@@ -108,7 +108,7 @@ SCENARIOS = (
     ),
     Scenario(
         "leader-isolated-with-clients",
-        "cut the leader off from the other hosts together with clients that hold open sessions",
+        "cut the leader, together with clients that hold open sessions, off from the other hosts",
         (PlannedFault("group-cut", "leader_side"),),
         codes=("C2",),
         promise="no write acknowledged on either side is lost",
@@ -154,18 +154,21 @@ SCENARIOS = (
     Scenario(
         "slow-leader",
         "starve the leader's host of processor time, then delay its frames by 200 ms",
-        (PlannedFault("machine-cpu", "leader", hold_s=15.0), PlannedFault("machine-delay-200", "leader", 20.0, 15.0)),
+        (
+            PlannedFault("machine-cpu", "leader", hold_s=15.0),
+            PlannedFault("machine-delay-200", "leader", at_s=20.0, hold_s=15.0),
+        ),
         promise="a slow leader causes no failover",
         must_keep_leader=True,
     ),
     Scenario(
         "both-leaders-power-off",
-        "move the dcs leader to the database leader's host, then cut its power",
-        (PlannedFault("dcs:lead", "leader"), PlannedFault("machine-power-off", "leader", 2.0)),
+        "move the dcs leader to the database leader's host, then cut that host's power",
+        (PlannedFault("dcs:lead", "leader"), PlannedFault("machine-power-off", "leader", at_s=2.0)),
     ),
     Scenario(
         "dcs-leader-slow-disk",
-        "slow the disk of the dcs' leader down to 100 writes a second",
+        "slow the disk of the dcs leader down to 100 writes a second",
         (PlannedFault("machine-slow-disk", "dcs_leader"),),
         codes=("D4",),
         promise="clients notice nothing but slowness, and no lease expires",
@@ -175,7 +178,7 @@ SCENARIOS = (
         "fill the leader's disk to the last byte",
         (PlannedFault("machine-disk-full", "leader"),),
         codes=("D1",),
-        promise="another member takes the writes; this one rejoins when it has free space",
+        promise="another member takes the writes; the old leader rejoins when it has free space",
         is_in_fast_suite=True,
     ),
     Scenario(
@@ -220,7 +223,7 @@ SCENARIOS = (
     ),
     Scenario(
         "dcs-pair-cut",
-        "cut the link between the leader of the dcs and one follower (a half-dead switch)",
+        "cut the link between the leader of the dcs and one follower (a faulty network switch)",
         (PlannedFault("pair-cut", "dcs_leader+dcs_follower"),),
         codes=("C5",),
     ),
@@ -229,7 +232,7 @@ SCENARIOS = (
         "lose 5 %, then 30 % of the leader's frames",
         (
             PlannedFault("machine-loss-5", "leader", hold_s=20.0),
-            PlannedFault("machine-loss-30", "leader", 25.0, 20.0),
+            PlannedFault("machine-loss-30", "leader", at_s=25.0, hold_s=20.0),
         ),
         codes=("C7",),
     ),
@@ -238,13 +241,13 @@ SCENARIOS = (
         "delay the leader's frames by 50 ms, then by 200 ms",
         (
             PlannedFault("machine-delay-50", "leader", hold_s=20.0),
-            PlannedFault("machine-delay-200", "leader", 25.0, 20.0),
+            PlannedFault("machine-delay-200", "leader", at_s=25.0, hold_s=20.0),
         ),
         codes=("C8",),
     ),
     Scenario(
         "vip-adverts-lost",
-        "drop the adverts of the floating address and nothing else",
+        "drop the VRRP advertisements for the floating address, and no other packets",
         (PlannedFault("#C11", "vip_holder", hold_s=20.0),),
         codes=("C11",),
         promise="the address stays where it is, and clients notice nothing",
@@ -253,7 +256,10 @@ SCENARIOS = (
     Scenario(
         "vip-stale-neighbours",
         "move the floating address while its ARP announcements are dropped",
-        (PlannedFault("#C12", "everyone", hold_s=25.0), PlannedFault("machine-power-off", "vip_holder", 1.0, 20.0)),
+        (
+            PlannedFault("#C12", "everyone", hold_s=25.0),
+            PlannedFault("machine-power-off", "vip_holder", at_s=1.0, hold_s=20.0),
+        ),
         codes=("C12",),
         promise=_SERVICE_PROMISE,
     ),
@@ -286,26 +292,32 @@ SCENARIOS = (
     ),
     Scenario(
         "old-leader-cannot-rewind",
-        "isolate the leader with clients, and let the rewinding of its data fail",
-        (PlannedFault("#D9", "everyone", hold_s=150.0), PlannedFault("group-cut", "leader_side", 1.0, 40.0)),
+        "isolate the leader together with some clients, and make the rewinding of its data fail",
+        (
+            PlannedFault("#D9", "everyone", hold_s=150.0),
+            PlannedFault("group-cut", "leader_side", at_s=1.0, hold_s=40.0),
+        ),
         codes=("D9",),
-        promise="the old leader is rebuilt automatically, and follows",
+        promise="the old leader is rebuilt automatically, and follows the new leader",
         settle_s=120.0,
     ),
     Scenario(
         "dcs-quorum-lost",
-        "kill most members of the dcs and keep them down",
+        "kill a majority of the dcs members and keep them down",
         (PlannedFault("dcs:down", "majority", hold_s=40.0),),
         codes=("E1",),
-        promise="the leader continues, confirmed by all other members; nothing acknowledged is lost",
+        promise="the leader continues while all other database members confirm it; nothing acknowledged is lost",
         is_in_fast_suite=True,
     ),
     Scenario(
         "dcs-quorum-lost-and-replica",
-        "kill most members of the dcs, then a replica: the leader must step down",
-        (PlannedFault("dcs:down", "majority", hold_s=40.0), PlannedFault("sql:down", "replica", 10.0, 25.0)),
+        "kill a majority of the dcs members, then a replica: the leader must step down",
+        (
+            PlannedFault("dcs:down", "majority", hold_s=40.0),
+            PlannedFault("sql:down", "replica", at_s=10.0, hold_s=25.0),
+        ),
         codes=("E2",),
-        promise="the leader stops writing rather than risk a second leader; service resumes with the quorum",
+        promise="the leader stops writing rather than risk a second leader; writes resume when the quorum is back",
         must_refuse_writes=True,
     ),
     Scenario(
@@ -342,20 +354,20 @@ SCENARIOS = (
     Scenario(
         "leader-crash-during-release",
         "kill the leader's database while a release of the application goes from host to host",
-        (PlannedFault("#A1", "leader", _UNDER_WAY_S),),
+        (PlannedFault("#A1", "leader", at_s=_UNDER_WAY_S),),
         maintenance=RELEASE,
     ),
     Scenario(
         "leader-crash-during-apply",
         "kill the leader's database while apply repairs a changed file of the application on every host",
-        (PlannedFault("#A1", "leader", _UNDER_WAY_S),),
+        (PlannedFault("#A1", "leader", at_s=_UNDER_WAY_S),),
         maintenance=APPLY,
     ),
     Scenario(
         "site-lost",
         "cut the power of the site in charge, and let the other one take over",
         (PlannedFault("machine-power-off", "everyone", hold_s=10.0),),
-        promise="outage and loss stay within the promise for sites; the old site comes back as the standby",
+        promise="outage and loss stay within `promises.site`; the old site comes back as the standby",
         maintenance=SITE_FAILOVER,
         settle_s=120.0,
         uses_both_sites=True,

@@ -70,7 +70,7 @@ def target_descriptions() -> dict[str, str]:
         "zone:NAME": "every host of a zone",
         "NAME, host:NAME": "that host",
         "LAYER:WORD": "the same target in another layer, if there are several of a kind: newsdb:leader",
-        "WORD+WORD": "both, on two hosts",
+        "WORD+WORD": "both targets, on two different hosts",
     }
 
 
@@ -163,7 +163,7 @@ def _zone_hosts(name: str, context: _TargetContext) -> tuple[str, ...]:
 
 
 def members_offering(design: Design, kind: str) -> tuple[Member, ...]:
-    """Return the members that offer a kind, sorted by host."""
+    """Return the members that offer a kind of service, such as ``sql``, sorted by host."""
     return tuple(
         member
         for member, declaration in design.declarations.items()
@@ -236,7 +236,7 @@ def _pick_host(
 
 
 def _cache_shard(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
-    """A host with a shard of a cache that has no primary."""
+    """A host with a shard of a sharded cache (such a cache has no primary)."""
     hosts = (member.host for member in members_offering(context.design, "cache-shard"))
     return _pick_host(context, hosts, "a host with a cache shard", excluded_hosts)
 
@@ -274,7 +274,7 @@ def _app(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str,
 
 
 def _minority(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
-    """As many dcs hosts as may fail without losing the quorum, including the database's leader if it is one.
+    """As many dcs hosts as may fail without losing the quorum, starting with the host of the database's leader.
 
     If the database's leader is not on a dcs host, the leader of the dcs is included instead.
     """
@@ -290,7 +290,7 @@ def _minority(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tupl
 
 
 def _majority(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
-    """All hosts of the dcs but a minority: without them it has no quorum."""
+    """So many dcs hosts that the dcs loses its quorum without them: all except those of `minority`."""
     minority_hosts = _minority(context, excluded_hosts)
     return tuple(sorted({member.host for member in members_offering(context.design, "dcs")} - set(minority_hosts)))
 
@@ -301,7 +301,7 @@ def _everyone(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tupl
 
 
 def _leader_side(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
-    """The database's leader and, unless it runs the application itself, one host that does."""
+    """The host of the database's leader, plus one application host if the leader's host is not one itself."""
     leader = _leader(context)
     if leader[0] in context.design.spec.hosts_of("app"):
         return leader

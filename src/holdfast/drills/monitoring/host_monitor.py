@@ -1,6 +1,6 @@
 """Monitor one machine through an event stream that is reopened when it breaks.
 
-The events come from the *helper*, `runner/onhost/watch.py`, which runs on the machine for as long as the stream.
+The events come from the *helper*, `runner/onhost/watch.py`, which runs on the machine while the stream is open.
 """
 
 import asyncio
@@ -89,7 +89,7 @@ class HostMonitor:
         return self._clock() - self._last_event_s
 
     def probe(self, number: int) -> None:
-        """Request a run of the probes. If the machine answers, the outputs arrive in an event with ``number``."""
+        """Request a run of the health probes. Their outputs arrive in an event that carries the same ``number``."""
         if self._stream_ready.is_set():
             self._lines.put_nowait(f"probe {number}\n".encode())
 

@@ -183,7 +183,7 @@ def _describe_overlap(overlap: Overlap, self_reported: bool, period_s: float) ->
     observers = "" if self_reported else f", observed by {' and '.join(sorted(overlap.observers))}"
     return (
         f"{overlap.role}: {holders} at once for {length_s:.2f} s{observers} "
-        f"(polled every {period_s:g} s: up to {2 * period_s:g} s more)"
+        f"(polled every {period_s:g} s, so it may have lasted up to {2 * period_s:g} s longer)"
     )
 
 

@@ -40,7 +40,7 @@ class JournalEntry:
 
 
 def journal_units(design: Design, member: Member) -> tuple[str, ...]:
-    """Return the units that make up a member's journal: its own, and those named by its probes and milestones."""
+    """Return a member's own units, and those that its probes and milestones name. They make up its journal."""
     declared_units = [part.name for part in design.parts[member] if isinstance(part, Unit)]
     probed_units = [unit for probe in probes_of(design, member) for unit in probe.units]
     milestone_units = [milestone.unit for milestone in component_milestones(design, member.component)]

@@ -40,7 +40,8 @@ READY_TIMEOUT_S = 20.0
 ROUND_TIMEOUT_S = 8.0
 ADDRESS_ROLE = "floating address"
 # How long two hosts may hold the floating address. A holder that is cut off from the other edge hosts needs time to
-# notice that. The limit applies only to three or more edge hosts: with two, neither can tell which one is isolated.
+# notice that. The limit applies only if there are three or more edge hosts: of two hosts, neither can tell which one
+# is isolated.
 ISOLATION_GRACE_S = 4.0
 # The name of the hypervisor in reports.
 HYPERVISOR_LABEL = "this computer"
@@ -54,7 +55,7 @@ class Observations:
     - ``violations``: the periods in which an exclusive role had two holders for longer than its grace period.
     - ``overlaps``: the periods with two holders that stayed within the grace period. These are also in ``moments``.
     - ``phases_s``: the seconds from the fault to each phase of the database's failover; see `journals.PHASES`.
-    - ``journals``: the journal text of each member's units by member name, with secrets masked.
+    - ``journals``: maps each member's name to the journal text of its units, with secrets masked.
     """
 
     moments: tuple[Moment, ...]

@@ -112,7 +112,7 @@ def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data
     write_ledger(ledger)
     for part in [part for part in parts_by_kind["step"] if not part["needs_only_packages"]]:
         if not run_step(part):
-            # Later steps depend on the deferred one.
+            # This step was deferred, and the later steps depend on it.
             return
 
 
@@ -297,7 +297,10 @@ def run_step(part: Data) -> bool:
 
 
 def mark_once(part: Data) -> None:
-    """Record on this host that another host has run a Once part. Raises HostError."""
+    """Record on this host that another host has run a Once part, a command that runs only once for all hosts.
+
+    Raises HostError.
+    """
     run_checked(part["mark"])
     emit_event(event="done", key=part["key"])
 

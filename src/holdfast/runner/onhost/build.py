@@ -113,7 +113,8 @@ def ensure_packages(packages: list[str]) -> None:
 def ensure_build_root(packages: list[str], releases_dir: str) -> Path:
     """Return a Debian root directory with the given packages; it is recreated every two weeks. Raises HostError.
 
-    Each application has its own root, so that files left by its packages cannot get into another one's release.
+    Each application has its own root, so that files left by its packages cannot get into another one's release. The
+    application is identified by ``releases_dir``, the directory in which servers keep its releases.
     """
     root = FOLDER / hashlib.sha256(" ".join((releases_dir, *packages)).encode()).hexdigest()[:12]
     for unfinished_root in FOLDER.glob("*.new"):
@@ -226,20 +227,22 @@ def send_release(release_dir: Path, excluded: Iterable[str], known_pieces: Itera
     # Use a separate folder: never write where the untrusted commands have run.
     with files.temporary_folder(FOLDER) as work_dir:
         piece_paths = split_into_pieces(release_dir, work_dir)
-        names = {name: piece_name(files.digest_of(path), path.lstat().st_mode) for name, path in piece_paths.items()}
-        files.replace(work_dir / PIECES, json.dumps(names).encode(), 0o644)
+        piece_index = {
+            name: piece_name(files.digest_of(path), path.lstat().st_mode) for name, path in piece_paths.items()
+        }
+        files.replace(work_dir / PIECES, json.dumps(piece_index).encode(), 0o644)
         send_directory("release", release_dir, (*excluded, *piece_paths), work_dir / PIECES)
-        paths = {piece: piece_paths[name] for name, piece in names.items()}
-        for piece in sorted(paths.keys() - set(known_pieces)):
+        path_by_piece = {piece: piece_paths[name] for name, piece in piece_index.items()}
+        for piece in sorted(path_by_piece.keys() - set(known_pieces)):
             with files.temporary_folder(FOLDER) as piece_dir:
-                files.hard_link(piece_dir / piece, paths[piece])
+                files.hard_link(piece_dir / piece, path_by_piece[piece])
                 send_directory(piece, piece_dir, ())
 
 
 def split_into_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
-    """Bundle a release's small files into ``folder``; return the paths of the bundles and large files, by name.
+    """Move a release's small files into bundles in ``folder``, and return where its pieces are. Raises HostError.
 
-    Raises HostError.
+    The result maps the path within the release of each bundle and large file to its present location on this server.
     """
     sizes = {str(path.relative_to(release_dir)): status.st_size for path, status in check_build_output(release_dir)}
     piece_paths = {name: release_dir / name for name, size in sizes.items() if size >= LARGE_BYTES}
@@ -280,7 +283,7 @@ def check_build_output(folder: Path) -> list[tuple[Path, os.stat_result]]:
 
 
 def run_build_commands(
-    root: Path, folder: str, lines: list[str], environment: Data, search_path: str, on_server: bool = False
+    root: Path, folder: str, shell_commands: list[str], environment: Data, search_path: str, on_server: bool = False
 ) -> None:
     """Run shell commands in sequence in a directory of the build root. Raises HostError at the first that fails."""
     properties = [f"WorkingDirectory={path_in_root(root, folder) if on_server else folder}"]
@@ -291,7 +294,7 @@ def run_build_commands(
     argv = ["systemd-run", f"--unit={UNIT}", "--quiet", "--collect", "--wait", "--pipe", "--expand-environment=no"]
     argv += [f"--property={setting}" for setting in properties]
     argv += [f"--setenv={name}={text}" for name, text in variables.items()]
-    for command in lines:
+    for command in shell_commands:
         emit_event(event="note", text=command)
         run_with_progress([*argv, "--", "/bin/sh", "-ec", command], command)
 

@@ -48,7 +48,7 @@ def answer(request: Data) -> Data:
     except FileNotFoundError as error:
         raise HostError(f"{error.filename or 'a key'} is missing: run holdfast apply") from None
     except (OSError, HTTPException) as error:
-        raise HostError(f"no answer: {error}") from None
+        raise HostError(f"no answer from the storage: {error}") from None
     return {"verdict": verdict, "reason": reason}
 
 
@@ -112,7 +112,7 @@ def try_destroy_in_bucket(canary: S3Object) -> Outcome:
     """Try each way to destroy an object. Raises the same errors as `S3Object.send_request`."""
     written, version = canary.send_request("PUT", body=CONTENT)
     if not written:
-        raise HostError("the key may not write a canary")
+        raise HostError("the access key is not allowed to write the canary file")
     if not version:
         destroyed = canary.send_request("DELETE").allowed or canary.send_request("PUT", body=b"overwritten").allowed
         return (Verdict.DELETABLE, "the bucket keeps no versions") if destroyed else WRITE_ONCE
@@ -129,7 +129,7 @@ def try_destroy_in_bucket(canary: S3Object) -> Outcome:
         return Verdict.PROTECTED, "the bucket keeps versions, and the key may not delete them"
     # Hide the canary behind a delete marker again, so that the bucket's lifecycle rule removes it.
     canary.send_request("DELETE")
-    return Verdict.LOCKED, "Object Lock holds, but the key may delete versions, and backups outlive their lock"
+    return Verdict.LOCKED, "Object Lock protects new backups, but the key may delete those whose lock has expired"
 
 
 def try_destroy_by_sftp(storage: Data, key_prefix: str, name: str) -> Outcome:
@@ -148,7 +148,7 @@ def try_destroy_by_sftp(storage: Data, key_prefix: str, name: str) -> Outcome:
         Path(folder, "other").write_bytes(b"overwritten")
         sftp(f"-mkdir {path.parent}", f"put canary {path}").stdout_or_raise()
         if sftp(f"rm {path}").ok:
-            return Verdict.DELETABLE, "the canary was deleted; snapshots of the server cannot be seen from here"
+            return Verdict.DELETABLE, "the canary was deleted; whether the SFTP server keeps snapshots is unknown"
         # Use one session, so that a lost connection is not mistaken for a refusal.
         attempts = (f"-rm {path}", f"-put other {path}", f"-put other {path}.new", f"-rename {path}.new {path}")
         sftp(*attempts, f"get {path} downloaded").stdout_or_raise()

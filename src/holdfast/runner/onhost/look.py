@@ -86,9 +86,12 @@ def answer(request: Data) -> Data:
 
 
 def inspect_part(part: Data, facts: Data) -> Data:
-    """Return the state of a part. Like every inspector, this leaves out the key ``state`` if the part is up to date.
+    """Return the state of a part, as found by the function that `INSPECTORS_BY_KIND` lists for its kind.
 
-    A path that leads through an untrusted link counts as differing. The ``act`` request will refuse to change it.
+    Each of those functions leaves out the key ``state`` if the part is up to date. ``facts`` has what `answer` has
+    looked up once for all parts, such as the installed packages.
+
+    A path that leads through an untrusted link counts as differing. `act.py` will refuse to change it.
     """
     try:
         state: Data = INSPECTORS_BY_KIND[part["kind"]](part, facts)

@@ -1,7 +1,8 @@
 """Check that an unpacked archive still has its original files.
 
 A manifest beside the archive's directory has the mode and SHA-256 of every file. The result of a check is cached
-until stat(2) shows a change. A boot also invalidates it, because a file torn by a power cut keeps its timestamps.
+until stat(2) shows a change. A boot also invalidates the cache, because a file that a power cut has damaged
+keeps its timestamps.
 
 Files that were added after unpacking are ignored, because systemd creates mount points in a release.
 """
@@ -147,7 +148,7 @@ def _describe_entry(path: Path) -> str:
 
 
 def _signature(folder: Path, names: Iterable[str]) -> str:
-    """Return a hash that changes whenever these files or their manifest change, or the machine reboots.
+    """Return a hash that changes whenever the files ``names`` or their manifest change, or the machine reboots.
 
     It uses ctime, which no program can set back.
     """

@@ -14,4 +14,4 @@ def release_reserve_if_full() -> None:
     reserve = ledger.LEDGER.with_name("reserve")
     if reserve.exists() and shutil.disk_usage(reserve.parent).free < MIN_FREE_BYTES:
         files.remove(reserve)
-        emit_event(event="note", text="the disk is full: its reserve was released; free some space now")
+        emit_event(event="note", text="the disk is full, so Holdfast deleted its reserve file; free some space now")

@@ -29,7 +29,7 @@ def answer(request: Data) -> Data:
     if not ledger["vault"]:
         return {"kept_files": []}
     if ledger["vault"] != request["vault"]:
-        raise HostError("it now belongs to another cluster, so nothing was removed from it (see --without)")
+        raise HostError("this host now belongs to another cluster, so nothing was removed from it (see --without)")
     if "member" not in request:
         return {"kept_files": clear_server(ledger, request["system"], request["unmask"])}
     member_units = [name for name, member in members_by_unit(ledger).items() if member == request["member"]]

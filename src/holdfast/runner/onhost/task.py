@@ -64,7 +64,7 @@ def read_task_unit() -> Data:
 def start_task(request: Data) -> None:
     """Start a task as a unit, first reporting an earlier failure that no operator has seen. Raises HostError."""
     if (unit_state := read_task_unit())["ActiveState"] == "failed":
-        emit_event(event="note", text=f"an interrupted run failed here: {task_result(unit_state)['summary']}")
+        emit_event(event="note", text=f"a task of an earlier run failed: {task_result(unit_state)['summary']}")
         run_checked(RESET_FAILED_ARGV)
     make_folder(FOLDER, 0o700, 0, 0)
     if not (owner := APPLY_LOCK.read_text()):

@@ -105,7 +105,8 @@ def unpack(ledger: Ledger, archive_part: Data, file: IO[bytes]) -> None:
     ledger["archives"] = [*other_archives, archive_part["path"]]
     prune_archives(ledger, path.parent.parent, archive_part["keep"])
     if must_install:
-        # Do this last. Adding or removing a hard link changes a file's ctime, which would invalidate the record.
+        # Mark the archive as intact last. Adding or removing a hard link changes a file's ctime, and the next check
+        # would then read all files again.
         manifests.mark_intact(path)
 
 

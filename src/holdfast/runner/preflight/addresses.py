@@ -15,10 +15,10 @@ TESTED_ARCHITECTURE = "amd64"
 # The identity fields that a clone shares with its original: field, display name, and how to regenerate the value.
 _CLONE_FIELDS = (
     ("machine_id", "machine-id", "rm /etc/machine-id && systemd-machine-id-setup, and reboot"),
-    ("host_key", "SSH host key", "rm /etc/ssh/ssh_host_* && ssh-keygen -A, and accept the new key here"),
+    ("host_key", "SSH host key", "rm /etc/ssh/ssh_host_* && ssh-keygen -A; accept the new key on this computer"),
     ("hostname", "hostname", "hostnamectl hostname NAME"),
 )
-NO_ARP_REMEDY = "have the provider move it (announce), or leave vip out and use a load balancer"
+NO_ARP_REMEDY = "set `announce` so that the provider moves the address, or remove `vip` and use a load balancer"
 
 
 def outer_address(spec: Spec, host: Host) -> str:
@@ -63,24 +63,24 @@ def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: 
         cidrs = (cidr for interface in identity.interfaces for cidr in interface.addresses)
         addresses = [cidr for cidr in cidrs if not IPv4Interface(cidr).is_loopback]
         problem = f"no interface has its address {host.address}; it has {', '.join(addresses) or 'none'}"
-        remedy = "bring that interface up, or correct the address option; a provider's NAT address goes under public"
+        remedy = "bring its interface up, or correct `address`; a provider's NAT address belongs under `public`"
         yield refusal(Check.ADDRESS, host.name, problem, remedy)
     elif macs := facts.macs_by_address.get(host.address):
         problem = f"another machine ({macs[0]}) also answers for its address {host.address}"
         yield warning(
-            Check.ADDRESS, host.name, problem, "unless that is a router with proxy ARP, renumber one of them"
+            Check.ADDRESS, host.name, problem, "unless that machine does proxy ARP, change one machine's address"
         )
     for name, other_identity in identities.items():
         is_other_machine = other_identity.instance != identity.instance
         if host.public and is_other_machine and other_identity.interface_with(host.public):
             problem = f"its public address {host.public} belongs to {name}"
-            yield refusal(Check.ADDRESS, host.name, problem, "correct the public option in the cluster file")
+            yield refusal(Check.ADDRESS, host.name, problem, "correct `public` in the cluster file")
     if not spec.wireguard:
         return
     for interface in identity.interfaces:
         if any(IPv4Interface(address).network.overlaps(spec.network) for address in interface.addresses):
             problem = f"the network of {interface.name} overlaps the tunnel's network {spec.network}"
-            yield warning(Check.ADDRESS, host.name, problem, "choose another network in the cluster file")
+            yield warning(Check.ADDRESS, host.name, problem, "choose another `network` in the cluster file")
 
 
 def find_interface_towards(identity: Identity, address: str) -> InterfaceInfo | None:
@@ -97,7 +97,7 @@ def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[F
     edge, names = site.edge, [interface.name for interface in identity.interfaces]
     if edge.vip and edge.interface and edge.interface not in names:
         problem = f"it has no interface {edge.interface} that is up, only {', '.join(names)}"
-        yield refusal(Check.VIP, host, problem, "correct or remove the interface option of the edge layer")
+        yield refusal(Check.VIP, host, problem, "correct or remove `interface` in the edge layer")
     elif edge.vip and not edge.moved_by_provider and not find_interface_towards(identity, edge.vip):
         problem = f"the floating address {edge.vip} is in none of its subnets, so ARP cannot resolve it"
         # The address can still work in two cases. If it lies outside the cluster's network, the provider may route it
@@ -115,7 +115,7 @@ def check_vip_unused(site: Spec, host: str, identity: Identity, facts: Preflight
         yield (warning if is_moved_by_provider else refusal)(Check.VIP, host, problem, remedy)
     elif not is_moved_by_provider and (macs := facts.macs_by_address.get(vip)):
         problem = f"the floating address {vip} is in use by {macs[0]}"
-        yield refusal(Check.VIP, host, problem, "choose a free address for vip, outside the range of DHCP")
+        yield refusal(Check.VIP, host, problem, "choose a free address for `vip`, outside the DHCP range")
 
 
 def check_domains(spec: Spec, host: str, facts: PreflightFacts) -> Iterator[Finding]:

@@ -108,7 +108,8 @@ class _Examination:
         new_hosts = [host for host, identity in identities.items() if not identity.vault]
         for host in (host for host, identity in identities.items() if identity.vault not in ("", vault)):
             remedy = (
-                "if it is yours, holdfast join gets its secrets; else correct the address, or reinstall the server"
+                "if that cluster is yours, get its secrets with holdfast join; "
+                "otherwise correct the host's address, or reinstall the server"
             )
             self.findings.append(refusal(Check.IDENTITY, host, "it belongs to a cluster with other secrets", remedy))
         if new_hosts:
@@ -242,7 +243,11 @@ def judge_network(
 
 
 def _is_testable(spec: Spec, host: str, identities: Mapping[str, Identity]) -> bool:
-    """Return whether a host's paths are worth testing: it has its address, and is not an alias of another host."""
+    """Return whether a host's paths are worth testing.
+
+    The host must have its address, unless the cluster uses a tunnel. Of several hosts that are the same machine, only
+    the first by name is tested.
+    """
     identity = identities[host]
     is_first = host == min(name for name, other in identities.items() if other.instance == identity.instance)
     return is_first and (spec.wireguard or identity.interface_with(spec.host(host).address) is not None)

@@ -12,8 +12,8 @@ from holdfast.runner.preflight.findings import Check, refusal, warning
 from holdfast.runner.preflight.system import DEBIAN, SUITE
 
 MB, GB = 10**6, 10**9
-# A host of a database or an application is refused if it has less than the minimum, and gets a warning if it has less
-# than the advised size. The values stand for 1 GB and 2 GB, minus the memory that the kernel reserves.
+# A host that runs a database or an application is refused if it has less memory than the minimum, and gets a warning
+# below the advised size. The values stand for 1 GB and 2 GB, minus the memory that the kernel reserves.
 MEMORY_MIN_BYTES, MEMORY_ADVISED_BYTES = 750 * MB, 1700 * MB
 AVAILABLE_MIN_BYTES = 400 * MB
 # The (bytes, inodes) that must be free where Holdfast writes. Disks mounted below /var/lib need the large minimum.
@@ -55,21 +55,24 @@ CONFLICTING_SERVICES = {
     "firewalld.service": (_OWN_FIREWALL, "systemctl disable --now firewalld"),
     "docker.service": (
         _CONTAINERS,
-        "move them to another server, then: systemctl disable --now docker.socket docker",
+        "move the containers to another server, then: systemctl disable --now docker.socket docker",
     ),
     "kubelet.service": (_CONTAINERS, "use a server that is not a Kubernetes node"),
     "k3s.service": (_CONTAINERS, "use a server that is not a Kubernetes node"),
     "cloud-final.service": ("the server is still being set up", "wait for it: cloud-init status --wait"),
 }
-_SYSTEMD_CONFIG_HINT = "/etc/systemd/system.conf and system.conf.d, and reboot"
+_SYSTEMD_CONFIG = "/etc/systemd/system.conf and system.conf.d"
 # The problem and the remedy for each field of `Alterations`.
 _ALTERATION_TEXTS = {
     "overrides": ("units of the cluster are overridden by", "remove them, then: systemctl daemon-reload"),
-    "environment": ("services or commands inherit", f"unset them in /etc/environment or {_SYSTEMD_CONFIG_HINT}"),
-    "limits": ("systemd's default limits are too low", f"remove them from {_SYSTEMD_CONFIG_HINT}"),
-    "damaged_files": ("files of packages are missing or changed", "find them with dpkg --search, and reinstall"),
+    "environment": (
+        "services or commands inherit these variables",
+        f"unset them in /etc/environment, {_SYSTEMD_CONFIG}, then reboot",
+    ),
+    "limits": ("systemd's default limits are too low", f"remove them from {_SYSTEMD_CONFIG}, then reboot"),
+    "damaged_files": ("files of packages are missing or changed", "reinstall their packages (see dpkg --search)"),
     "shadowing_files": ("Debian's programs or Python modules are shadowed by", "remove them from /usr/local"),
-    "preloaded_libraries": ("every program preloads", "remove them from /etc/ld.so.preload"),
+    "preloaded_libraries": ("every program preloads these libraries", "remove them from /etc/ld.so.preload"),
     "misowned_folders": ("an engine's user does not own its folder", "correct the owner with chown"),
     "static_arp_addresses": (
         "a permanent ARP entry would not follow a failover",
@@ -144,7 +147,9 @@ def check_mount(host: str, status: PathStatus) -> Iterator[Finding]:
     """Check the file system and mount options of a path."""
     fstab_advice = "and correct /etc/fstab"
     if status.read_only:
-        remedy = f"look for disk errors in dmesg; else mount -o remount,rw {status.mount}, {fstab_advice}"
+        remedy = (
+            f"look for disk errors in dmesg; if there are none: mount -o remount,rw {status.mount}, {fstab_advice}"
+        )
         yield refusal(Check.MOUNT, host, f"{status.mount} is mounted read-only", remedy)
     elif status.immutable:
         yield refusal(Check.MOUNT, host, f"root cannot write to {status.path}", f"chattr -i {status.path}")
@@ -206,7 +211,7 @@ def check_time_servers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """
     if unreachable := [name for name, responded in facts.time_servers.items() if not responded]:
         has_no_time = len(unreachable) == len(facts.time_servers) and not facts.synchronised and not facts.container
-        remedy = "allow outgoing UDP port 123, or list reachable servers under time_servers"
+        remedy = "allow outgoing UDP port 123, or list reachable servers under `time_servers`"
         yield (refusal if has_no_time else warning)(
             Check.CLOCK, host, f"it cannot get the time from {', '.join(unreachable)}", remedy
         )
@@ -250,7 +255,7 @@ def check_apt_sources(host: str, packages: PackageState) -> Iterator[Finding]:
 def check_installation(host: str, packages: PackageState) -> Iterator[Finding]:
     """Check that the design's packages can be installed."""
     if packages.install_error and not packages.source_errors:
-        remedy = "check the names in the cluster file, apt's sources, apt-mark showhold and /etc/apt/preferences.d"
+        remedy = "check the cluster file's package names, apt's sources, apt-mark showhold and /etc/apt/preferences.d"
         yield refusal(Check.PACKAGES, host, f"packages cannot be installed: {packages.install_error}", remedy)
     if removed := sorted(set(packages.to_remove) - _EXPECTED_REMOVALS):
         problem = f"the packages of the cluster would replace {', '.join(removed)}"
@@ -276,13 +281,13 @@ def check_services(host: str, facts: PreflightFacts) -> Iterator[Finding]:
             yield warning(Check.SERVICES, host, problem, f"nft delete table {table}, and stop loading it at boot")
     if facts.failed_units:
         problem = f"{', '.join(facts.failed_units)} failed, and a host with a failed unit does not count as healthy"
-        yield warning(Check.SERVICES, host, problem, "fix or disable it, then: systemctl reset-failed")
+        yield warning(Check.SERVICES, host, problem, "fix or disable each unit, then: systemctl reset-failed")
     if facts.needs_reboot:
         yield warning(Check.SERVICES, host, "an update requires a reboot", "reboot it now, before it is in use")
     if facts.accepts_passwords:
         yield warning(Check.LOGIN, host, PASSWORD_LOGIN, KEYS_ONLY_REMEDY)
     if not facts.forwards_ports:
-        problem = "sshd does not allow port forwarding, which holdfast show console, tunnel and drill need"
+        problem = "sshd does not allow port forwarding, which the commands show console, app tunnel and drill need"
         yield warning(Check.LOGIN, host, problem, "set AllowTcpForwarding yes in /etc/ssh/sshd_config")
 
 
@@ -290,9 +295,9 @@ def check_leftovers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     """Check for masked units and old data left from an earlier use of the server."""
     if facts.masked_units:
         problem = f"somebody has masked {', '.join(facts.masked_units)}, which the cluster needs"
-        yield warning(Check.SERVICES, host, problem, "find out why: apply will unmask it")
+        yield warning(Check.SERVICES, host, problem, "find out why, because apply will remove the mask")
     for folder in facts.used_data_folders:
-        remedy = "move it away, or reinstall the server: an engine may mistake it for its own data"
+        remedy = "move the folder away, or reinstall the server: an engine may mistake the old data for its own"
         yield warning(Check.SERVICES, host, f"{folder} holds data from an earlier use", remedy)
 
 

@@ -73,7 +73,7 @@ def format_ports(targets: Iterable[Target]) -> str:
 
 
 def check_blocked_paths(results: Mapping[str, Connectivity]) -> Iterator[Finding]:
-    """Check for paths that got no reply. Sources with the same failure are reported together."""
+    """Check for paths that got no reply. Sending hosts with the same failure are reported together."""
     failed_targets = group_by_key(
         ((source, target.host, target.address, echo.error, target.protocol == "vrrp"), target)
         for source, result in sorted(results.items())
@@ -96,7 +96,7 @@ def check_blocked_paths(results: Mapping[str, Connectivity]) -> Iterator[Finding
         # Report VRRP separately only if other traffic passes; a completely blocked path was reported above.
         elif peers := [source for source in sources if (source, host) not in blocked_pairs - routed_pairs]:
             problem = f"VRRP (IP protocol 112) does not pass between it and {', '.join(peers)}"
-            remedy = f"allow that protocol {_FIREWALLS}; or leave vip out and use a load balancer"
+            remedy = f"allow that protocol {_FIREWALLS}; or remove `vip` and use a load balancer"
             yield refusal(Check.VRRP, str(host), problem, remedy)
 
 
@@ -112,8 +112,8 @@ def check_seen_addresses(spec: Spec, source: str, result: Connectivity) -> Itera
                 f"its packets arrive from {echo.source}, and the other hosts will expect them from {expected_address}"
             )
             remedy = (
-                "write that address into the cluster file, "
-                f"or have its routes use {expected_address} (src), without NAT"
+                f"give the host the address {echo.source} in the cluster file, "
+                f"or set src {expected_address} on its routes and turn off NAT"
             )
             yield refusal(Check.ADDRESS, source, problem, remedy)
 
@@ -128,7 +128,7 @@ def check_mtu_black_holes(spec: Spec, results: Mapping[str, Connectivity]) -> It
         max_packet_bytes = min(route.max_packet_bytes for _, route in host_holes)
         remedy = "set the MTU of the interfaces to that of their network"
         if max_packet_bytes:
-            remedy += f": {max_packet_bytes} works"
+            remedy += f"; packets of {max_packet_bytes} bytes arrive"
         # On a lossy path, large packets may have been lost by chance, so that is only a warning. With a tunnel, it is
         # enough that the tunnel's smaller packets pass.
         is_harmful = not spec.wireguard or max_packet_bytes < TUNNEL_PACKET_BYTES
@@ -154,7 +154,7 @@ def check_latency(spec: Spec, results: Mapping[str, Connectivity]) -> Iterator[F
         problem = f"a round trip between {' and '.join(pair)} takes {round_trip_s * 1000:.0f} ms"
         if len({spec.host(name).site for name in pair}) > 1:
             if round_trip_s > BETWEEN_SITES_WARN_S:
-                problem += ", so the standby will lag"
+                problem += ", so the standby site will lag"
                 yield warning(Check.DELAY, pair, problem, "choose sites that are closer together")
         elif round_trip_s > ROUND_TRIP_WARN_S:
             remedy = "keep the hosts of a site in one region; use a second site for distant hosts"
@@ -201,7 +201,9 @@ def check_public_ports(
             yield refusal(Check.ADDRESS, host, problem, "correct the addresses in the cluster file")
         elif len(failed) == len(results) and not identities[host].interface_with(address):
             problem = f"no interface has the address {address}, and this computer cannot reach the host at it"
-            yield warning(Check.ADDRESS, host, problem, f"correct it, or allow {format_ports(failed)} {_FIREWALLS}")
+            yield warning(
+                Check.ADDRESS, host, problem, f"correct the address, or allow {format_ports(failed)} {_FIREWALLS}"
+            )
         elif failed:
             problem = f"this computer cannot reach it on {format_ports(failed)}, so visitors may be blocked too"
             yield warning(Check.REACH, host, problem, f"allow these ports {_FIREWALLS}")
@@ -220,4 +222,4 @@ def check_vip_filtering(
     )
     if listening and not any(vip in seen_sources[host] for host in listening):
         problem = f"the network drops packets from the floating address {vip}, as clouds and IP filters do"
-        yield refusal(Check.VIP, tuple(results), problem, f"allow it for each edge host, {NO_ARP_REMEDY}")
+        yield refusal(Check.VIP, tuple(results), problem, f"let each edge host send from it; or {NO_ARP_REMEDY}")

@@ -73,7 +73,7 @@ def check_usable(host: str, system_info: SystemInfo) -> Finding | None:
         return warning(Check.UNCHECKED, host, "it is too busy to answer", "run holdfast check servers again")
     if "now" not in values:
         message = (output.stderr or output.stdout).strip()[-200:]
-        remedy = "log in as root, or install sudo and allow ssh.user all commands with NOPASSWD"
+        remedy = "log in as root, or install sudo and let the user in `ssh.user` run all commands with NOPASSWD"
         return refusal(Check.LOGIN, host, f"commands cannot be run as root: {message}", remedy)
     if (values.get("id"), values.get("version")) != ("debian", DEBIAN):
         problem = f"it runs {values.get('name') or 'an unknown system'}, and Holdfast needs Debian {DEBIAN}"
@@ -84,7 +84,7 @@ def check_usable(host: str, system_info: SystemInfo) -> Finding | None:
         return refusal(Check.SYSTEM, host, f"it lacks {', '.join(missing)}", f"apt-get install {' '.join(missing)}")
     if values.get("python") != "True":
         problem = "its python3 is too old, or lacks the standard library"
-        return refusal(Check.SYSTEM, host, problem, "apt-get install python3, and remove others from root's PATH")
+        return refusal(Check.SYSTEM, host, problem, "apt-get install python3; keep any other python3 off root's PATH")
     if not output.stdout.startswith("now="):
         problem = f"every command first prints {output.stdout.partition('now=')[0].strip()[:80]!r}"
         return refusal(Check.LOGIN, host, problem, "let ~/.bashrc and ~/.ssh/rc print only in interactive shells")
@@ -97,5 +97,5 @@ def check_clock(host: str, system_info: SystemInfo) -> Iterator[Finding]:
     ahead_s, behind_s = now_s - system_info.ended_s, system_info.started_s - now_s
     if (offset_s := max(ahead_s, behind_s)) > CLOCK_WARN_S:
         problem = f"its clock is {offset_s:.0f} s {'ahead of' if ahead_s > 0 else 'behind'} this computer's"
-        remedy = "correct the wrong clock: timedatectl set-ntp true, or date --set"
+        remedy = "correct whichever clock is wrong: timedatectl set-ntp true, or date --set"
         yield (refusal if offset_s > CLOCK_MAX_S else warning)(Check.CLOCK, host, problem, remedy)

@@ -26,7 +26,7 @@ def move_plan(design: Design, application: str, move: Move, answers: Answers | N
         duration = format_rough_duration(Transfer(answers.uploads_gb * 1e9).import_s)
         yield (
             f"**First copy the uploads to object storage,** as your software's manual describes. Allow {duration}. "
-            "Copy the newest ones again after closing the old site. Import only the application's working files."
+            "After closing the old site, copy the newest uploads. Import only the application's working files."
         )
         if UPLOADS in transfers:
             transfers[WORKING_FILES] = transfers.pop(UPLOADS)
@@ -80,7 +80,7 @@ def _explain_estimate(transfers: Mapping[str, Transfer]) -> Iterator[str]:
             f"{format_rough_duration(estimate_outage_s(dump))}."
         )
     if estimate_outage_s(dump) > NIGHT_S:
-        yield "The database takes more than a night. For a shorter outage, set up replication from the old system."
+        yield "Importing the database takes more than a night. For a shorter outage, replicate from the old system."
 
 
 def _move_steps(design: Design, application: str) -> Iterator[str]:
@@ -90,7 +90,7 @@ def _move_steps(design: Design, application: str) -> Iterator[str]:
     commands = [f"`holdfast app import --files FOLDER --into {folder}{app_option} --replace`" for folder in folders]
     if dumps:
         commands += [f"`{dumps.export_command} >old.dump`", f"`holdfast app import old.dump{app_option} --replace`"]
-    yield "**Build** the cluster with `holdfast apply`, with `closed_until_import` and off-site backups."
+    yield "**Build** the cluster: configure `closed_until_import` and off-site backups, then run `holdfast apply`."
     yield f"**Rehearse** with {join_names(commands)}. Test with `mail: catch`, and with payments switched off."
     yield "**Two days before,** lower the TTL of your DNS records to 5 minutes."
     yield "**On the day,** close the old site, stop its scheduled jobs, and repeat the commands of the rehearsal."

@@ -99,7 +99,7 @@ def latency_table(drill: DrillRecord) -> str:
         period = f"{format_offset(index * width_s)} to {format_offset((index + 1) * width_s)}"
         counts, slowest_s = Counter(point.outcome for point in points), max(point.took_s for point in points)
         rows.append((period, *(format_count(counts[outcome]) for outcome in OUTCOMES), format_duration(slowest_s)))
-    return table(("when", *OUTCOMES.values(), "slowest"), rows, 1)
+    return table(("when", *OUTCOMES.values(), "slowest"), rows, first_numeric=1)
 
 
 def legend() -> list[tuple[str, str]]:

@@ -35,7 +35,7 @@ _TERMS = (
     ("broken", "at least one promise did not hold"),
     ("unknown", "too little was observed to judge: it counts neither as kept nor as broken"),
     ("gap", "the longest time between two successes, as seen by a client outside the cluster"),
-    ("in doubt", "no answer said whether the write took effect; neither outcome is a loss"),
+    ("in doubt", "the client never learned whether the write took effect; neither outcome counts as a loss"),
     ("p99", "99 % of acknowledged operations took at most this long, counted from their scheduled start"),
 )
 
@@ -142,7 +142,7 @@ def _promises_table(proof: Proof) -> str:
         )
         for result in worst_promises(proof.drills)
     )
-    return table(("promise", "target", "worst measured", "verdict", "in the drill", "drills"), rows, 5)
+    return table(("promise", "target", "worst measured", "verdict", "in the drill", "drills"), rows, first_numeric=5)
 
 
 def _drills_table(proof: Proof) -> str:
@@ -158,7 +158,7 @@ def _drills_table(proof: Proof) -> str:
         )
         for drill in proof.drills
     )
-    return table(head, rows, 2)
+    return table(head, rows, first_numeric=2)
 
 
 def drill_summary(index: int, drill: DrillRecord) -> Iterator[str]:
@@ -212,7 +212,7 @@ def _paths_table(paths: Sequence[PathStatistics]) -> str:
         )
         for path in paths
     )
-    return table(head, rows, 1)
+    return table(head, rows, first_numeric=1)
 
 
 def _recovery_bullets(drill: DrillRecord) -> Iterable[str]:

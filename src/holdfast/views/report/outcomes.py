@@ -180,11 +180,11 @@ def describe_failover_phases(drill: DrillRecord) -> str:
 
 
 def describe_recovery(drill: DrillRecord) -> str:
-    """Describe how the cluster recovered."""
+    """Describe how the cluster recovered, as a phrase that follows the word "healed"."""
     if drill.manual_repair_reason:
         return f"by hand: {drill.manual_repair_reason}"
     if drill.healthy_after_s is None:
-        return "not healthy in the end"
+        return "incompletely: the cluster was still unhealthy at the end of the drill"
     return f"by itself, {format_duration(drill.healthy_after_s)} after the fault was over"
 
 
@@ -213,7 +213,7 @@ def describe_period(fault: InjectedFault) -> str:
     """Describe when a fault was active."""
     if fault.to_s <= fault.from_s:
         return f"at {format_offset(fault.from_s)}"
-    switch_note = ", ended by its dead man's switch" if fault.undone_by_timer else ""
+    switch_note = ", ended by the undo timer" if fault.undone_by_timer else ""
     return f"{format_offset(fault.from_s)} to {format_offset(fault.to_s)}{switch_note}"
 
 

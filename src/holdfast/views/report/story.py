@@ -13,8 +13,8 @@ from holdfast.drills.raw_data import DrillRun
 from holdfast.drills.record import CheckResult, PathStatistics, Verdict
 from holdfast.drills.statistics import format_seconds, is_steady, longest_gap, path_statistics, success_times
 
-# Ordering counts as recovered if orders succeeded steadily during this many seconds just before power was restored.
-# Steadily means that no pause was longer than PAUSE_MAX_S.
+# Ordering counts as recovered if, in the last STEADY_S seconds before power was restored, no pause between successful
+# orders was longer than PAUSE_MAX_S.
 STEADY_S = 3.0
 
 

@@ -11,8 +11,8 @@ STATES: Mapping[Verdict, State] = {
     Verdict.BROKEN: State.DOWN,
     Verdict.UNKNOWN: State.UNKNOWN,
 }
-# The text colour of each verdict, keyed by the theme's page colour. The colours of the icons are too pale for small
-# text on white, whereas these colours have a contrast ratio above 4.5.
+# The text colour of each verdict, keyed by the theme's page colour. The colours of the icons cannot be reused:
+# they are too pale for small text on white. The colours below have a contrast ratio above 4.5.
 _TEXT_COLOURS: Mapping[str, Mapping[Verdict, str]] = {
     LIGHT.page: {Verdict.KEPT: "#0b6b34", Verdict.BROKEN: "#b01c1c", Verdict.UNKNOWN: "#64517a"},
     DARK.page: {Verdict.KEPT: "#6fdc8c", Verdict.BROKEN: "#ff9c95", Verdict.UNKNOWN: "#cdb8df"},

@@ -78,7 +78,8 @@ def _fault_lines(faults: Sequence[InjectedFault]) -> Iterable[Line]:
 
 
 def _path_lines(paths: Sequence[PathStatistics]) -> Iterable[Line]:
-    # A path is one kind of request. If there are too many paths, show those with the longest gaps between successes.
+    # A path is one kind of request that the drill's clients send. If there are too many paths, show those with the
+    # longest gaps between two successful requests.
     shown_indexes = sorted(range(len(paths)), key=lambda index: -paths[index].longest_gap_s)[:_MAX_PATHS]
     return columns((_path_row(paths[index]) for index in sorted(shown_indexes)), indent=2)
 

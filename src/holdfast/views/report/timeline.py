@@ -27,7 +27,8 @@ _LANE_HEIGHT, _ROW_HEIGHT = 30.0, 19.0
 _CHAR_WIDTH = 5.9  # mean width of a character in a label, in px
 _CAPTION_PADDING = 8
 _MAX_ROWS = 6
-# Shorter gaps would be too small to see, so they are not drawn. The longest gap of a path may be an exception.
+# Shorter gaps would be too small to see, so they are not drawn. A short drill is drawn at a larger scale, so
+# the longest gap of each path is shown there even if it is somewhat shorter than this.
 _MIN_GAP_S = 1.0
 
 # The symbol of each kind of event, 10 px wide and centred on the origin. They are distinct even without colour.
@@ -49,14 +50,14 @@ LANES: Mapping[str, str] = {
 
 
 def draw_timeline(drill: DrillRecord, name: str) -> str:
-    """Return the timeline; ``name`` makes its ids unique on the page."""
+    """Return the timeline as SVG. ``name`` is the prefix of its element ids, which must be unique on the page."""
     time_scale = TimeScale(drill.length_s)
     body: list[str] = []
     y = 8.0
     for fault in drill.faults:
         body.append(_draw_fault(fault, time_scale, y))
         y += 22
-    body.append(_draw_label("faults", 8, y - 8) if drill.faults else "")
+    body.append(_draw_label("faults", top=8, height=y - 8) if drill.faults else "")
     for statistics in drill.paths:
         body.append(_draw_path_lane(drill, statistics, time_scale, y + 6))
         y += _LANE_HEIGHT

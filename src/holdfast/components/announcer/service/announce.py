@@ -98,7 +98,8 @@ def address_stays(settings: AnnouncerSettings, term: str) -> bool:
 def bring_address_here(settings: AnnouncerSettings, term: str, is_new_claim: bool, may_move: bool) -> None:
     """Move the address here if it is elsewhere, and wait until it has arrived. Raises one of `ANNOUNCE_ERRORS`.
 
-    ``is_new_claim`` means that this host has not yet directed traffic here with this term and these settings.
+    ``is_new_claim`` means that this host has not yet directed traffic here with this term and these settings. If
+    ``may_move`` is false and the address is elsewhere, HostError is raised instead of moving the address.
     """
     mover = make_mover(settings, term)
     is_new_holder = is_new_claim and settings.holder_file
@@ -127,8 +128,8 @@ def announce(settings: AnnouncerSettings, term: str | None) -> None:
     """Direct traffic here if it belongs here. Raises one of `ANNOUNCE_ERRORS`.
 
     ``term`` is the result of `current_claim`. The file ``done`` records the term and the settings of the last
-    success, so that the work is not repeated. But if other hosts could hold the address, or if its location can be
-    queried, it is verified on every run, because an isolated host may have claimed it.
+    success, so that the work is not repeated. But an isolated host may have taken the address since then. So the work
+    is repeated on every run if other hosts could hold the address, or if the address's location can be queried.
     """
     done_file, fingerprint = Path(settings.state_dir, "done"), f"{term} {settings}"
     is_new_claim = not done_file.exists() or done_file.read_text() != fingerprint
@@ -162,8 +163,8 @@ def format_error(settings: AnnouncerSettings, error: Exception) -> str:
 def try_announce(settings: AnnouncerSettings) -> bool:
     """Announce once, and back off if that fails. Return whether it succeeded.
 
-    The pause ends early if `current_claim` or the key changes. That is why it is not left to systemd, which would
-    keep waiting.
+    The pause ends early if `current_claim` or the key changes. That is why this program pauses itself: systemd's
+    delay before a restart cannot end early.
     """
     term, key_file = current_claim(settings), Path(settings.key_file)
     count_file, report_file = Path(settings.state_dir, "failures"), Path(settings.state_dir, "announce")

@@ -1,12 +1,12 @@
-"""Run a command once for each release, before it is live, and record that it ran.
+"""Run a command, usually a database migration, once before each release goes live, and record that it ran.
 
 before-release SETTINGS known RELEASE                  exit with 0 if the command has run for that release
 before-release SETTINGS run RELEASE FOLDER COMMAND     run the command in FOLDER, and record the release
 before-release SETTINGS mark RELEASE                   record that another host has run the command
-before-release SETTINGS list                           print every release and its Unix time as JSON
+before-release SETTINGS list                           print, as JSON, when the command ran for each release
 
-The record is part of the data: a table in the application's database, or a file among its files. A restore therefore
-takes the record back in time too, and the command runs again for a release that the restored record lacks.
+The record is part of the application's data: it is a table in the database, or a file in a data folder. A restore
+therefore takes the record back in time too, and the command runs again for a release that the restored record lacks.
 """
 
 import json
@@ -106,7 +106,7 @@ class FileHistory:
 
 @contextmanager
 def as_owner(folder: Path) -> Iterator[None]:
-    """Act as the owner of a folder, because the contents of an application's folder are untrusted."""
+    """Act as the owner of a folder instead of as root, because an application's files are untrusted."""
     try:
         owner = folder.stat()
     except FileNotFoundError:
@@ -157,12 +157,12 @@ def run(
     for pause_s in (*PAUSES_S, 0):
         exit_code, watcher_code = run_once(settings, history, folder, command)
         if watcher_code == BLOCKED_TOO_LONG:
-            raise HostError("the migration blocked customers and was aborted: split it up, or raise longest_lock")
+            raise HostError("the migration blocked customers and was aborted: split it up, or raise `longest_lock`")
         # The watcher's code decides about a retry, because the command may skip a cancelled step and still succeed.
         if watcher_code == NO_LOCK_CONFLICT:
             break
         if not pause_s:
-            raise HostError("other sessions blocked every attempt: end them, or release later")
+            raise HostError("other sessions blocked every attempt to migrate: end those sessions, or release later")
         print(f"the migration was cancelled to avoid blocking other sessions; retrying in {pause_s} s", flush=True)
         time.sleep(pause_s)
     if exit_code:

@@ -2,12 +2,14 @@
 
 htaccess ROOT APACHE_CONF FOLDER WRITABLE_FOLDER…
 
-It writes FOLDER/htaccess.conf for Apache, and FOLDER/htaccess.ini for PHP. It reads nothing in the writable
-folders, where a visitor may have uploaded a `.htaccess` file.
+It reads the `.htaccess` files below the document root ROOT, and writes FOLDER/htaccess.conf for Apache and
+FOLDER/htaccess.ini for PHP. It reads nothing in the writable folders, where a visitor may have uploaded a `.htaccess`
+file. The generated files solve three problems:
 
 - `%{HTTPS}` is always off, because it describes the connection from the edge to Apache, and no directive can set it.
-  So a file that tests it is replaced by a `<Directory>` section, which tests whether the visitor used HTTPS.
-- `php_value` and `php_flag` need PHP as an Apache module. They become settings of PHP-FPM.
+  So a `.htaccess` file that tests this variable is replaced by a `<Directory>` section, which tests whether the
+  visitor used HTTPS.
+- `php_value` and `php_flag` work only if PHP is an Apache module. So they are translated into settings of PHP-FPM.
 - An uploaded `.htaccess` file can read variables, which often hold passwords. So FOLDER/uploads.conf undoes `SetEnv`
   in the writable folders, and FOLDER/variables lists the only environment variables that Apache needs.
 """
@@ -50,11 +52,11 @@ def format_ini_settings(folder: Path, root: Path, text: str, changeable: Collect
 
 def _should_apply(setting: Setting) -> bool:
     # A setting that names a path which existed only on the old server would break every page.
-    is_gone = setting.value.startswith("/") and not os.path.lexists(setting.value)
+    is_missing_path = setting.value.startswith("/") and not os.path.lexists(setting.value)
     return not (
         setting.is_conditional
         or setting.name in MANAGED_SETTINGS
-        or (is_gone and setting.name != "session.cookie_path")
+        or (is_missing_path and setting.name != "session.cookie_path")
     )
 
 

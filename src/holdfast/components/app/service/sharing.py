@@ -1,8 +1,10 @@
 """Turn a host's local folder into a shared one. Runs as the application's own user.
 
 sharing check LOCAL SHARED [LOCAL SHARED …]    fail with the reason if a folder cannot be shared
-sharing merge LOCAL SHARED [LOCAL SHARED …]    copy LOCAL into SHARED and leave a link, while the application is down
-sharing tell LOCAL …                           print the report of `merge`, once
+sharing merge LOCAL SHARED [LOCAL SHARED …]    copy LOCAL into SHARED, and replace LOCAL with a link to SHARED
+sharing tell LOCAL …                           print the report that `merge` left, and delete it
+
+`merge` runs while the application is stopped.
 """
 
 import filecmp
@@ -33,8 +35,8 @@ def check(local_folder: Path, shared_folder: Path) -> None:
         if old_target != shared_folder and old_target.is_dir() and any(old_target.iterdir()):
             raise HostError(
                 f"the files of {local_folder} are in {old_target}, but would now be expected in {shared_folder}. "
-                "Put `files` back into its former order, "
-                f"or move them there and remove the link {local_folder} on every host"
+                "Put the entries of `files` back into their former order, "
+                f"or move the files to the new place and remove the link {local_folder} on every host"
             )
         return
     if not os.access(local_folder.parent, os.W_OK):
@@ -91,8 +93,8 @@ def copy_and_set_aside(local_folder: Path, shared_folder: Path) -> None:
     try:
         shared_folder.stat()
     except PermissionError:
-        # At a standby site the shared folder is inaccessible, and nothing is copied. The folder mirrors the site in
-        # charge, so any files copied into it would be deleted.
+        # At a standby site the shared folder is inaccessible, and nothing is copied. Copying would be useless too:
+        # the folder mirrors the site in charge, so any files copied into it would be deleted.
         report = (
             f"{local_folder} is shared now, but this site is the standby: this host's files are only in {old_copy}."
         )
@@ -115,8 +117,8 @@ def copy_tree(local_folder: Path, shared_folder: Path, old_copy: Path) -> str:
     ]
     report = f"{local_folder} is shared now. This host's files are also in {old_copy}: delete that after checking."
     if differing:
-        report += f" Other hosts had different files under {len(differing)} of its names, such as {differing[0]}."
-        report += " The newer ones are shared."
+        report += f" Other hosts had a different version of {len(differing)} of the files, such as {differing[0]}."
+        report += " The shared folder has the newer version of each."
     files.flush(shared_folder)
     return report
 

@@ -6,6 +6,9 @@ lock in the dcs, which they reach through services called *brokers*.
 The guard that holds the lock starts a systemd target, which contains all single workers and the timers of the jobs.
 It then keeps renewing the lock's lease. If it cannot, it kills these programs long before the lease expires. Only
 after the expiry can another guard start them, so they never run on two hosts at once.
+
+Without a subcommand, the program runs the guard. A job's unit calls ``began`` and ``ended`` to record each run in the
+dcs. ``status`` prints the JSON that the probe reads.
 """
 
 import json
@@ -32,7 +35,7 @@ LEASE_S, RENEW_S = 10, 2.0
 # All units are killed if no renewal has succeeded for this long. This leaves a margin before the lease expires,
 # because an attempt to renew takes up to `REQUEST_TIMEOUT_S` for each broker.
 FENCE_AFTER_S = 5.0
-# How often the other guards try to take the lock.
+# How often a guard that does not hold the lock tries to take it.
 POLL_S = 2.0
 REQUEST_TIMEOUT_S, CALENDAR_TIMEOUT_S = 0.6, 60.0
 # Taking the lock gets a longer timeout: it needs two disk writes in the dcs, and if the response is missed, the lock
@@ -172,7 +175,7 @@ def hold_lease(store: LockStore, settings: GuardSettings, lease: str, stopping: 
 
 
 def find_overdue_jobs(store: LockStore, settings: GuardSettings) -> list[str]:
-    """Return the units of the jobs that are due now, and log the jobs that died with their host.
+    """Return the units of the jobs that are due now, and record which jobs died with their host.
 
     A job is due if its time came while no host held the lease, or if a restart interrupted it. In a job's record,
     the key ``due`` holds the time after which its next scheduled start is looked for.
@@ -227,7 +230,7 @@ def is_stopping(target: str) -> bool:
 
 
 def start_record(last_run: Data, calendar: str, now: datetime) -> Data:
-    """Return the record of a job that starts now, including its delay."""
+    """Return the record of a job that starts now. The key ``late_s`` holds how long ago the job was due."""
     due = next_due(calendar, datetime.fromisoformat(last_run["due"])) if "due" in last_run else now
     return {"began": now.isoformat(), "due": now.isoformat(), "late_s": max(int((now - due).total_seconds()), 0)}
 

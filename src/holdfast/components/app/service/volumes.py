@@ -2,7 +2,8 @@
 
 volumes CONTAINER [ALLOWED_PATH…] IMAGE_FOLDER
 
-The image that is running now is checked too, because replacing it with the new one would erase its volumes.
+A volume is accepted if its path is an ALLOWED_PATH (from the option ``discard_volumes``) or the application's data
+folder. The image that is running now is checked too, because replacing it would erase its volumes.
 """
 
 import json

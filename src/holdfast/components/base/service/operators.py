@@ -1,7 +1,8 @@
 """base-operators check|settle USER LIST: restrict SSH logins to the listed keys.
 
-LIST is a file of public keys, and `settle` copies it to the authorized_keys of USER. authorized_keys itself is not a
-file of the design, because an apply removes a file that has left the design, and then nobody could log in.
+LIST is a file of public keys. `settle` copies it to the authorized_keys of USER, and `check` tests whether the two
+agree. authorized_keys itself is not a file of the design, because an apply removes a file that has left the design,
+and then nobody could log in.
 """
 
 import os

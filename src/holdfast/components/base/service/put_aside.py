@@ -8,7 +8,8 @@ first of these rules that finds any:
 2. the entries for which the program TEST fails when it is given their path ("" means that there is no such program);
 3. the entries called NAME.
 
-Each failed start thus removes some of the damage, until a start succeeds.
+Each failed start thus removes some of the damage, until a start succeeds. The entries are moved with the privileges
+of USER, the engine's user.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Serve the page on the sockets that systemd opened, and exit when idle."""
+"""Serve the web console on the sockets that systemd opened, and exit when idle."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""The page's API. Each function in `API_HANDLERS` serves the path /api/NAME, where NAME is the function's name."""
+"""The web console's API. Each function in `API_HANDLERS` serves /api/NAME, where NAME is the function's name."""
 
 import json
 import time
@@ -15,7 +15,7 @@ Data = dict[str, Any]
 QueryParameters = Mapping[str, str]
 
 HOUR_S, DAY_S = 3600.0, 86400.0
-# The states of members by the value of their metric.
+# Maps each value of the metric holdfast_member_state to the state that it stands for.
 STATES = {-1: "unavailable", 0: "ok", 1: "starting", 2: "degraded", 3: "unknown", 4: "down"}
 SILENCE_DURATION = timedelta(hours=12)
 LONGEST_HOURS = 24.0 * 90
@@ -48,7 +48,7 @@ def members(sources: Sources, _parameters: QueryParameters) -> Data:
 
 
 def alerts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
-    """Return the active alerts: unacknowledged before acknowledged, then urgent ones first."""
+    """Return the active alerts. Unacknowledged ones come first, and within each group the urgent ones come first."""
     active_alerts = [
         {
             "labels": alert["labels"],

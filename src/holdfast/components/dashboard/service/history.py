@@ -3,7 +3,9 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 
+# The labels of a metric's series, and its points as (Unix time, value).
 Curve = tuple[Mapping[str, str], Sequence[tuple[float, float]]]
+# An event: its Unix time and its description.
 Change = tuple[float, str]
 DUPLICATE_WINDOW_S = 30.0
 # Roles that only one member holds at a time.
@@ -11,7 +13,10 @@ LEADER_ROLES = ("leader", "primary", "writer", "holder")
 
 
 def find_leader_changes(curves: Iterable[Curve]) -> Iterator[Change]:
-    """Yield an event whenever a leader role moved to another host."""
+    """Yield an event whenever a leader role moved to another host.
+
+    Each curve has a point for each time at which its host held the role in its labels.
+    """
     holders: dict[tuple[str, str], dict[float, str]] = {}
     for labels, points in curves:
         if labels["role"] in LEADER_ROLES:

@@ -43,8 +43,8 @@ WRONG_PASSWORD_QUERY = "wrong"  # noqa: S105
 # A request body must be smaller than 100,000 bytes.
 CONTENT_LENGTH_PATTERN = re.compile(r"[0-9]{1,5}")
 WRONG_PASSWORD_DELAY_S = 1.0
-# The limit for each of the two sockets. Every connection needs a thread, and the systemd unit allows 64 threads in
-# total. One browser opens six connections.
+# The limit for each of the two sockets (public and localhost). Every connection needs a thread, and the systemd unit
+# allows 64 threads in total. One browser opens six connections.
 MAX_CONNECTIONS = 24
 
 

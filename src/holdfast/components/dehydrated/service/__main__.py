@@ -1,4 +1,10 @@
-"""``edge-acme begin|renew|answer|hook …``: manage the public certificate on one edge host."""
+"""``edge-acme begin|renew|answer|hook …``: manage the public certificate on one edge host.
+
+begin     install a first certificate: that of another edge host, or else the one from the cluster's own CA
+renew     renew the certificate if that is due
+answer    answer another edge host, whose connection is on standard input
+hook      handle one of dehydrated's hook events for the DNS-01 challenge
+"""
 
 import socket
 import sys

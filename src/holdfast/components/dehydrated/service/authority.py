@@ -17,7 +17,7 @@ TIMEOUT_S = 120.0
 
 
 def read_last_ordered(settings: AcmeSettings) -> Bundle | None:
-    """Return the bundle that this host last ordered from the configured authority, or None."""
+    """Return the certificate and key that this host last ordered from the configured authority, or None."""
     folder = _certificate_folder(settings)
     try:
         chain, key = ((folder / name).read_text(errors="replace") for name in ("fullchain.pem", "privkey.pem"))
@@ -28,7 +28,7 @@ def read_last_ordered(settings: AcmeSettings) -> Bundle | None:
 
 def order_certificate(settings: AcmeSettings, names: tuple[str, ...]) -> None:
     """Order a certificate, which `read_last_ordered` then returns. Raises HostError with the authority's reason."""
-    _refuse_repeat(settings, names)
+    _refuse_repeated_order(settings, names)
     _remove_damaged_files(settings)
     _run_dehydrated(settings, TIMEOUT_S, "--register", "--accept-terms")
     domain_args = ("--domain", " ".join(names), "--alias", _certificate_folder(settings).name)
@@ -36,7 +36,7 @@ def order_certificate(settings: AcmeSettings, names: tuple[str, ...]) -> None:
     files.flush(settings.state_dir)
 
 
-def _refuse_repeat(settings: AcmeSettings, names: tuple[str, ...]) -> None:
+def _refuse_repeated_order(settings: AcmeSettings, names: tuple[str, ...]) -> None:
     """Raise HostError if the same names were ordered recently.
 
     If this host's clock is far ahead, even a new certificate seems due for renewal. The repeated orders would use up

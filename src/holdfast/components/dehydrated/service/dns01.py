@@ -61,7 +61,7 @@ def follow_cnames(dns: DnsSettings, record: TxtRecord) -> TxtRecord:
         if not target or target == _resolve_cname(dns, f"{UNUSED_LABEL}.{name.partition('.')[2]}"):
             return replace(record, name=name)
         name = target
-    raise HostError(f"acme_dns found too many CNAMEs at {record.name}: check for a loop")
+    raise HostError(f"`acme_dns` found too many CNAMEs at {record.name}: check for a loop")
 
 
 def _resolve_cname(dns: DnsSettings, name: str) -> str:
@@ -98,13 +98,14 @@ def _change_record(dns: DnsSettings, action: Action, record: TxtRecord) -> None:
     if not result.ok:
         last_line = masked_last_line(result.stderr or result.stdout, dns.key_file.read_text())
         reason = last_line or f"exit code {result.exit_code}"
-        raise HostError(f"acme_dns could not {action} {record.name}: {reason}")
+        raise HostError(f"`acme_dns` could not {action} {record.name}: {reason}")
 
 
 def _find_name_servers(dns: DnsSettings, name: str) -> tuple[str, ...]:
     """Return the name servers of a name's zone.
 
-    The hook polls these servers for a new record. A resolver would cache the answer that the record does not exist.
+    The hook polls these servers for a new record. It does not poll a resolver, because that would cache the answer
+    that the record does not exist.
     """
     primary, labels = (dns.server,) if dns.server else (), name.split(".")
     for zone in (".".join(labels[first:]) for first in range(len(labels) - 1)):

@@ -17,7 +17,8 @@ from .certificates import Bundle, IssuedCertificate
 from .settings import AcmeSettings
 
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
-# The flag is checked by trying its lock. Wait briefly, because a concurrent check also holds that lock for a moment.
+# The flag is a file lock, and is checked by trying to take that lock. The check waits briefly, because a concurrent
+# check also holds the lock for a moment.
 FLAG_CHECK_TIMEOUT_S = 0.3
 
 

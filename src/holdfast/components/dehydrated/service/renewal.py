@@ -44,7 +44,7 @@ def decide_turn(host: str, peer_survey: Survey, waited_s: float) -> Turn:
 
 
 def is_due(peer_survey: Survey, host_count: int, now: float) -> bool:
-    """Return whether to renew. A host that reaches less than half of the hosts waits until renewal is urgent."""
+    """Return whether to renew. A host that reaches fewer than half of the edge hosts waits until that is urgent."""
     if not peer_survey.certificate:
         return True
     is_in_minority = 2 * len(peer_survey.unreachable_peers) > host_count
@@ -52,7 +52,10 @@ def is_due(peer_survey: Survey, host_count: int, now: float) -> bool:
 
 
 def renew(settings: AcmeSettings) -> str:
-    """Renew the certificate if needed. Returns a message about names that it still lacks, or "". Raises HostError."""
+    """Renew the certificate if needed. Returns a message about domains that it does not cover, or "".
+
+    Raises HostError.
+    """
     selection, orders = _plan_orders(settings, exchange.survey_peers(settings))
     if not orders:
         return _describe_missing_names(selection)
@@ -60,7 +63,7 @@ def renew(settings: AcmeSettings) -> str:
         with locks.hold_lock(settings.ordering_lock, TURN_TIMEOUT_S):
             if (message := _take_turn(settings)) is not None:
                 return message
-    raise TimedOutError(f"other edge hosts have been ordering for {TURN_TIMEOUT_S:g} s")
+    raise TimedOutError(f"other edge hosts have been ordering a certificate for {TURN_TIMEOUT_S:g} s")
 
 
 def _take_turn(settings: AcmeSettings) -> str | None:
@@ -80,7 +83,7 @@ def _take_turn(settings: AcmeSettings) -> str | None:
                 refusal = _order_with_fallback(settings, orders)
                 exchange.survey_peers(settings)
                 if refusal:
-                    return f"refused for {', '.join(selection.new_names)}: {refusal}"
+                    return f"the certificate was refused for {', '.join(selection.new_names)}: {refusal}"
                 return _describe_missing_names(selection)
     return None
 

@@ -54,7 +54,8 @@ def link_internal_certificate(settings: AcmeSettings) -> None:
 def _install(edge: EdgeSettings, bundle: Bundle) -> None:
     """Install a bundle. Key and certificate link to one file, so a power cut cannot leave a mismatched pair."""
     combined_file, paths = _combined_pem(edge), (edge.key, edge.certificate)
-    # The first time, start with a copy of the pair in use, so that the links are valid and match at every moment.
+    # The first time, fill the combined file with the key and certificate that are in use. The two paths then lead to
+    # a matching pair even while they are relinked, one after the other.
     if not combined_file.exists() and all(path.exists() for path in paths):
         files.replace(combined_file, "\n".join(path.read_text() for path in paths), mode=0o600)
     for path in paths:

@@ -109,7 +109,9 @@ class Lock(NamedTuple):
         key_range = {"key": self._key(""), "range_end": encode_base64(f"{self.prefix}0")}
         response = self.etcd.post("/kv/range", key_range | {"count_only": True, "serializable": True})
         if int(response.get("count", 0)) >= NOTES_MAX:
-            raise RefusedError(f"{self.prefix}/ has {NOTES_MAX} keys: remove some with etcdctl del")
+            raise RefusedError(
+                f"{self.prefix}/ has {NOTES_MAX} keys, which is the limit: remove some with `etcdctl del`"
+            )
         self.etcd.post("/kv/put", {"key": self._key(name), "value": encode_base64(text)})
 
     def _owns_lease(self, lease: str) -> bool:
@@ -153,7 +155,7 @@ class Broker:
     """Authorizes and executes the requests of clients."""
 
     def __init__(self, settings_file: Path, run_folder: Path) -> None:
-        # Separate limits, so that busy jobs cannot keep their host from taking a lock.
+        # The limits are separate, so that jobs which write many notes cannot keep their host from taking a lock.
         self._take_limit, self._note_limit = RateLimit(run_folder / "takes"), RateLimit(run_folder / "notes")
         self._settings_file = settings_file
 
@@ -184,7 +186,7 @@ class Broker:
         grant = settings.locks.get(name, Grant("", {}))
         host = next((grant.hosts[address] for address in addresses if address in grant.hosts), "")
         if not host:
-            raise RefusedError("this host may not use that lock; check whether holdfast plan shows changes")
+            raise RefusedError("this host may not use that lock; check whether `holdfast plan` shows changes")
         # One connection, and so one handshake, serves all etcd calls of a request.
         context = partial(peers.client_tls_context, settings.etcd_tls_folder)
         etcd = DcsGateway([settings.etcd_endpoint], "/v3", context, timeout_s=TIMEOUT_S, keep_alive=True)
@@ -208,7 +210,7 @@ class Handler(BaseHTTPRequestHandler):
         try:
             size = int(self.headers.get("Content-Length", 0))
             if not 0 < size <= REQUEST_MAX_BYTES:
-                raise RefusedError(f"a request has at most {REQUEST_MAX_BYTES} bytes")
+                raise RefusedError(f"a request must have a body of at most {REQUEST_MAX_BYTES} bytes")
             request = records.parse(Request, self.rfile.read(size).decode())
             self._respond(HTTPStatus.OK, self.broker.answer(self.addresses, self.path, request))
         except (RefusedError, ValueError) as error:

@@ -1,4 +1,4 @@
-"""Change the member list. Both commands are idempotent.
+"""Change etcd's member list. Both commands are idempotent.
 
 etcd-members promote OWN_URL OTHER_URL…   after a start: make a learner a voter as soon as it has caught up
 etcd-members remove OWN_URL PEER_URL      remove the member with that peer URL

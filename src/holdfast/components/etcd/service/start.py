@@ -2,9 +2,9 @@
 
 A member with data just starts. A member without data asks the other members (CLIENT_URLs) for the member list:
 
-- If the list shows that it has run before, it has lost its disk, and with it the record of its votes. Its old entry
-  is removed, and it joins as a new member.
-- If it is not in the list, it joins as a new member.
+- If the list shows that this member has run before, the member has lost its disk, including the record of its votes.
+  Its old entry is removed, and it joins as a new member.
+- If this member is not in the list, it joins as a new member.
 - If the other members have no quorum yet, this is the cluster's first start.
 
 A member may have just crashed because its store is damaged, or is older than the other members expect. It then

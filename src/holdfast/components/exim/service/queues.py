@@ -156,8 +156,8 @@ def run_queues() -> None:
     messages = list_entries()
     for queue in sorted({entry.queue for entry in messages if entry.state is MailState.WAITING}):
         commands.run((EXIM, f"-qG{queue}"), RUN_TIMEOUT_S).stdout_or_raise()
-    # After a clock jump or weeks without power, all mail looks expired. It is therefore deleted only after the
-    # delivery attempt above.
+    # After a clock jump or weeks without power, all mail looks expired. So expired mail is deleted only now, after it
+    # has had one more delivery attempt.
     run_exim_on(
         ("-Mrm",), (entry for entry in messages if time.time() - entry.accepted_s > QUEUE_RETENTION_DAYS * 86400)
     )
@@ -193,12 +193,12 @@ def submit_test(address: str) -> str:
         relay.ehlo()
         for code, reply in (relay.mail(""), relay.rcpt(address)):
             if code != 250:
-                raise HostError(f"the relay refuses it: {reply.decode()}")
+                raise HostError(f"the relay refuses the test mail: {reply.decode()}")
         return relay.data(text)[1].decode().rpartition("id=")[2]
 
 
 def deliver_test(message_id: str) -> None:
-    """Deliver a message now.
+    """Deliver the test mail now.
 
     If the mail service does not accept it, delete it and raise HostError with the reason.
     """

@@ -1,6 +1,6 @@
 """Full backups, and archiving of the binlog between them: galera-tool archive FACTS VERB
 
-upkeep        archive new binlog, and start the backup's unit when one is due: every half minute
+upkeep        archive new binlog, and start the backup unit if a backup is due. A timer runs this twice a minute
 due           back up into every repository where a backup is due
 run           back up into every repository now
 list [--try]  print the contents of the repositories as JSON; --try archives new binlog first
@@ -200,7 +200,7 @@ def unresolved_failures(
         return {}
     ended_at = last_run.started_at + last_run.duration_s
     superseded = {name for name, state in repositories.items() if state.last_backup_at > ended_at}
-    # A repository that has left the cluster file is never retried.
+    # A repository that was removed from the cluster file is never retried.
     resolved = superseded | {name for name in last_run.errors if repositories and name not in repositories}
     return {name: reason for name, reason in last_run.errors.items() if name not in resolved}
 

@@ -28,8 +28,8 @@ from .survey import find_unsafe_tables
 
 OLD_PREFIX, NEW_PREFIX = "holdfast_old_", "holdfast_new_"
 CONFINED_USER_PREFIX = "holdfast_confined_"
-UNFINISHED_REASON = "its conversion is unfinished; run this without --drop-old"
-UNREPLICATED_REASON = "other members may have rows in it that this one never had; check each member, then add --force"
+UNFINISHED_REASON = "its conversion is unfinished; run this command without --drop-old to finish it"
+UNREPLICATED_REASON = "other members may have rows in it that the writer lacks; check each member, then add --force"
 MAX_NAME_LENGTH = 64
 # A conversion needs disk space for three copies on every member: the altered old table, the new table, and the
 # binlog.
@@ -110,7 +110,7 @@ def begin_conversion(session: Session, database: str, table: str) -> None:
     if refusal := disks.find_copy_obstacle(DATA, NEEDED_COPIES * int(size_bytes)):
         raise HostError(refusal)
     if table_exists(session, database, prefixed_name(OLD_PREFIX, table)):
-        raise HostError(f"{prefixed_name(OLD_PREFIX, table)} is left from an earlier conversion: see --drop-old")
+        raise HostError(f"{prefixed_name(OLD_PREFIX, table)} is left from an earlier conversion: use --drop-old")
     is_replicated = query_schema(session, "ENGINE", "TABLES", database, table) == ["InnoDB"]
     record_old_table(session, database, table, replicated=is_replicated, copied=False)
     row = f"{quoted(database)}, {quoted(table)}, @@wsrep_node_name"
@@ -148,7 +148,8 @@ def finish_conversion(session: Session, database: str, table: str) -> str:
     )
     if table_exists(session, database, table):
         raise HostError(
-            f"its rows are in {old_table}, and another table has taken its name: rename that, and run this again"
+            f"its rows are in {old_table}, and another table has taken its name: "
+            "rename that other table, and run this command again"
         )
     record_old_table(session, database, table, copied=False)
     column_names = query_schema(
@@ -203,11 +204,11 @@ def convert(facts: GaleraFacts, session: Session) -> bool:
     unfinished, failure_count = find_unfinished(session), 0
     for name, state in fetch_states(facts, facts.other_members).items():
         for table_name in state.tables.unreplicated:
-            print(f"on {name}: {table_name}; its rows are not copied, and stay on that member in {OLD_PREFIX}*")
+            print(f"{table_name} is not replicated: its rows on {name} are not copied, and stay in {OLD_PREFIX}*")
     for database, table in (*unfinished, *((schema, name) for schema, name, *_ in find_unsafe_tables(session))):
         try:
             if (member := unfinished.get((database, table), facts.host)) != facts.host:
-                raise HostError(f"its conversion began on {member}, which has its rows: make that the writer again")
+                raise HostError(f"its conversion began on {member}, which has its rows: make {member} the writer")
             if (database, table) not in unfinished:
                 begin_conversion(session, database, table)
             print(f"{database}.{table}: {finish_conversion(session, database, table)}", flush=True)
@@ -242,7 +243,9 @@ def main(facts: GaleraFacts, *args: str) -> None:
     if args not in ((), ("--drop-old",), ("--drop-old", "--force")):
         sys.exit(__doc__)
     if (state := fetch_state(facts, facts.host)).role != WRITER:
-        raise HostError(f"run this on the writer ({state.writer or 'there is none'}): applications see its rows")
+        raise HostError(
+            f"run this on the writer ({state.writer or 'there is none'}), whose rows the applications see"
+        )
     with closing(Session()) as session:
         succeeded = drop_old(session, force="--force" in args) if args else convert(facts, session)
         if not succeeded:

@@ -116,6 +116,7 @@ def main(reason: str) -> None:
     elif reason == "rebuild":
         clear(DATA, keep=not check_space(DATA))
     elif has_databases(COPIES / "former"):
+        # `restore.put_in_place` has moved the replaced data into this folder.
         move_to_quarantine(COPIES / "former", DATA / QUARANTINE)
 
 

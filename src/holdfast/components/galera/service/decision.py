@@ -189,7 +189,7 @@ def find_newest(member_names: Iterable[str], answers: Mapping[str, BootstrapStat
 def _explain_choice(name: str, ready: Mapping[str, BootstrapState]) -> str:
     if ready[name].is_empty:
         return "no member has data yet"
-    others = ", ".join(f"{other} {answer.position}" for other, answer in ready.items() if other != name)
+    others = ", ".join(f"{other} has {answer.position}" for other, answer in ready.items() if other != name)
     return f"it has the newest data (position {ready[name].position}; {others or 'no other member is needed'})"
 
 

@@ -39,7 +39,7 @@ def main(facts: GaleraFacts, lost_hosts: list[str]) -> None:
     for name in silent_hosts:
         print(describe_loss(name, last_seen, others_have_data=others_have_data))
     if sorted(lost_hosts) != sorted(silent_hosts):
-        sys.exit(f"nothing was done. To accept the loss of their data, name them: force {' '.join(silent_hosts)}")
+        sys.exit(f"nothing was done. To accept the loss, append these names to the command: {' '.join(silent_hosts)}")
     if local_state.phase != READY:
         # The server runs without a quorum, so restart it. Setting pc.bootstrap instead would keep the cluster's UUID.
         # The UUID must change, or a lost member could later rejoin as if it had the same data as the others.
@@ -64,11 +64,11 @@ def describe_loss(name: str, last_seen: dict[str, float], *, others_have_data: b
     if not others_have_data:
         return f"{name} does not answer, and no reachable member has any data: ALL DATA on it would be lost"
     if name not in last_seen:
-        return f"{name} does not answer, and was never seen in the cluster from here: all its data would be lost"
+        return f"{name} does not answer, and this host never saw it in the cluster: all its data would be lost"
     seen_at = datetime.fromtimestamp(last_seen[name], UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
     if last_seen[name] < max(last_seen.values()):
         return f"{name} does not answer. It left at {seen_at}, and the others continued: it has no later commits"
-    return f"{name} does not answer. It was a member until the end ({seen_at}): its later commits would be lost"
+    return f"{name} does not answer. It was still a member at {seen_at}: its later commits would be lost"
 
 
 if __name__ == "__main__":

@@ -35,7 +35,9 @@ def partial_restore(facts: GaleraFacts, target: RecoveryTarget, database: str, t
         found = find_matching_databases(copy_socket, database, table)
         if len(found) != 1:
             location = (
-                f"in {', '.join(found)}: choose one with --database" if found else "in no database at that time"
+                f"found in {', '.join(found)}: choose one with --database"
+                if found
+                else "not found at the recovery target"
             )
             raise HostError(f"{table or database} was {location}")
         print(restore_table(copy_socket, found[0], table) if table else restore_database(copy_socket, found[0]))
@@ -46,7 +48,7 @@ def restore_database(copy_socket: Path, database: str) -> str:
     """Load a database from the copy, unless the live database already has tables. Raises HostError."""
     if has_tables(database, INCOMPLETE_MARKER):
         # The incomplete database is not dropped automatically: the application may have written to it since.
-        remedy = "save what was written to it since, drop it, and give the recovery target with --to"
+        remedy = "save what was written to it since then, drop it, and restore it again with --to"
         raise HostError(f"{database} is incomplete, because a restore was interrupted: {remedy}")
     if has_tables(database):
         raise HostError(f"there is a database {database} with tables: nothing was changed")

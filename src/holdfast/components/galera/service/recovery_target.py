@@ -102,7 +102,7 @@ def plan_restore(
 if __name__ == "__main__":
     facts = read_facts_as_root(sys.argv[1])
     if not facts.store_program:
-        sys.exit("this database has no backups: add backup: {} under layers, and apply")
+        sys.exit("this database has no backups: add `backup: {}` under `layers`, and apply")
     try:
         print(json.dumps([dump_without_none(restore) for restore in list_choices(facts, sys.argv[2])]))
     except HostError as error:

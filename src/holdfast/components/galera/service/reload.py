@@ -46,7 +46,7 @@ def main(session: Session, path: Path, computed_variables: Mapping[str, str]) ->
         ):
             session.query(statement, TIMEOUT_S)
     except DisconnectedError as error:
-        print(f"{error}; it reads its files when it starts")
+        print(f"{error}; no reload is needed, because the server reads its files when it starts")
     except HostError as error:
         sys.exit(f"the reload failed: {error}")
 

@@ -28,6 +28,7 @@ DUMP_OPTIONS = (
     *("--single-transaction", "--master-data=2", "--skip-add-locks", "--skip-disable-keys", SMALL_TRANSACTIONS),
     *(f"--ignore-database={name}" for name in LOCAL_DATABASES),
 )
+# The replication error with which a source reports that it no longer has the requested binlog.
 BINLOG_PURGED = 1236
 TIMEOUT_S, SOURCE_TIMEOUT_S = 30.0, 5.0
 _DATABASES = "SELECT SCHEMA_NAME FROM information_schema.SCHEMATA ORDER BY 1"
@@ -90,7 +91,7 @@ class ReplicationSource:
         with self.session() as session:
             if unsafe := [f"{schema}.{name}" for schema, name, *_ in find_unsafe_tables(session)]:
                 raise HostError(
-                    f"{unsafe[0]} at the other site cannot be copied until it is converted: see status there"
+                    f"{unsafe[0]} at the other site cannot be copied until it is converted: see holdfast status there"
                 )
             databases = [name for name in session.query(_DATABASES, TIMEOUT_S) if name not in LOCAL_DATABASES]
             return tuple(

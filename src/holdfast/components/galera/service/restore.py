@@ -116,7 +116,10 @@ def back_up_current_data(facts: GaleraFacts, job: Restore, repositories: Iterabl
 def recover_beside_database(
     facts: GaleraFacts, target: RecoveryTarget, catalog: tuple[CatalogEntry, ...], *, check_sites: bool = False
 ) -> int:
-    """Recover a copy beside the database, and return its last transaction. Raises as `prepare`."""
+    """Recover a copy beside the database, and return its last transaction. Raises HostError.
+
+    With ``check_sites``, `site_restore.py` refuses a copy with which the two sites could not continue.
+    """
     if read_last_restore().phase not in (RESTORES, RESTORED):
         # A power cut at the end of the last restore may have left this folder. A rollback would take it for the data
         # that this restore has replaced.
@@ -182,7 +185,7 @@ def finish(facts: GaleraFacts, job: Restore) -> None:
     )
     if is_binlog_unarchived or records.read_or(str, NO_UNDO_BACKUP_FILE, "") == job.planned_at:
         run_in_copies_folder(f"[ ! -d former ] || {{ mv former before-{job.planned_at} && sync -f .; }}")
-        print(f"--undo may lack some of the former data, so it is kept in {COPIES}/before-*")
+        print(f"--undo may not restore all of the former data, so that data is kept in {COPIES}/before-*")
     record_phase(job, DONE)
     run_as_server_user("rm", "-rf", "--", str(FORMER_DATA))
     print("the database runs with the restored data; the other members get a state transfer")
@@ -229,7 +232,7 @@ def undo(facts: GaleraFacts, job: Restore) -> None:
     """Roll a restore back, unless it has finished. Raises HostError."""
     if read_phase(job) == RESTORED and (running_members := describe_running_members(facts)):
         # After a rollback this member would rejoin those members, and a state transfer would replace the former data.
-        remedy = "finish the restore by running its command again, and then give --undo"
+        remedy = "run the same restore again to finish it, and then run holdfast restore --undo"
         raise HostError(f"the restored data is on {running_members} already: {remedy}")
     if read_phase(job) != DONE:
         print(roll_back(facts, job))

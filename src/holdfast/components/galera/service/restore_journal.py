@@ -55,5 +55,6 @@ def _read(kind: type[T], path: Path, is_complete: Callable[[T], object]) -> T | 
     except (OSError, records.MalformedError) as error:
         reason = str(error)
     raise HostError(
-        f"{path} is damaged ({reason}), so a restore may be unfinished: repair it, or remove it if none is"
+        f"{path} is damaged ({reason}), so a restore may be unfinished: "
+        "repair the file, or remove it if you are sure that every restore has finished"
     )

@@ -45,7 +45,7 @@ def run_restore_test(facts: GaleraFacts) -> None:
     elif state.role == WRITER and len(facts.members) > 1:
         print(restore_tests.ON_LEADER_MESSAGE)
     else:
-        # Forget repositories that have left the cluster file. Otherwise their last failure would be reported forever.
+        # Forget repositories that are no longer configured. Otherwise their last failure would be reported forever.
         earlier_results = {
             name: result for name, result in read_progress().test_results.items() if name in facts.repositories
         }
@@ -79,12 +79,14 @@ def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
     ):
         socket, number = folder / "socket", recover(facts, folder, target, catalog)
         if number < last_committed:
-            raise HostError(f"the restored data ends at transaction {number}, but {last_committed} were committed")
+            raise HostError(
+                f"the restored data ends at transaction {number}, but the database was at {last_committed}"
+            )
         table_count = check_tables(socket)
         for database, query in facts.check_queries.items():
             answer = query_as_reader(socket, database, query)
             if answer.splitlines()[:1] in ([], ["0"], [""], ["NULL"]):
-                raise HostError(f"in {database}, {query} returns {answer or 'nothing'}")
+                raise HostError(f"in {database}, the query `{query}` returns {answer or 'nothing'}")
     update_progress(replay_next=replay_next ^ {repository})
     return f"{table_count} tables read, up to transaction {number}"
 

@@ -71,7 +71,7 @@ def seed(facts: GaleraFacts, other_folder: str) -> None:
     """Start the member with the data of the backups, or empty if there are none. Raises HostError."""
     catalog, errors = read_catalog(facts)
     if errors and any(entry.is_full for entry in catalog) and not SKIP_UNREACHABLE.exists():
-        remedy = f"to use the others, run this on {facts.host}: touch {SKIP_UNREACHABLE}"
+        remedy = f"to use only the other repositories, run this on {facts.host}: touch {SKIP_UNREACHABLE}"
         raise HostError(
             f"a repository that may have newer data cannot be read: {'; '.join(errors.values())}; {remedy}"
         )
@@ -97,11 +97,12 @@ def seed(facts: GaleraFacts, other_folder: str) -> None:
         # Unlike a gap, this error may be temporary, such as a full disk. So only an operator may decide to give up
         # the remaining transactions.
         remedy = (
-            f"to start without it and all later ones, run this on {facts.host}: echo {error.number} > {SEED_BEFORE}"
+            f"to start without that transaction and all later ones, run this on {facts.host}: "
+            f"echo {error.number} > {SEED_BEFORE}"
         )
         raise HostError(f"{error}; {remedy}") from None
     if not is_seed_wanted(facts):
-        raise HostError("this member does not wait for data any more")
+        raise HostError("the restored data is not used, because this member no longer waits to be seeded")
     extent = f"it has all writes until {format_utc_second(restorable_until(catalog, base))}"
     extent += "; later changes are lost because of a gap in the binlog" if has_gap else ""
     if target.before_number:

@@ -1,4 +1,4 @@
-"""SQL sessions. The local server is reached through its socket, and authenticates us by our system user."""
+"""SQL sessions. The local server is reached through its socket, and authenticates the caller by its system user."""
 
 import errno
 import os
@@ -15,8 +15,8 @@ from holdfast.host.errors import HostError, TimedOutError
 
 from .facts import SOCKET
 
-# wsrep_dirty_reads lets a partitioned member answer too. The other settings keep the user's parameters from changing
-# what our statements mean.
+# wsrep_dirty_reads lets a partitioned member answer too. The other settings keep the parameters of the cluster file
+# from changing what our statements mean.
 _INIT_COMMAND = (
     "SET SESSION wsrep_dirty_reads = ON, autocommit = ON, sql_mode = '', time_zone = 'SYSTEM', max_statement_time = 0"
 )

@@ -44,7 +44,7 @@ class SiteMember:
     - ``local_hosts``: the hosts of its own site.
     - ``remote_hosts``: name → address of the other site's hosts.
     - ``remote_domain``: the other site's GTID domain.
-    - ``password``: that of the replication account.
+    - ``password``: the password of the replication account.
     """
 
     facts: GaleraFacts
@@ -57,7 +57,7 @@ class SiteMember:
     password: str
 
     def source(self, host: str) -> ReplicationSource:
-        """Return a member of the other site."""
+        """Return the other site's member on ``host`` as a source to replicate from."""
         return ReplicationSource(self.facts, self.remote_hosts[host], self.password, self.remote_domain)
 
     def read_heartbeat_and_lineage(self) -> tuple[Heartbeat, Lineage]:
@@ -195,7 +195,7 @@ def copy_other_site(member: SiteMember, host: str, writer: Report) -> None:
         dump_folder = COPIES / "dump"
         replication.dump(dump_folder / "all.sql.gz")
         move_to_quarantine(dump_folder, quarantine_folder)
-    # The dumps may have taken so long that this site has been put in charge meanwhile.
+    # Check the term again, because this site may have been put in charge while the dumps were running.
     if sites.read_view().term.site != member.site:
         member.write_value(LINEAGE, Lineage(is_copying=True))
         replication.load(fetched_dump)
@@ -253,10 +253,10 @@ def reconcile(member: SiteMember) -> Report:
     elif view.term.site != member.site:
         stand_by(member, view, set(member.local_hosts).intersection(active_hosts))
     heartbeat, lineage = member.read_heartbeat_and_lineage()
-    writes = view.in_charge and may_write(member.site, view.term, heartbeat, lineage)
-    set_writable(session, writes)
+    accepts_writes = view.in_charge and may_write(member.site, view.term, heartbeat, lineage)
+    set_writable(session, accepts_writes)
     is_own_heartbeat = heartbeat.site == member.site
-    follows = bool(
+    is_following = bool(
         lineage.source_history and not is_own_heartbeat and (writer != member.facts.host or read_link(session).runs)
     )
     history = f"{cluster}/{lineage.takeover_number}" if is_own_heartbeat else None
@@ -267,7 +267,15 @@ def reconcile(member: SiteMember) -> Report:
         "token": lineage.takeover_token,
     }
     complete_until = 0.0 if lineage.is_copying else heartbeat.written_at
-    return Report(view.term.number, writes, not writes, follows, [heartbeat.number], complete_until, details)
+    return Report(
+        term=view.term.number,
+        accepts_writes=accepts_writes,
+        fenced=not accepts_writes,
+        is_following=is_following,
+        position=[heartbeat.number],
+        complete_until=complete_until,
+        details=details,
+    )
 
 
 def main(member: SiteMember) -> None:

@@ -125,10 +125,15 @@ def check_restore(
     # If the standby site does not report, assume that it has a copy of this site's current data.
     origins = {report.details["origin"] for report in (remote_reports or local_reports).values()} - {""}
     if not heartbeat.site or origins - {heartbeat.origin}:
-        return "the data is from before the present standby site, which could not follow it: remove that site first"
+        return (
+            "the data is from before the present standby site was added, so that site could not replicate it: "
+            "remove that site first"
+        )
     if leading_step(term.site, term, heartbeat, lineage, remote_reports) in (Step.BEAT, Step.OPEN):
         return ""
     remedy = (
-        "choose another time" if remote_reports else "bring the other site back or give it up (site switch --lost)"
+        "choose another recovery target"
+        if remote_reports
+        else "bring the other site back, or give it up with holdfast site switch --lost"
     )
     return f"the data is from before the last site switch, and would stay read-only: {remedy}"

@@ -67,7 +67,8 @@ class Restore:
     - ``planned_at``: when the restore was planned. This also serves as its identifier.
     - ``old_history``: the history that the restore ends.
     - ``target`` and ``target_time``: the recovery target that the request resolves to, and its time.
-    - ``description``: the DROP statement that the target precedes, or the error of a `DAMAGED` journal.
+    - ``description``: the DROP statement before which the recovery ends, if one was requested. In the phase
+      `DAMAGED`, it is the error that reading the journal gave.
     - ``host``: the host that restores the data.
     - ``last_host``: the host that stops last, and so has the last commit of the old history.
     - ``previous``: the restore before this one.

@@ -77,8 +77,8 @@ _STATUS = f"""SELECT JSON_SET(JSON_OBJECTAGG(LOWER(VARIABLE_NAME), VARIABLE_VALU
     '$.read_only', IF(@@read_only, 'ON', 'OFF'),
     '$.stands_aside', IF(@@wsrep_provider_options LIKE '%gcs.fc_limit = {NO_FC_LIMIT};%', 'ON', 'OFF'))
     FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_VARIABLE_NAMES})"""  # noqa: S608
-# The variable wsrep_incoming_addresses is not used for this. When two members join at the same time, that variable
-# on one of them may never list the other.
+# The members are read from this table, and not from the variable wsrep_incoming_addresses. When two members join at
+# the same time, that variable on one of them may never list the other.
 _MEMBERS = "SELECT node_name FROM mysql.wsrep_cluster_members"
 _CREATE_WRITER_TABLE = (
     "CREATE DATABASE IF NOT EXISTS holdfast",
@@ -172,7 +172,7 @@ class MemberMonitor:
         if self._find_substitute(server):
             return
         change_writer(self._session, server.writer, self.facts.host)
-        print(f"{server.writer or 'nobody'} was the writer, and is not there; asked to be the next", flush=True)
+        print(f"the writer ({server.writer or 'none'}) is missing; this member asked to be the next", flush=True)
 
     def _hand_over_if_corrupt(self, server: ServerStatus) -> None:
         self.substitute = self._find_substitute(server)
@@ -285,6 +285,7 @@ class MemberMonitor:
             # A member that waits to start (`READY`) is exempt. It must report exactly the state on which `run.py`
             # bases the decision about bootstrapping, so that all members decide on the same facts.
             state = replace(state, damage=read_damage())
+        # `restore.py` gives ``archived_restore`` a description only if no repository received all of the binlog.
         return replace(
             state,
             archived_restore_id=archived_restore.planned_at,

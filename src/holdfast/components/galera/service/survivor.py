@@ -45,10 +45,11 @@ def assess(facts: GaleraFacts) -> None:
         raise HostError(f"{DATA} is incomplete: its state transfer did not finish")
     if state.cluster in ("", NO_CLUSTER):
         raise HostError(
-            f"its position is unknown ({state.reason or 'no answer'}): start MariaDB there, and try again"
+            f"the position of the data on {facts.host} is unknown ({state.reason or 'no answer'}): "
+            "start MariaDB there, and try again"
         )
     if state.cluster in state.ended_histories:
-        raise HostError("its data is from before a restore")
+        raise HostError(f"the data on {facts.host} is obsolete: it is from before a restore")
     print(
         f"{facts.host} has the commits up to {format_time(synced_at - UNNOTICED_S)} UTC; any later ones may be lost"
     )
@@ -80,7 +81,8 @@ def compare_with_archive(
     restore_time = format_time(max(newer_times) + 1)
     return (
         "THE ARCHIVE IS AHEAD. Its newer commits are not replayed, but stay in the backups. To get them, restore "
-        f"this layer right afterwards: from off-site with --latest and --from, else with --to '{restore_time}+00:00'"
+        "this layer as soon as this command has finished. For off-site backups, use --latest and --from; "
+        f"for other backups, use --to '{restore_time}+00:00'"
     )
 
 

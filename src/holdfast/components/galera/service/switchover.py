@@ -56,7 +56,10 @@ def switch_over(facts: GaleraFacts, session: Session, target: str) -> str:
 
 
 def choose_successor(others: Mapping[str, MemberState], target: str) -> str:
-    """Return the next writer: ``target``, or else the most advanced replica. Raises HostError unless it is synced."""
+    """Return the next writer: ``target`` if it is given, or else the most advanced replica.
+
+    Raises HostError if ``target`` is damaged or not synced, or if no replica is synced.
+    """
     synced_replicas = [
         name for name, member in others.items() if member.role == REPLICA and member.wsrep_state == SYNCED
     ]

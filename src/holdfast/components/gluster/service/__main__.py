@@ -7,7 +7,8 @@ gluster-tool stop [PID]             when glusterd's unit stops: stop serving fil
 gluster-tool volume [--is-made]     create the volume and set its options; runs on one server only
 gluster-tool copy [--is-made]       create this server's brick; an empty one gets all files from the others
 gluster-tool expel HOST             take the brick of a host out of the volume
-gluster-tool survivor assess|detach report how current the last surviving brick is; detach it from the others
+gluster-tool survivor assess|detach assess: report how current the last surviving brick is
+                                    detach: separate that brick from the lost ones
 gluster-tool reindex                after a brick was added: index all files that another brick lacks, for self-heal
 gluster-tool reindex --due          before a brick is added: record that a reindex is due
 gluster-tool upkeep UNIT            if due: restart a crashed brick, finish a reindex, scrub, or restore handles

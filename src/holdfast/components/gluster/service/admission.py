@@ -32,8 +32,8 @@ from .witness import WitnessReply, WitnessRequest, ask_witness
 REQUIRED_MARKER = STATE_FOLDER / "comparison-required"
 # To allow for wrong clocks, the comparison includes changes made up to this long before the brick was last served.
 CLOCK_TOLERANCE_S = 24 * 3600
-# If no comparison succeeds within TIMEOUT_S, the start fails, and systemd restarts the unit. During the first
-# GRACE_S, servers that boot at the same time wait for the slowest one, so that all bricks are compared.
+# If no comparison succeeds within TIMEOUT_S, the start fails, and systemd restarts the unit. For the first GRACE_S
+# seconds, servers that boot at the same time wait for the slowest one, so that all bricks are compared.
 TIMEOUT_S, GRACE_S, RETRY_S = 30.0, 10.0, 1.0
 
 
@@ -51,7 +51,7 @@ class StaleEntry:
     sources: Mapping[WitnessReply, PendingCounters]
 
     def is_superseded(self) -> bool:
-        """Return whether an application has changed the entry since this brick's version."""
+        """Return whether an application has changed the entry after this brick's version was written."""
         return all(self.peer_entries[peer].changed_ns > self.local_entry.changed_ns for peer in self.sources)
 
 

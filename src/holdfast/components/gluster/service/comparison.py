@@ -39,7 +39,7 @@ READERS, BATCH_SIZE = 8, 256
 THROTTLED_READERS, REST_FACTOR = 2, 1.0
 # At most this many differences are held in memory. They are healed before the comparison continues.
 MAX_DIFFERENCES = 10_000
-# A file is given up after this many failed heals, or after changing this many times.
+# A file is given up after MAX_ATTEMPTS failed heals, or after it has changed more than MAX_CHANGES times.
 MAX_ATTEMPTS, MAX_CHANGES = 3, 5
 # Heals are retried for at least this long, because a heal has no effect while a brick is restarting or while the
 # self-heal daemon has locked the file.
@@ -107,8 +107,9 @@ def heal_differences(mounts: Mounts, differences: dict[Path, Versions]) -> tuple
     """Heal differences; return the paths that were healed, and those that still differ.
 
     Differences that the engine had already marked, such as files that a server has missed, do not count as healed.
-    The bricks also differ while an application writes a file. A file is therefore healed only if two comparisons in a
-    row find the same versions. Raises OSError when a brick becomes unreachable.
+
+    While an application writes a file, the bricks differ without any damage. A file is therefore healed only if two
+    comparisons in a row find the same versions. Raises OSError when a brick becomes unreachable.
     """
     attempts, changes = Counter[Path](), Counter[Path]()
     unmarked_paths, failed_paths = set[Path](), set[Path]()

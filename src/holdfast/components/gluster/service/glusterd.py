@@ -52,7 +52,10 @@ def prepare() -> None:
         stop()
         torn_folder = STATE_FOLDER / f"torn-{time.strftime('%Y%m%d-%H%M%S')}"
         files.move(STATE_FOLDER / "vols" / settings.volume, torn_folder)
-        print(f"a crash damaged the volume's configuration: it is in {torn_folder}, and is fetched from the peers")
+        print(
+            f"a crash damaged the volume's configuration: it was moved to {torn_folder}, "
+            "and a new copy is fetched from the other servers"
+        )
 
 
 def reload(pid: int) -> None:

@@ -34,8 +34,8 @@ MARK_PREFIX, DIRTY_XATTR = "trusted.afr.", "trusted.afr.dirty"
 class PendingCounters(NamedTuple):
     """The value of a mark: how many changes to an entry another brick has missed.
 
-    ``data`` counts changes of the contents, ``metadata`` of the owner or mode, and ``entries`` of a directory's
-    names.
+    ``data`` counts changes of the contents, ``metadata`` counts changes of the owner or mode, and ``entries`` counts
+    changes of the names in a directory.
     """
 
     data: int = 0

@@ -24,7 +24,7 @@ def copy_to_quarantine(brick: Path, paths_by_brick: Mapping[str, tuple[Path, Col
     try:
         size_bytes = sum(map(quarantine.disk_usage_bytes, originals))
         if size_bytes > quarantine.limit_bytes(brick) or disks.find_copy_obstacle(brick, size_bytes):
-            raise quarantine.NoSpaceError(f"it has no space for {size_bytes:,} bytes")
+            raise quarantine.NoSpaceError(f"the quarantine has no space for {size_bytes:,} bytes")
         with files.temporary_folder(folder) as draft:
             for name, (root, paths) in paths_by_brick.items():
                 (draft / name).mkdir()
@@ -40,7 +40,7 @@ def copy_to_quarantine(brick: Path, paths_by_brick: Mapping[str, tuple[Path, Col
             files.move(draft, entry := quarantine.add_entry(folder))
         quarantine.trim(folder)
     except (HostError, OSError) as error:
-        print(f"cannot keep {len(originals)} entries in {folder}: {str(error)!a}")
+        print(f"cannot copy {len(originals)} files or directories to {folder}: {str(error)!a}")
         return False
-    print(f"the former versions of {len(originals)} entries are in {entry}")
+    print(f"the former versions of {len(originals)} files or directories are in {entry}")
     return True

@@ -1,4 +1,4 @@
-"""Replacing this server's brick with a new copy from the others, at the operator's request."""
+"""Replace this server's brick with a new copy from the others, at the operator's request."""
 
 import os
 from itertools import pairwise
@@ -30,7 +30,7 @@ def rebuild(unit: str) -> None:
     try:
         commands.systemctl("stop", unit, timeout_s=COMMAND_TIMEOUT_S).stdout_or_raise()
         if brick.exists():
-            _discard(brick)
+            _quarantine_or_delete(brick)
     finally:
         commands.systemctl("start", "--no-block", unit)
     make_brick()
@@ -65,11 +65,11 @@ def _is_only_source(brick: Path, donor_bricks: set[str]) -> bool:
     return False
 
 
-def _discard(brick: Path) -> None:
+def _quarantine_or_delete(brick: Path) -> None:
     try:
         print(f"the former brick is in {quarantine.move_in(brick, quarantine.default_path(brick))}")
     except quarantine.NoSpaceError as error:
-        print(f"{error}. It is deleted")
+        print(f"{error}. The former brick is deleted instead")
         # Remove the volume's ID first. The engine then refuses to serve the brick if it is left half deleted.
         if has_volume_id():
             os.removexattr(brick, VOLUME_ID)

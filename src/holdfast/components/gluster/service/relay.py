@@ -1,4 +1,6 @@
-"""A local socket that connects the client to any reachable server, which reports changes of the volume to it.
+"""Connect the client that mounts the volume to any reachable server, by way of a local socket.
+
+The client needs this connection to learn of changes of the volume, such as a new brick.
 
 The client could be given a list of servers instead, but it moves to the next server whenever a connection ends, and
 stays with the last one for good (`mgmt_rpc_notify` in the engine). If that last host were gone, the client would

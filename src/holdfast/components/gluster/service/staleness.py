@@ -51,7 +51,7 @@ def choose_sources(
     if not complete_peers and any(
         peer.brick in local_entry.marks and peer.requester_brick not in incomplete_bricks for peer in newer_peers
     ):
-        raise HostError(f"it would overwrite a newer version of the entry with the gfid {local_entry.gfid}")
+        raise HostError(f"self-heal would overwrite a newer version of the entry with the gfid {local_entry.gfid}")
     # If a brick that is in service has the same version as the local one, then only the third brick differs. The
     # scrub repairs that.
     if any(peer.is_serving and not any(changes[peer]) for peer in complete_peers):

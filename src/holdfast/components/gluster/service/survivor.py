@@ -35,7 +35,10 @@ def assess() -> None:
         print(f"{read_settings().local_host} has the files up to {last_write}; any later changes may be lost")
     else:
         print(f"{read_settings().local_host} HAS NO FILES; any uploads may be lost")
-    print("earlier changes may be lost too, if it was still healing after an outage: only the lost hosts knew that")
+    print(
+        "earlier changes may be lost too, if this host was still catching up after an outage; "
+        "only the lost hosts could tell whether it was"
+    )
     print("to recover files that exist only in backups, run holdfast restore --layer APP --missing --to TIME")
 
 

@@ -86,7 +86,7 @@ def ask_witness(
 
 
 def serve() -> None:
-    """Answer the connection at standard input. Raises OSError without certificates."""
+    """Answer the connection at standard input. Raises OSError if the certificates are missing."""
     peers.TlsServer(TLS_FOLDER, _answer, SILENCE_TIMEOUT_S).serve_connection(socket.socket(fileno=0))
 
 
@@ -95,11 +95,13 @@ def _answer(connection: socket.socket) -> None:
     if request.bulk_load:
         receive_tree(connection, request.bulk_load)
         return
-    brick, names = Path(read_settings().brick_path).resolve(), brick_names()
-    if not has_brick() or not {request.host, read_settings().local_host} <= names.keys():
+    brick, brick_by_host = Path(read_settings().brick_path).resolve(), brick_names()
+    if not has_brick() or not {request.host, read_settings().local_host} <= brick_by_host.keys():
         peers.send(connection, AnswerLine(reply=WitnessReply("", "")))
         return
-    reply = WitnessReply(names[read_settings().local_host], names[request.host], is_serving(), pending_heals(brick))
+    reply = WitnessReply(
+        brick_by_host[read_settings().local_host], brick_by_host[request.host], is_serving(), pending_heals(brick)
+    )
     if request.changed_since is not None:
         for count, (path, changed_at) in enumerate(walk(brick)):
             if changed_at >= request.changed_since:

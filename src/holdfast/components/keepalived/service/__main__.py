@@ -40,10 +40,12 @@ class VipWatchSettings(NamedTuple):
     """The settings of vip-watch. The field names are the keys of its settings file.
 
     - ``folder``: the folder of the files that it shares with keepalived.
+    - ``vip``: the floating address.
     - ``port``, ``name``, ``path``: the port, Host header and URL path of the edge's health check.
     - ``host``: the name of this host.
     - ``hosts``: the addresses of all edge hosts, by name.
     - ``memory_s``: how long a silent peer still counts as an edge host.
+    - ``peer_port``: the UDP port on which the edge hosts query each other.
     - ``router``: the VRRP router ID.
     - ``apart``: whether visitors may arrive on a different interface than the traffic between hosts.
     - ``moved_within_s``: how long the provider takes to move the address, or 0 without a provider.
@@ -137,7 +139,7 @@ def report_edge_health(folder: Path, is_healthy: bool) -> None:
     if is_healthy:
         log_message("the edge of this host answers again")
     else:
-        log_message(f"the edge of this host does not answer: {EDGE_FALL} requests in a row")
+        log_message(f"the edge of this host does not answer: {EDGE_FALL} requests in a row have failed")
 
 
 class HolderState:
@@ -166,8 +168,8 @@ class HolderState:
 
 
 def track_holder(pipe: Path, holder_file: Path, holder_state: HolderState) -> None:
-    """Write to ``holder_file`` whether this host holds the address: at the start, then for each event in order."""
-    # O_RDWR avoids an end of file when keepalived restarts.
+    """Write to ``holder_file`` whether this host holds the address: now, and after each event from ``pipe``."""
+    # O_RDWR keeps a writer on the pipe, so that reading does not reach an end of file when keepalived restarts.
     with os.fdopen(os.open(pipe, os.O_RDWR)) as lines:
         write_flag(holder_file, holder_state.held_s() is not None)
         for line in lines:
@@ -177,7 +179,7 @@ def track_holder(pipe: Path, holder_file: Path, holder_state: HolderState) -> No
 
 
 def report_yield(folder: Path, reason: str) -> None:
-    """Tell keepalived, and log, that this host must give up the address for ``reason``; "" lifts that ban."""
+    """Tell keepalived that this host must not hold the address, and log ``reason``. An empty one lifts the ban."""
     (folder / "why").write_text(f"{reason}\n" if reason else "")
     write_flag(folder / "yields", bool(reason))
     log_message(

@@ -16,12 +16,14 @@ from pathlib import Path
 
 ROUTES = Path("/proc/net/route")
 _ECHO_REQUEST, _ECHO_REPLY, _ICMP_HEADER = 8, 0, struct.Struct("!BBHHH")
-# This many replies to the floating address may be lost by chance, in addition to the general packet loss.
+# This many replies to the floating address may be lost by chance, in addition to the general packet loss. If more are
+# lost, the gateway is taken to be sending them to another holder.
 TOLERATED_LOSSES = 5
 REPLY_TIMEOUT_S = 0.5
 # The ping interval in normal operation. These pings establish whether the gateway answers pings at all.
 IDLE_PING_INTERVAL_S = 5.0
-# After this host becomes isolated, another host takes over within this time. Later losses have another cause.
+# After this host becomes isolated, another host takes over within this time. So replies that are lost later are no
+# sign of a takeover.
 TAKEOVER_S = 10.0
 # The ping interval if visitors arrive on a separate interface, the uplink.
 UPLINK_PING_INTERVAL_S = 0.5
@@ -99,7 +101,10 @@ class Gateway:
         return gateway_ping | ({self.vip: (self.vip, gateway)} if is_holder else {})
 
     def reachability(self, now_s: float, since_s: float) -> GatewayVerdict:
-        """Return whether the gateway answers this host. Only replies after ``since_s`` count."""
+        """Return ``WELL`` if the gateway answers this host, else ``SILENT`` or ``UNKNOWN``.
+
+        Only replies after ``since_s`` count.
+        """
         own_reply_s = self.last_reply_s[self.own_address]
         if not own_reply_s or own_reply_s < self.last_peer_contact_s - 2 * IDLE_PING_INTERVAL_S:
             return GatewayVerdict.UNKNOWN
@@ -110,7 +115,10 @@ class Gateway:
         return GatewayVerdict.WELL
 
     def verdict(self, now_s: float, since_s: float, held_s: float | None) -> GatewayVerdict:
-        """Return the current verdict of the witness. Only replies after ``since_s`` count."""
+        """Return the current verdict of the witness. Only replies after ``since_s`` count.
+
+        ``held_s`` is how long this host has held the address, or None on a standby.
+        """
         if (verdict := self.reachability(now_s, since_s)) is not GatewayVerdict.WELL:
             return verdict
         if held_s is not None:
@@ -149,7 +157,7 @@ class RoutedGateway(Gateway):
         self.is_vip_local = is_vip_local
 
     def pings_to_send(self, gateway: str, is_holder: bool, misses_adverts: bool) -> dict[str, tuple[str, str]]:
-        """Return the ping to the gateway, plus one to the floating address while no adverts arrive."""
+        """Return the ping to the gateway, plus one to the floating address while no VRRP adverts arrive."""
         # If the address is configured on this host, as some providers advise, the host would answer its own ping.
         should_ping_vip = misses_adverts and not self.is_vip_local()
         pings = super().pings_to_send(gateway, False, misses_adverts)

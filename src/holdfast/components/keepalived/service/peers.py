@@ -33,14 +33,15 @@ ADVERT_VALID_S = 0.08
 HOLDER_GRACE_S, STANDBY_GRACE_S = 0.9, 0.05
 # How long a standby relies on a peer's answer.
 ANSWER_VALID_S = 0.25
-# The query interval of a standby that receives adverts, and that of the holder. Such a standby queries only to learn
-# how many peers are alive.
+# `IDLE_QUERY_S` is the query interval of a standby that receives adverts. Such a standby queries only to learn how
+# many peers are alive. `HOLDER_QUERY_S` is the query interval of the holder.
 IDLE_QUERY_S, HOLDER_QUERY_S = 1.0, 0.2
 # When adverts or answers are missing, a host sends queries at the fast interval for `FAST_QUERY_PERIOD_S`, and then
 # at the slow one. It needs many attempts, because with 30 % packet loss every second query goes unanswered.
 FAST_QUERY_S, SLOW_QUERY_S = 0.02, 0.1
 FAST_QUERY_PERIOD_S = 10.0
-# If the loop is late by more than this, the host was stalled and its data on the peers is stale.
+# If the loop of `poll_peers_forever` is late by more than this, the host was stalled, and its data on the peers
+# is stale.
 STALL_S = 0.1
 
 
@@ -106,7 +107,7 @@ class Peers:
         return format_answer(self.observed_holders(now_s)) + suffix
 
     def observed_holders(self, now_s: float) -> dict[str, float]:
-        """Return the holders that this host observes directly, including itself, and for how long each has held."""
+        """Return how long each holder has held the address. Only this host and the senders of adverts count."""
         held_s = self.held_s()
         remote_holders = {
             holder: now_s - first_s
@@ -253,7 +254,7 @@ class PeerSockets:
                     self._handle_datagram(ready_socket, data, sender)
 
     def _record_refusal(self, peer_socket: socket.socket) -> None:
-        """Record an empty answer: the peer is alive, but its service is not listening, as during a restart."""
+        """Record an empty answer: the peer is alive, but its vip-watch is not listening, as during a restart."""
         self.peers.record_answer(self.peer_by_socket[peer_socket], "", time.monotonic())
 
     def _handle_datagram(self, ready_socket: socket.socket, data: bytes, sender: tuple[str, int]) -> None:

@@ -18,7 +18,7 @@ class EdgeView:
     - ``held_s``: how long this host has held the address, or None on a standby.
     - ``receives_adverts``: whether another host's adverts arrive.
     - ``peer_reports``: for each peer that answers, the holders that it knows of, and how long each has held the
-      address. A peer knows of itself, and of hosts whose adverts it receives.
+      address. A peer names itself if it is a holder, and it names the hosts whose adverts it receives.
     - ``host_count``: the number of edge hosts seen recently, including this one.
     - ``gateway_verdict``: the result of pinging the gateway. It is used only if no peer answers.
     - ``peers_with_uplink``: the peers whose uplink (a separate public interface) works. It is empty unless this

@@ -65,7 +65,7 @@ def begin(request: PatchOrder) -> None:
 
 def _refuse_if_patching() -> None:
     if load_state(SavedRequest, "order"):
-        raise HostError("it is being patched already; run holdfast host patch to follow the progress")
+        raise HostError("this host is being patched already; run holdfast host patch to follow the progress")
 
 
 def follow(offset: int) -> None:

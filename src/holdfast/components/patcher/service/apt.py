@@ -212,7 +212,10 @@ def prune_rollback_packages(updates: Sequence[Update]) -> None:
 
 
 def recover_dpkg() -> None:
-    """Make dpkg replay the journal of an interrupted run; until then apt refuses to work. Runs no package script."""
+    """Make dpkg replay the journal of an interrupted run; until then apt refuses to work.
+
+    With empty input, ``--set-selections`` does nothing else. In particular, it runs no package script.
+    """
     commands.run(("dpkg", "--set-selections"), COMMAND_TIMEOUT_S)
 
 
@@ -231,6 +234,7 @@ def install(updates: Sequence[Update], is_rollback: bool, silence_timeout_s: flo
     else:
         arguments = ("--no-remove", "--", *(update.apt_argument for update in updates))
     _run_install(arguments, silence_timeout_s)
+    # Restore the marks. A package that the updates have added is a dependency, so it is marked as automatic too.
     if names := [
         update.name for update in updates if (update.name in automatic_names if update.old else not is_rollback)
     ]:

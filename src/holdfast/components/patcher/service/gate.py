@@ -137,7 +137,8 @@ def objections_to_begin(
 def objections_to_leave(health: ClusterHealth, ignored_apps: Collection[str] = ()) -> list[str]:
     """Return objections to taking this host out of service.
 
-    This host may be unhealthy itself. But it must stay if it runs a vital component that has failed on another host.
+    This host's own bad health is no objection. But the host must stay in service if it runs a vital component that
+    has failed on another host.
     """
     # A local member in an unknown state may be the last one that works.
     local_members = [member for member in health.members if member.host == health.host and member.vital]
@@ -206,7 +207,10 @@ def missing_standbys(health: ClusterHealth, required_counts: Mapping[str, int]) 
 
 
 def running_jobs(health: ClusterHealth, waited_s: float) -> list[str]:
-    """Report the local jobs that a restart would interrupt, except those whose timeout ``waited_s`` has reached."""
+    """Report the local jobs that a restart would interrupt.
+
+    ``waited_s`` is how long the caller has already waited. A job whose timeout is no longer than that is left out.
+    """
     local_members = (member for member in health.members if member.host == health.host)
     return [
         f"{job} is running"

@@ -2,8 +2,8 @@
 
 The lock has no lease. A lease would expire while the holder hangs in a reboot, and the next host would begin.
 
-Only the hosts that run the dcs access the lock, and they do so on behalf of the other hosts. Those get no access of
-their own, because write access to the dcs would allow a takeover of the databases.
+Only the hosts that run the dcs access the lock, and they do so on behalf of the other hosts. The other hosts get no
+access of their own, because write access to the dcs would allow a takeover of the databases.
 """
 
 from holdfast.host.dcs import DcsGateway, JsonObject, decode_base64, encode_base64

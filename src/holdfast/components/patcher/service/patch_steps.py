@@ -40,7 +40,8 @@ PAUSE_S, LOCK_PAUSE_S = 2.0, 5.0
 # and then crashes is healthy for a moment.
 STEADY_S = 5.0
 # How long to wait for an unhealthy application to recover before a turn. The turn tolerates the problems that exist
-# when it begins. That must not include a brief one, such as workers that are moving to another host.
+# when it begins. The wait keeps a brief problem, such as workers that are moving to another host, from being one of
+# them.
 RECOVERY_S = 20.0
 # The interval of progress reports while a member catches up.
 REPORT_INTERVAL_S = 30.0
@@ -128,7 +129,8 @@ def _begin_turn(settings: PatcherSettings, saved_request: SavedRequest, previous
         apt.prepare(updates)
     if request.scheduled:
         _acquire_lock(settings, saved_request.requested_at)
-    # Create the claim before checking the other hosts: of two hosts that begin at once, at least one sees the other.
+    # The claim file tells other hosts that this one is being patched. It is created before they are checked, so that
+    # of two hosts that begin at once, at least one sees the other.
     CLAIM_FILE.touch()
     versions = {update.apt_argument for update in updates}
 
@@ -205,7 +207,7 @@ def _acquire_lock(settings: PatcherSettings, requested_at: float) -> None:
 
 
 def _release_lock(settings: PatcherSettings, request: PatchOrder) -> None:
-    """Release the dcs lock if this host holds it. If the dcs stays unreachable, the next request does so."""
+    """Release the dcs lock if this host holds it. If the dcs stays unreachable, the next request releases it."""
     for _ in polls(request.timeout_s, LOCK_PAUSE_S):
         with suppress(HostError):
             queries.query_dcs(settings, "unlock")

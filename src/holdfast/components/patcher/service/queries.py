@@ -19,7 +19,7 @@ from holdfast.host.dcs import DcsError
 from holdfast.host.errors import HostError
 from holdfast.host.health import collect_readings
 from holdfast.model.probes import Reading, State
-from holdfast.model.progress import Progress as DataProgress
+from holdfast.model.progress import Progress
 from holdfast.model.stored_keys import stored_keys
 from holdfast.model.updates import Phase
 
@@ -108,7 +108,10 @@ def _ask_remote(settings: PatcherSettings, host: str, question: str) -> dict[str
 
 
 def serve(settings: PatcherSettings) -> None:
-    """Serve the connection on standard input if it comes from a host of the cluster. Runs unprivileged."""
+    """Serve the connection on standard input if it comes from a host of the cluster.
+
+    This runs unprivileged, so it forwards the query to `answer_forwarded`, which runs as root.
+    """
     peers.TlsServer(TLS, partial(_forward_question, settings), CONNECT_TIMEOUT_S).serve_connection(
         socket.socket(fileno=0)
     )
@@ -191,8 +194,8 @@ def _probe_members(settings: PatcherSettings) -> list[MemberHealth]:
     return with_suspects(members, last_turn())
 
 
-def _with_disk_traffic(work: DataProgress | None, probes: Sequence[dict[str, Any]]) -> DataProgress | None:
+def _with_disk_traffic(progress: Progress | None, probes: Sequence[dict[str, Any]]) -> Progress | None:
     """Return a member's progress. If its engine reports no byte count, the disk traffic of its units is used."""
-    if work is None or work.done_bytes is not None:
-        return work
-    return replace(work, done_bytes=measure_disk_bytes(unit for probe in probes for unit in probe["units"]))
+    if progress is None or progress.done_bytes is not None:
+        return progress
+    return replace(progress, done_bytes=measure_disk_bytes(unit for probe in probes for unit in probe["units"]))

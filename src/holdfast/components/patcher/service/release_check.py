@@ -24,7 +24,7 @@ STOP_TIMEOUT_S = 3600.0
 
 
 def check_releases(settings: PatcherSettings) -> None:
-    """Compare releases until each one is confirmed or disabled. Raises HostError."""
+    """Compare this host's releases with the other hosts' until each is confirmed or disabled. Raises HostError."""
     # The other hosts may be down indefinitely.
     for _ in polls(FOREVER, RETRY_S):
         is_settled = _compare_releases(settings)
@@ -44,7 +44,7 @@ def _compare_releases(settings: PatcherSettings) -> bool:
     for member in (member for member in settings.members if member.name in live_releases):
         local_release = live_releases[member.name]
         peer_releases = {host: releases[member.name] for host, releases in answers.items() if member.name in releases}
-        # First assume that all peers are serving, to avoid querying their health without need.
+        # First assume that all peers are serving. Their health is queried only if this host would then be outvoted.
         if is_outvoted(local_release, peer_releases, peer_releases):
             is_settled = False
             if is_outvoted(local_release, peer_releases, _find_serving_hosts(settings, member, list(peer_releases))):

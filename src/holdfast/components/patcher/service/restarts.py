@@ -1,8 +1,8 @@
 """Find the services that still run old code after an update, and decide whether the host must reboot.
 
 `needrestart -b` is not used. It needs Perl, and it hooks into apt, so one changed setting could make it restart a
-database without a health gate. It would also save little code, because we would have to work around its own list of
-exclusions and its comparison of kernels by version.
+database without a health gate. Using it would also save little code, because we would have to work around its own
+list of exclusions and its comparison of kernels by version.
 """
 
 import re

@@ -5,7 +5,7 @@ pgbackrest-tool restore DATA_DIRECTORY time|xid|lsn TARGET [--repo N] [--timelin
 pgbackrest-tool has-backup DATA_DIRECTORY    prints yes or no; fails if that cannot be determined
 pgbackrest-tool archive-end DATA_DIRECTORY   the newest archived WAL segment, and how to fetch WAL, as JSON
 pgbackrest-tool timelines DATA_DIRECTORY --from FOLDER   the timelines for which another site has archived WAL
-pgbackrest-tool prove             a restore test of each database here, unless it leads and has replicas
+pgbackrest-tool prove             test a restore of each database on this host, except a leader that has replicas
 pgbackrest-tool prove-now         run those tests now in the weekly test's systemd unit, and print the results
 pgbackrest-tool open DATABASE latest|time|xid|lsn|immediate [TARGET] [--timeline N]   start a copy for inspection
 pgbackrest-tool give DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part WORD…   a partial restore into the
@@ -57,7 +57,9 @@ def parse_arguments() -> argparse.Namespace:
     restore_parser.add_argument("target", nargs="?", default="")
     restore_parser.add_argument("--repo", type=int)
     restore_parser.add_argument("--timeline", type=int)
-    restore_parser.add_argument("--database", default="", help="the database to restore, if into another directory")
+    restore_parser.add_argument(
+        "--database", default="", help="the database to restore; needed if DATA_DIRECTORY is not its own"
+    )
     for name in ("has-backup", "archive-end", "timelines"):
         subparsers.add_parser(name).add_argument("data")
     open_parser, partial_parser = subparsers.add_parser("open"), subparsers.add_parser("give", aliases=["dump"])

@@ -49,7 +49,8 @@ from .wal import find_gaps, list_segments, set_archive_writable
 LOCK, LAST_RUN_FILE = SPOOL / "upkeep.lock", SPOOL / "note.json"
 # WAL that is still missing after this time counts as lost, because a returning repository catches up in a minute.
 WAL_LOST_AFTER_S = 600.0
-# After this long without a backup, a backup may fill the disk beyond BACKUPS_REFUSED_PERCENT, up to WAL's limit.
+# After this long without a backup, a backup may fill the disk beyond BACKUPS_REFUSED_PERCENT, up to the level at
+# which the repository refuses WAL (DISK_NEARLY_FULL_PERCENT).
 URGENT_AFTER_S = 2 * DAY_S
 # A backup that is flagged as bad is followed by a full backup, but at most this many times in a row. No backups
 # expire meanwhile, so further full backups would fill the repository.
@@ -169,7 +170,7 @@ def local_folders() -> dict[int, Path]:
 def limit_archives() -> None:
     """Make local repositories refuse WAL while their disk is nearly full.
 
-    All repositories receive the same WAL, so it would otherwise fill all their hosts at once.
+    All repositories receive the same WAL, so that WAL would otherwise fill the disks of all their hosts at once.
     """
     for folder in local_folders().values():
         set_archive_writable(folder, is_writable=disks.used_percent(folder) < DISK_NEARLY_FULL_PERCENT)
@@ -219,7 +220,10 @@ def with_newest_backup(state: BackupState, backups: list[Info]) -> BackupState:
 
 
 def needs_new_base(backups: list[Info], tests: dict[str, bool]) -> bool:
-    """Return whether the next backup should be a full one, because an incremental one would inherit a fault."""
+    """Return whether the next backup should be a full one, because an incremental one would inherit a fault.
+
+    ``tests`` is the result of `read_test_results`.
+    """
     faults = faults_of(backups, tests)
     full_labels = [backup["label"] for backup in backups if backup["type"] == "full"]
     flagged_count = sum(label in faults for label in full_labels[-MAX_FLAGGED_FULLS:])
@@ -246,7 +250,8 @@ def has_lost_wal(stanza: str, number: int, first_segment: str, now: float) -> bo
 def verify_if_due(stanza: str, number: int, state: BackupState) -> BackupState:
     """Verify every file of a local repository once a week. Off-site ones are skipped: reading may cost money."""
     now = time.time()
-    # While damaged WAL is on record, every backup is followed by a verification: nothing else shows that it expired.
+    # While damaged WAL is on record, every backup is followed by a verification, because nothing else shows when the
+    # damaged WAL has expired.
     has_damaged_wal = state.damaged_segments and not state.damaged_label
     if number not in local_folders() or not (has_damaged_wal or is_due(now, state.verified_at, WEEK_S)):
         return state
@@ -331,7 +336,7 @@ def run_within_disk_limit(config_path: Path, stanza: str, number: int, *argument
             limit_percent = DISK_NEARLY_FULL_PERCENT
 
     def check_disk() -> str:
-        # The timer normally limits the archives, but it does not fire during a backup.
+        # Normally the upkeep timer causes `limit_archives` to run, but that timer does not fire during a backup.
         limit_archives()
         return disks.find_backup_obstacle(folder, limit_percent) if folder else ""
 
@@ -351,6 +356,7 @@ def back_up(stanza: str, number: int, kind: str) -> None:
     if not any(stanza_info["archive"] for stanza_info in query_info(REPOSITORY_CONFIG, stanza, number)):
         pgbackrest(REPOSITORY_CONFIG, stanza, "stanza-create", timeout_s=STANZA_TIMEOUT_S)
     started_at = time.monotonic()
+    # A source is a member of the database from which the backup can read.
     sources = reachable_sources(stanza)
     if not sources:
         raise HostError(NO_PRIMARY)

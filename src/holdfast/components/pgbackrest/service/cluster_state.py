@@ -85,9 +85,9 @@ def upload(repo_number: int, success: UploadResult) -> UploadResult:
 
 
 def claim_repository(repo_number: int) -> bool:
-    """Return whether this cluster owns a repository. Raises HostError.
+    """Claim a repository if it has no owner, and return whether this cluster owns it. Raises HostError.
 
-    A repository without an owner is claimed, unless it has backups that were made with another key.
+    A repository that has backups which were made with another key is not claimed.
     """
     if OWNER_FILE in list_entries(repo_number):
         return can_decrypt(repo_number, OWNER_FILE)

@@ -64,7 +64,10 @@ class Listing:
 
 
 def list_repositories(thorough: bool = False, folder: str = "") -> list[Listing]:
-    """List every repository, in parallel because an unreachable one is slow to fail."""
+    """List every repository, in parallel because an unreachable one is slow to fail.
+
+    ``folder`` selects another site's off-site backups. For ``thorough``, see `list_repository`.
+    """
     config_path = config_for_site_folder(folder, DATABASE_CONFIG if DATABASE_CONFIG.exists() else REPOSITORY_CONFIG)
     pairs = list(product(read_stanzas(config_path), read_repo_numbers(config_path)))
     with ThreadPoolExecutor(max(len(pairs), 1)) as pool:

@@ -76,15 +76,17 @@ def restore(
 ) -> None:
     """Restore a data directory. A server that starts there replays the WAL up to the target, and is then promoted.
 
+    - ``database``: the stanza to restore; by default, the one whose data directory is ``data_dir``.
     - ``timeline``: the timeline of the target, if that is not an ancestor of the current timeline.
     - ``folder``: another site's folder in the off-site storages, to restore that site's backups.
-    - ``repository``: the only repository to use, for a restore test. A backup that is flagged as bad is not avoided.
+    - ``repository``: the only repository to use, for a restore test. Its newest backup is then used even if it is
+      flagged as bad.
     - ``require_all``: fail unless every repository answers.
     - ``lineage``: JSON that is only copied into `ARCHIVE_END_FILE`. The program that replays the WAL uses it to
       check that it has followed no abandoned timeline.
     """
     if bool(target) != (target_type in ("time", "xid", "lsn")):
-        raise HostError(f"restore to {target_type} takes {'no' if target else 'a'} target")
+        raise HostError(f"a restore of type `{target_type}` takes {'no' if target else 'a'} target")
     stanza, config_path = database or stanza_of(data_dir), config_for_site_folder(folder)
     infos, errors = query_repositories(
         stanza, [repository] if repository else read_repo_numbers(config_path), config_path
@@ -142,7 +144,7 @@ def order_clean_first(
     newest_choices, clean_choices = list(choose(infos).items()), list(choose(clean_infos).items())
     number, newest_backup = newest_choices[0]
     if fault := faults[number].get(label := newest_backup["label"]):
-        print(f"backup {label} on {location_of(number)} {fault}: it is used only if no clean one will do")
+        print(f"backup {label} on {location_of(number)} {fault}: it is used only if no clean backup can be used")
         archived_segments = {name for number in infos for name in list_segments(config_path, stanza, number)}
         gaps = find_gaps(name for name in archived_segments if name <= newest_backup["archive"]["start"])
         last_gap_end = max((next_segment for _, next_segment in gaps), default="")

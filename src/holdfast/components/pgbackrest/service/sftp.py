@@ -27,7 +27,7 @@ SSH_OPTIONS = (
     "IdentitiesOnly=yes",
     "StrictHostKeyChecking=yes",
     "UpdateHostKeys=no",
-    # Detect a dead server long before the timeout of a large listing.
+    # These two options detect a dead server long before the timeout of a large listing expires.
     "ConnectTimeout=10",
     "ServerAliveInterval=5",
 )

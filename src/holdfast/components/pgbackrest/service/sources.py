@@ -1,8 +1,8 @@
 """Choose the member that a backup reads from. A member that is marked as corrupt is the last choice.
 
 The marker is the file DATA_DIRECTORY.corrupt beside a member's data directory. A repository host reads and writes it
-over pgBackRest's own connection. It uses the `repo-*` commands, with the parent of the data directory as the
-repository.
+over pgBackRest's own connection. To do so, it runs pgBackRest's `repo-*` commands, and treats the parent of the data
+directory as the repository.
 """
 
 import re

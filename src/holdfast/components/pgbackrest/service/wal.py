@@ -63,7 +63,7 @@ def archive_again(marker: Path, stanza: str, repo_number: int) -> None:
         marker.unlink()
         return
     wal_folder = Path(read_config(DATABASE_CONFIG)[stanza]["pg1-path"], "pg_wal").resolve()
-    # Try one segment first: a repository that answers may still have a full disk.
+    # Push one file as a test first, because a repository that answers may still have a full disk.
     missing_files = find_missing_wal(wal_folder, stanza, repo_number)
     if pending_files := missing_files or sorted(wal_folder.glob("archive_status/*.ready")):
         config_path = CONFIG_FOLDER / f"push-{repo_number}.conf"
@@ -71,7 +71,7 @@ def archive_again(marker: Path, stanza: str, repo_number: int) -> None:
     # Remove the marker before listing again, so that WAL archived from now on also goes to this repository.
     marker.unlink()
     for status_file in find_missing_wal(wal_folder, stanza, repo_number):
-        # The probe reads the file's mtime as the start of the segment's wait.
+        # The probe takes the status file's mtime as the time since which the segment has waited to be archived.
         status_file.touch()
         files.move(status_file, status_file.with_suffix(".ready"))
 
@@ -89,7 +89,10 @@ def find_missing_wal(wal_folder: Path, stanza: str, repo_number: int) -> list[Pa
 
 
 def history_status_files(wal_folder: Path) -> list[Path]:
-    """Return the ".done" files of the history files, from the oldest timeline that has a segment in ``pg_wal``."""
+    """Return the ".done" status files of the timeline history files.
+
+    Timelines that are older than the oldest segment in ``wal_folder`` are left out.
+    """
     timelines = (path.name[:8] for path in wal_folder.iterdir() if SEGMENT.fullmatch(path.name))
     oldest_timeline = min(timelines, default="")
     # Empty history files are skipped. A restore creates them only to keep their timeline numbers from being reused.
@@ -159,7 +162,7 @@ def find_gaps(names: Iterable[str]) -> list[tuple[str, str]]:
 
 
 def are_contiguous(earlier_segment: str, later_segment: str) -> bool:
-    """Return whether no segment is missing between two. A new timeline may fork anywhere on the previous one."""
+    """Return whether two segments have no gap between them. A new timeline may fork anywhere on the previous one."""
     timeline, log, segment = parse_segment_name(earlier_segment)
     later_timeline, *position = parse_segment_name(later_segment)
     successors = [[log, segment + 1]]

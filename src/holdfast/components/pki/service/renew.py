@@ -1,8 +1,8 @@
 """pki-renew: renew this host's certificates without an operator.
 
 Beside each certificate lies an issuing CA that can sign only for the same names. A certificate that expires soon is
-renewed. The ledger lists the files that contain a copy of it. These files are rewritten, and the units that read them
-are reloaded, as after an apply.
+renewed. The ledger, which is the host's record of what an apply has written, lists the files that contain a copy of
+the certificate. These files are rewritten, and the units that read them are reloaded, as after an apply.
 """
 
 import grp
@@ -24,7 +24,7 @@ FAILURE_FILE = certificates.FOLDER / "failure"
 AUTHORITIES = Path("/etc/holdfast/authorities.crt")
 # The timeout for each call of openssl and systemctl.
 TIMEOUT_S = 90.0
-# The names are copied from the previous certificate; only the key and the signer are new.
+# The settings of `openssl ca`. The names are copied from the previous certificate; only the key and signer are new.
 OPENSSL_CONFIG = """
 [ca]
 default_ca = issuer
@@ -108,7 +108,7 @@ def is_outdated(part: FilePart, recorded_digest: str) -> bool:
         return False
     matches_ledger = actual_digest == recorded_digest
     has_current_content = actual_digest == text_digest(render_content(part))
-    # If both are true, nothing is left to do. If neither is, someone else has changed the file.
+    # If both are true, nothing is left to do. If neither is, someone else has changed the file, and it is left alone.
     return matches_ledger != has_current_content
 
 
@@ -173,7 +173,7 @@ def main() -> int:
             with hold_lock(APPLY_LOCK, timeout_s=0):
                 problems = renew_all(due_certificates)
         except LockBusyError:
-            print("an apply is running here; it renews the certificates that are due")
+            print("holdfast apply is running on this host, and will renew the certificates that are due")
             return 0
     if problems:
         write_file(FAILURE_FILE, "; ".join(problems) + "\n")

@@ -20,8 +20,8 @@ from .recovery import Recovery
 from .sessions import run
 
 RETRY_S = 10.0
-# The timeout for initdb, and for asking the archive program whether a backup exists. The archive program has its own,
-# shorter timeouts.
+# The timeout for initdb, and for asking whether a backup exists. That question goes to the archive program, which
+# restores backups and has its own, shorter timeouts.
 TIMEOUT_S = 3600.0
 
 
@@ -86,8 +86,9 @@ def is_backed_up(facts: MemberFacts, *options: str) -> bool:
         if result.exit_code == OutdatedError.EXIT_CODE:
             raise OutdatedError(reason)
         remedy = (
-            f"to use the other repositories, which may be older, run this on {facts.name}: "
-            f"touch {skip_unreachable_marker(facts)}; if it never had any backups: touch {no_backups_marker(facts)}"
+            f"to use only the repositories that answer, whose backups may be older, run this on {facts.name}: "
+            f"touch {skip_unreachable_marker(facts)}; if the database never had any backups, run this instead: "
+            f"touch {no_backups_marker(facts)}"
         )
         raise HostError(f"cannot determine whether there are backups: {reason}; {remedy}")
     return result.stdout.strip() == "yes"

@@ -1,9 +1,12 @@
 """Run an extension's script as the superuser, out of the application's reach.
 
 When a script calls a function, PostgreSQL picks the best match in the extension's schema, usually public. But a
-database's owner may create any function there, which would then run as the superuser. So, within one transaction,
-public is renamed, the script runs in a new and empty schema public, and the extension is moved into the original
-schema, which gets its name back. No other session sees these steps.
+database's owner may create any function there, which would then run as the superuser. So these steps run in one
+transaction, where no other session sees them:
+
+1. The schema public is renamed.
+2. The script runs in a new and empty schema public.
+3. The extension is moved into the original schema, which gets its name back.
 """
 
 from .roles import quote_literal

@@ -1,7 +1,7 @@
 """Test parameters before any member gets them: postgres-tool configtest FACTS FILE…
 
-The program starts a throw-away server with them, in its own folder and without a port, and opens a session. If that
-fails, it exits with PostgreSQL's error.
+The program starts a throw-away server with the parameters in the FILEs, and opens a session. That server has its own
+folder and listens on no TCP port. If either step fails, the program exits with PostgreSQL's error.
 """
 
 import shutil

@@ -29,8 +29,8 @@ PG_DATABASE_OID, PG_CLASS_OID, PG_TYPE_OID = 1262, 1259, 1247
 PAGE_BYTES, PD_LOWER_OFFSET, LINE_POINTERS_OFFSET, LP_NORMAL = 8192, 12, 24, 1
 # The offset of t_hoff in a row's header, and the offset of pg_class.relkind in the row's column data.
 T_HOFF_OFFSET, RELKIND_OFFSET = 22, 115
-# The values of relkind for relations that hold data. b"" is the relkind of a catalogue row that cannot be recovered.
-# It is included because that row may have described such a relation.
+# The values of relkind for relations that hold data. A catalogue row that cannot be recovered yields b"", which is
+# included because that row may have described such a relation.
 TABLE_KINDS = (b"r", b"m", b"p", b"")
 # The name of a database while a partial restore loads it. Dropping it is not a loss.
 LOADING_DATABASE = "holdfast_loading"

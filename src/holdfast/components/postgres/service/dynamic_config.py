@@ -152,13 +152,17 @@ def restart(facts: MemberFacts, api: PatroniApi, path: str) -> None:
     except (HostError, OSError):
         errors = read_start_errors(facts, started_at)
         if is_running(api) or not errors:
-            # The start is only slow; the parameters are not the cause.
+            # The server runs or has logged no fatal error, so the parameters are not the cause. It may only be slow.
             raise
         former_config = roll_back(api)
         if not former_config:
             sys.exit(f"PostgreSQL does not come up after its restart: {errors}")
         print(f"{errors}; rolled back to the previous configuration")
-        wait_until(f"PostgreSQL to start with the previous configuration, after: {errors}", lambda: is_up(api), 60)
+        wait_until(
+            f"PostgreSQL to start with the previous configuration (the new one failed with: {errors})",
+            lambda: is_up(api),
+            60,
+        )
         changes = ", ".join(list_changed_parameters(read_config_files([path]), former_config)) or "its new parameters"
         sys.exit(f"PostgreSQL does not start with {changes}; all members have the previous values again: {errors}")
 

@@ -23,14 +23,14 @@ from .roles import SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S, quote_identifier
 from .sessions import CONNECTABLE, NO_TEMPLATE, SUPERUSER, psql
 
 CHANGE_TIMEOUT_S = 300.0
-BLOCKED_REMEDY = "If the application blocks this, stop it and end its sessions, then apply again"
+BLOCKED_REMEDY = "If the application blocks this step, stop the application, end its sessions, and apply again"
 SERVER_STATE_SQL = f"""SELECT json_build_object('replica', pg_is_in_recovery(),
     'restarts', (SELECT pending_restart FROM pg_settings WHERE name = 'shared_preload_libraries'),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database
         WHERE {CONNECTABLE} AND {NO_TEMPLATE}));"""  # noqa: S608
-# Returns an `ExtensionStatus` for each extension. The missing privileges are those that a database's owner needs to
-# use an extension that the superuser has created, and to dump the extension's configuration tables. Write access to
-# those tables is safe only if no code reads them as the superuser. It is granted only for the tables of PostGIS.
+# Returns an `ExtensionStatus` for each extension. If the superuser has created an extension, the database's owner
+# needs privileges to use it and to dump its configuration tables. The query lists those that are missing. Write
+# access to the tables is safe only if no code reads them as the superuser, so it is granted only for PostGIS.
 EXTENSION_STATUS_SQL = """
 WITH member AS (SELECT extname, extnamespace, classid, objid, objid = ANY (extconfig) AS is_config FROM pg_extension
     JOIN pg_depend ON refclassid = 'pg_extension'::regclass AND refobjid = pg_extension.oid AND deptype = 'e'),

@@ -49,8 +49,8 @@ DISK_FAULT_PREFIX, DISK_FAULT_VALID_S = "sick-disk/", 8.0
 TEMP_RESERVE_MIB = 256
 # A postmaster answers this request before it checks accounts, locks, limits or disks.
 SSL_REQUEST = bytes.fromhex("0000000804d2162f")
-# The postmaster is probed several times with a short timeout, so that a pause of the whole machine fails only one
-# probe.
+# The postmaster counts as hung only if several short probes fail in a row. A pause of the whole machine fails only
+# one probe, so it is not mistaken for a hang.
 PROBE_INTERVAL_S, PROBE_TIMEOUT_S, PROBE_ATTEMPTS = 5.0, 2.0, 5
 
 
@@ -93,12 +93,12 @@ def try_record_step_down(dcs: Dcs) -> str:
     """Record in the dcs that the leader steps down because of a stall, and return "".
 
     If a leader has done so too recently, nothing is recorded, and that reason is returned instead.
-    If the write succeeds, a majority of the dcs members have working disks, so the stall is not cluster-wide.
-    Raises DcsError.
+    The write also serves as a test: it succeeds only if a majority of the dcs members have working disks, which shows
+    that the stall is not cluster-wide. Raises DcsError.
     """
     last_step_down = dcs.read_keys(STEPPED_DOWN_KEY).get(STEPPED_DOWN_KEY, "")
     if abs(time.time() - float(last_step_down or 0)) < STEP_DOWN_INTERVAL_S:
-        return f"a leader has stepped down for that within the last {STEP_DOWN_INTERVAL_S:g} s"
+        return f"a leader has already stepped down because of a stall within the last {STEP_DOWN_INTERVAL_S:g} s"
     dcs.change({STEPPED_DOWN_KEY: str(time.time())})
     return ""
 
@@ -138,7 +138,7 @@ def handle_fault(facts: MemberFacts, fault: str) -> str:
     if not reason and not describe_full_disk(Path(facts.data)):
         reason = try_record_step_down(dcs)
     if reason:
-        return f"the leader's disk is full or stalled, or its postmaster hangs, but it stays: {reason}"
+        return f"the leader's disk is full or stalled, or its postmaster hangs, but it does not step down: {reason}"
     step_down(facts, dcs)
     return f"the leader has stepped down: {fault}"
 
@@ -212,7 +212,7 @@ def main(facts_path: str) -> None:
             try:
                 message = handle_fault(read_facts(facts_path), fault)
             except (DcsError, OSError) as error:
-                message = f"its disk or postmaster is faulty, but nothing can be done: {error}"
+                message = f"this member's disk or postmaster is faulty, but the guard cannot act: {error}"
             if message not in ("", last_message):
                 print(last_message := message, flush=True)
             retry_at_s = time.monotonic() + RETRY_S

@@ -67,6 +67,6 @@ def check_lineage(lineage_json: str, query: Callable[[str], str]) -> None:
     successor = next(later_timelines, lineage.successor)
     if lineage.last_heartbeat not in restored_beats or successor != lineage.successor:
         raise HostError(
-            f"these backups lead to an abandoned timeline, not to what host {lineage.successor[1]} wrote at that "
-            "time: use the other site's backups (see --from), or a time after this site's next full backup"
+            f"these backups lead to an abandoned timeline, not to what host {lineage.successor[1]} wrote at the "
+            "target time: use the other site's backups (see --from), or a time after this site's next full backup"
         )

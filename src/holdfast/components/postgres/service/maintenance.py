@@ -4,7 +4,7 @@
 2. Switches strict synchronous mode off again, if an interrupted restore has left it on.
 3. Rebuilds a replica that can no longer follow the leader. TURN is the member's index; it staggers the rebuilds.
 4. Records for `status` which installed extensions have no package on this host.
-5. Switches over to a healthy replica if this member is a corrupt leader.
+5. Switches over to a healthy replica if this member leads and its data is corrupt.
 """
 
 import json

@@ -154,6 +154,7 @@ class Session:
 def watch(session: Session, started_at: str, longest_lock_s: float) -> int:
     """Watch the locks of a migration from this host until stdin closes.
 
+    ``started_at`` is the server's time before the migration began. Sessions that are older do not belong to it.
     Returns `NO_CONFLICT`, `CANCELLED_FOR_LOCK` or `BLOCKED_TOO_LONG`.
 
     - `CANCELLED_FOR_LOCK`: the migration waited for a table lock, and later clients queued behind it. Its statement
@@ -171,12 +172,14 @@ def watch(session: Session, started_at: str, longest_lock_s: float) -> int:
         locks = json.loads(session.ask(locks_sql) or "{}")
         for lock in locks.get("waits") or ():
             if lock["seconds"] >= LOCK_WAIT_S and cancel_statement(session, lock):
-                print_flushed(f"it waited for table {lock['table']} behind {describe_blockers(lock['behind'] or [])}")
+                print_flushed(
+                    f"the migration waited for table {lock['table']} behind {describe_blockers(lock['behind'] or [])}"
+                )
                 outcome = max(outcome, CANCELLED_FOR_LOCK)
         for lock in locks.get("holds") or ():
             if lock["seconds"] >= longest_lock_s and cancel_statement(session, lock):
                 print_flushed(
-                    f"{lock['client_count']} sessions waited for table {lock['table']}, which it had locked"
+                    f"{lock['client_count']} sessions waited for table {lock['table']}, locked by the migration"
                 )
                 outcome = BLOCKED_TOO_LONG
     return outcome

@@ -134,7 +134,7 @@ def restore_database(copy_data: Path, production_data: Path, name: str) -> str:
 
 
 def create_extensions(copy_data: Path, production_data: Path, database: str, owner: str) -> list[str]:
-    """Create the extensions that `EXTENSIONS_SQL` lists in the database that is being loaded.
+    """In the database that is being loaded, create the extensions that `EXTENSIONS_SQL` finds in the copy.
 
     Returns the pg_dump options that exclude those extensions from the dump.
     """
@@ -265,7 +265,7 @@ def dump_missing_dependencies(
 
 
 def build_dump_command(copy_data: Path, database: str, *options: str) -> tuple[str, ...]:
-    """Return the pg_dump command for a database or a part of it. The role that loads the dump owns all objects."""
+    """Return the pg_dump command for a database or a part of it. The role that loads the dump will own everything."""
     return f"{find_bin_dir(copy_data)}/pg_dump", "--no-owner", *dump_options(copy_data, database), *options
 
 
@@ -289,9 +289,9 @@ def load(production_data: Path, database: str, owner: str, dump_commands: Sequen
             ):
                 statements.write(b"COMMIT;\n")
             else:
-                # Kill psql, because it would treat the end of its input as the regular end of the data.
+                # A dump has failed. Kill psql, or it would take the end of its input for the end of the data.
                 loader.kill()
         if loader.wait():
             errors.seek(0)
             reason = " / ".join(errors.read().strip().splitlines()[-3:])
-            raise HostError(f"nothing was restored: {reason}; restore --beside opens a complete copy")
+            raise HostError(f"nothing was restored: {reason}; holdfast restore --beside opens a complete copy")

@@ -24,7 +24,7 @@ from .postmaster import PID_LINE, open_pidfd, read_pid_file_number
 from .roles import build_login
 from .sessions import psql
 
-# How long a replica is observed before it counts as stuck. A sound replica connects sooner: it asks for WAL every
+# How long a replica is observed before it counts as stuck. A healthy replica connects sooner: it asks for WAL every
 # second, and the leader frees the slot of a dead connection after 5 s.
 STUCK_S = 15.0
 POLL_S, TIMEOUT_S = 0.7, 20.0
@@ -96,12 +96,12 @@ def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, turn_
         # The member has made progress while it was observed.
         return ""
     if not control:
-        return "its control file is damaged, or was disabled"
+        return "its control file is damaged, or was moved away to keep it from starting"
     position = max(control.timeline, status.get("timeline") or 0), max(replayed_lsns, default=control.checkpoint_lsn)
     if control.system_id != donor.system_id or position >= donor.position:
-        raise HostError("this member does not follow, but keeps its data: the leader's data is not newer")
+        raise HostError("this member does not follow the leader, but is not rebuilt: the leader's data is not newer")
     if is_stalled(segments):
-        return "neither the leader nor the archive has WAL that continues its own"
+        return "neither the leader nor the archive has the WAL that it needs next"
     has_usable_wal = replayed_lsns or any(segments) or wal.has_checkpoint(facts, control)
     return "" if has_usable_wal else "its own WAL is gone or damaged"
 

@@ -66,7 +66,7 @@ def refuse_used_timeline(new_timeline: int, last_segment: str) -> None:
     With two sites, that may be a number that the other site has already used.
     """
     if f"{new_timeline:08X}" <= last_segment[:8]:
-        remedy = "bring the database back with --latest first, and then restore to that time"
+        remedy = "run holdfast restore --latest first, and then restore to the time that you want"
         raise HostError(f"the restored data would reuse timeline {new_timeline}: {remedy}")
 
 
@@ -121,8 +121,8 @@ class Recovery:
         if (gap_message := describe_missing_wal(log, archive_end)) and not up_to_gap:
             raise HostError(gap_message)
         if not is_recovered:
-            # The WAL ended before the recovery target, and PostgreSQL exits in that case. Replay again, with the last
-            # WAL record as the target.
+            # PostgreSQL has exited, because it reached the end of the WAL without finding a commit after the target.
+            # Replay again, with the last WAL record as the target.
             print("nothing was written after the recovery target: replaying all WAL")
             if not self._replay(archive_end.lineage, **stop_at_last_record(log)):
                 raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(self._read_log())}")
@@ -173,7 +173,8 @@ class Recovery:
             self._fetch(target_file.name, target_file)
             if read_fork_line(target_file) not in ("", record.fork_line):
                 raise HostError(
-                    f"timeline {record.timeline} of those backups is not this site's: choose an earlier time"
+                    f"timeline {record.timeline} in the other site's backups differs from this site's timeline "
+                    "of that number: choose an earlier time"
                 )
         for path in later_files:
             if record.fork_line is None:

@@ -1,8 +1,8 @@
 """Find the recovery target: postgres-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601) HOST…
 
 The HOST arguments are the members at this site. The targets latest@FOLDER and TIME@FOLDER lie in the backups that
-another site keeps in FOLDER. The target undo cancels an unfinished restore; if there is none, it stands for the time
-at which the last restore was accepted.
+another site keeps in FOLDER. The target undo cancels an unfinished restore. If no restore is unfinished, undo stands
+for the time at which the last restore was accepted.
 
 The program prints a JSON list of `RestoreRecord`. If a restore was already begun with the same target, its record
 comes first, so that it can be resumed. The record of a new restore may follow.
@@ -41,7 +41,7 @@ def main(facts_path: str, target: str, *hosts: str) -> None:
     """Print the candidate restores as JSON. Raises HostError, DcsError."""
     facts = read_facts(facts_path)
     if not facts.archive_program:
-        raise HostError("this database has no backups: add backup: {} under layers, and apply")
+        raise HostError("this database has no backups: add `backup: {}` under `layers`, and apply")
     dcs = Dcs(facts)
     restores = list_restore_choices(facts, target, dcs.pending_restore(), dcs.past_restores(), hosts)
     print(json.dumps([restore.as_data() for restore in restores]))
@@ -54,7 +54,7 @@ def list_restore_choices(
     past_restores: Sequence[RestoreRecord],
     hosts: Sequence[str] = (),
 ) -> list[RestoreRecord]:
-    """Return the restores that the operator may mean, given the unfinished one and the past ones.
+    """Return the restores that ``target`` may stand for: one that can be resumed, a new one, or both.
 
     Raises HostError.
     """
@@ -100,8 +100,8 @@ def plan_restore(
         return replace(record, target_args=("latest", *lineage_options_at(math.inf)))
     if not known_beats and have_sites_switched():
         raise HostError(
-            "the current data is gone, so backups of a timeline that a site switch has abandoned cannot be "
-            "recognised: put the other site in charge. Without it, run holdfast restore --latest first"
+            "this site's data is gone, so Holdfast cannot tell which backups belong to a timeline that a site switch "
+            "has abandoned. Put the other site in charge; if that site is lost, run holdfast restore --latest first"
         )
     if target == "before-drop":
         # The names of dropped tables are read from dead rows in the catalogue's files, so those rows must be on disk.
@@ -172,8 +172,8 @@ def with_other_site_target(facts: MemberFacts, record: RestoreRecord, hosts: Seq
     timeline_beats = query_heartbeats(facts)
     remote_ends_s = find_other_site_timelines(timeline_beats, hosts, set(map(int, archived_timelines)))
     if not remote_ends_s:
-        remedy = "if it is down, bring it back first: holdfast restore --latest"
-        raise HostError(f"the database has no record of that site being in charge; {remedy}")
+        remedy = "if the database is down, bring it back first: holdfast restore --latest"
+        raise HostError(f"the database has no record that the site of {folder} was ever in charge; {remedy}")
     target_time = None if target == "latest" else datetime.fromisoformat(target).astimezone(UTC)
     record = with_time_target(record, target_time) if target_time else replace(record, target_args=("latest",))
     target_s = target_time.timestamp() if target_time else math.inf

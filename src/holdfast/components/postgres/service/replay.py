@@ -73,7 +73,8 @@ def describe_missing_wal(log: str, archive_end: ArchiveEnd) -> str:
 def stop_at_last_record(log: str) -> dict[str, str]:
     """Return the settings that end a second replay where the first ran out of WAL. Raises HostError.
 
-    Without a target, the replay would continue into WAL that has arrived since, or end early.
+    ``log`` is the log of the first replay. Without a recovery target, the second replay could end at another point,
+    such as in WAL that was archived in the meantime.
     """
     if not (match := LAST_RECORD.search(log)):
         raise HostError(f"no WAL was replayed: {describe_exit(log)}")
@@ -85,7 +86,7 @@ def stop_at_last_record(log: str) -> dict[str, str]:
 
 
 def increase_prepared_limit(log: str) -> dict[str, str]:
-    """Return the settings for another replay if this one exceeded max_prepared_transactions; otherwise {}.
+    """Return settings with a higher max_prepared_transactions if ``log`` shows that it was too low; otherwise {}.
 
     The limit may have been raised after the backup and lowered again since. Both the value in the backup and the
     current value are then too low for the WAL in between.

@@ -39,9 +39,10 @@ PRIVATE_DIR = Path("/run/postgres-restore")
 OUTDATED_KEYS = ("leader", "status", "sync", "failover", "failsafe")
 # How long commits wait for a replica that has the restored data too. Rebuilding a replica may take hours.
 REPLICA_TIMEOUT_S = 60.0
-# Shorter than the timeout on the operator's side (`HOLD_TIMEOUT_S` in `operations.py`).
+# How long to wait for a member to stop. It must be shorter than the timeout on the operator's side
+# (`HOLD_TIMEOUT_S` in `operations.py`).
 STOP_TIMEOUT_S = 600.0
-# How long to wait for the lease of a leader that could not be stopped to expire.
+# If a leader could not be stopped, the restore waits this long for that leader's lease to expire.
 LEASE_TIMEOUT_S = 30.0
 # How long to wait for the restored member to lead, and for the former leader after a rollback.
 LEADER_TIMEOUT_S, ROLLBACK_TIMEOUT_S = 120.0, 90.0
@@ -85,8 +86,10 @@ def hold(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
             prepare_recovery(facts).archive_wal()
     except HostError as error:
         if record.former_leader in (facts.name, "") and not record.without_undo:
-            reason = f"--undo could not bring the last commits back ({error}): fix that, or add --without-undo"
-            raise HostError(f"{reason}; {try_roll_back(facts, dcs, record)}") from error
+            reason = f"the last WAL cannot be archived ({error}), so --undo could not bring the last commits back"
+            raise HostError(
+                f"{reason}: fix that, or add --without-undo; {try_roll_back(facts, dcs, record)}"
+            ) from error
         # Damaged data may be the very reason for the restore.
         print(f"--undo may lack the last commits: {error}")
         files.replace(facts.archived_marker, str(error))
@@ -164,7 +167,7 @@ def is_accepted(dcs: Dcs, record: RestoreRecord) -> bool:
 
 
 def keep_former_data(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> RestoreRecord:
-    """Set this member's data aside, unless another member was the leader and so keeps the current data.
+    """Set this member's data aside, unless another member was the leader: that member has the current data.
 
     Returns the updated record. Raises HostError.
     """
@@ -178,7 +181,7 @@ def keep_former_data(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> Res
             former_data.set_aside(Path(facts.data), record)
     except (HostError, OSError) as error:
         if not record.without_undo:
-            remedy = "--without-undo overwrites it, and it is lost if the restore fails"
+            remedy = "--without-undo overwrites the current data, which is then lost if the restore fails"
             raise HostError(f"the current data cannot be kept during the restore ({error}): {remedy}") from error
         record = replace(record, former_leader="")
     if not former_data.list_former_data(Path(facts.data)):

@@ -70,7 +70,7 @@ LOW_RESOURCE_SETTINGS = {
     "fsync": "off",
     "jit": "off",
 }
-# The backup's values were sized for the leader's host.
+# These are overridden too, because their values in the backup were sized for the leader's host.
 LOW_RESOURCE_SETTINGS |= {"work_mem": "4MB", "maintenance_work_mem": "64MB", "max_wal_size": "1GB"}
 # pg_hba for interactive use: the superuser needs no password, all other roles need their production password.
 HBA_INTERACTIVE = "local all postgres peer\nlocal all all scram-sha-256\n"
@@ -206,7 +206,10 @@ def stop(data: Path) -> None:
 
 
 def verify(data: Path, queries: dict[str, str]) -> VerificationResult:
-    """Read every row, index and page, and run the user's queries. Raises HostError if any check fails."""
+    """Read every row, index and page, and run the user's queries. Raises HostError if any check fails.
+
+    ``queries`` maps the name of a database to the query that checks it.
+    """
     with running_copy(data):
         names = sql(data, "postgres", f"SELECT datname FROM pg_database WHERE {CONNECTABLE} ORDER BY datname")  # noqa: S608
         tables = sum(read_tables(data, name) for name in names.split("\n"))
@@ -214,7 +217,7 @@ def verify(data: Path, queries: dict[str, str]) -> VerificationResult:
         for name, query in queries.items():
             output = sql(data, name, query, choose_query_role(data, name))
             if output.partition("\n")[0] in FALSE_OUTPUTS:
-                raise HostError(f"the check of {name} returned {output or 'nothing'!r}: {query}")
+                raise HostError(f"the query that checks database {name} returned {output or 'nothing'!r}: {query}")
         log = (socket_folder(data) / "log").read_text(errors="replace")
     run_pg_tool(data, "pg_checksums", "--check", "-D", str(data))
     return VerificationResult(tables, parse_last_commit_time(log))
@@ -251,6 +254,7 @@ def print_dump(data: Path, database: str) -> None:
 
 def restore_into_production(copy_data: Path, database: str, table: str = "") -> str:
     """Restore a table or a database into production; return a message that says where it is. Raises HostError."""
+    # The copy's folder has the name of production's folder, followed by a hyphen and a suffix.
     production = copy_data.with_name(copy_data.name.rpartition("-")[0])
     is_running = (production / "postmaster.pid").exists()
     if not is_running or sql(production, "postgres", "SELECT pg_is_in_recovery()") == "t":

@@ -136,7 +136,10 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
 
 
 def take_over(member: SiteMember, view: SiteView, own_report: Report, config: str) -> None:
-    """Have Patroni promote this site, or first stream the missing WAL from the other site."""
+    """Have Patroni promote this site, or first stream the missing WAL from the other site.
+
+    ``config`` is Patroni's dynamic configuration as it was read from the dcs.
+    """
     reports = view.reports(member.layer, (*member.local_hosts, *member.remote_addresses))
     reports = {**reports, member.facts.name: own_report}
     if standby.may_write(view.term, member.local_hosts, member.remote_addresses, reports):
@@ -179,7 +182,7 @@ def can_follow(member: SiteMember, own_report: Report, writer: Report) -> bool:
         return False
     can_catch_up = member.remote_fetch_command and member.catch_up.can_continue(own_report, writer, time.monotonic())
     if standby.lacks_wal(own_report, writer) and not can_catch_up:
-        quarantine_data(facts, "the other site no longer has the WAL that it needs")
+        quarantine_data(facts, "the other site no longer has the WAL that this member needs")
         return False
     return True
 
@@ -266,7 +269,7 @@ def clone(member: SiteMember) -> None:
             argv = [f"{facts.bin_dir}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", conninfo]
             files.remove(facts.corrupt_marker)
             os.execve(argv[0], argv, environment)  # noqa: S606
-    raise HostError("this site is in charge: its members copy from their own leader")
+    raise HostError("this site is in charge, so its members clone its own leader, not the other site")
 
 
 def fetch(member: SiteMember, name: str, path: Path) -> bool:

@@ -97,7 +97,7 @@ def reload_certificates() -> None:
 
 
 def accept_new_dcs() -> None:
-    """Let Patroni use a dcs that has lost all its data, and restarts its Raft terms under the same cluster id.
+    """Let Patroni use a dcs that has lost all its data. Such a dcs keeps its cluster id, but its Raft terms restart.
 
     Patroni still rejects a response with a lower term than it has seen, because the dcs member that sent it may be
     cut off. But with this patch it then checks in the background whether a quorum has that lower term too, and if so
@@ -136,7 +136,9 @@ def adopt_quorum_term(client: Any) -> None:
             response = client.http.urlopen("POST", url, body=request_body, timeout=REQUEST_TIMEOUT_S, retries=0)
             if (term := int(json.loads(response.data)["header"]["raft_term"])) < known_term:
                 client._raft_term = term
-                LOG.warning("the dcs has lost its data: a quorum is at term %d, after %d", term, known_term)
+                LOG.warning(
+                    "the dcs has lost its data: the Raft term of its quorum is %d, but was %d", term, known_term
+                )
             return
 
 
@@ -232,10 +234,10 @@ def tag_member() -> None:
 PATCHES: dict[Callable[[], None], str] = {
     set_tcp_nodelay: "health checks and elections take 40 ms longer per request",
     skip_dcs_version: "a new cluster cannot start until every dcs member has been up once",
-    reload_certificates: "its API may need a restart to use new certificates",
-    accept_new_dcs: "it may need a restart if the dcs loses all its data",
+    reload_certificates: "Patroni's API may need a restart to use new certificates",
+    accept_new_dcs: "Patroni may need a restart if the dcs loses all its data",
     restrict_first_election: "this member is not promoted if the dcs loses all its data",
-    tag_member: "this member serves no reads as a replica, and others cannot tell if it is corrupt",
+    tag_member: "this member serves no reads as a replica, and the other members cannot tell if it is corrupt",
 }
 SAFETY_PATCHES = (restrict_first_election, tag_member)
 

@@ -41,10 +41,10 @@ from .sizing import write_local_config
 # The limit of each wait, which must be shorter than the unit's start timeout. When a wait reaches it, this program
 # fails, and systemd starts it again.
 TIMEOUT_S = 25.0
-# For this long only the nearest dcs member is asked.
+# At first only the nearest dcs member, which is the first in the list, is asked. After this time all are asked.
 NEAREST_ONLY_S = 8.0
 REQUEST_TIMEOUT_S = 1.5
-# A new leader has written the history of its timeline within this time.
+# How long to wait for another member to lead, and to record in the dcs where its timeline began.
 HISTORY_TIMEOUT_S = 5.0
 
 

@@ -97,11 +97,13 @@ def compare_with_archive(local_segment: str, archived_segment: str) -> str:
         return "the archive has nothing newer"
     if archived_segment[:8] == local_segment[:8]:
         return (
-            f"the archive may have more (WAL up to {archived_segment}, here {local_segment}): that is replayed first"
+            f"the archive may have more WAL (it ends at {archived_segment}, this copy at {local_segment}): "
+            "that WAL is replayed first"
         )
     return (
-        f"THE ARCHIVE IS AHEAD: another member led later (WAL up to {archived_segment}, here {local_segment}). "
-        "That is replayed if this copy can follow it; otherwise it stays in the backups, for holdfast restore"
+        f"THE ARCHIVE IS AHEAD: another member led later (the archive ends at {archived_segment}, this copy at "
+        f"{local_segment}). The newer WAL is replayed if this copy can follow its timeline; otherwise that WAL "
+        "stays in the backups, where holdfast restore can reach it"
     )
 
 

@@ -128,7 +128,7 @@ def find_election_obstacle(cluster: Json, config: Json, own_name: str, candidate
     if cluster.get("pause"):
         return "failover is paused"
     if config.get("primary_start_timeout") != 0:
-        return "a leader that stopped would be started again"
+        return "primary_start_timeout is not 0, so a leader that stopped would be started again"
     if not voters or any(member not in streaming_replicas for member in voters):
         return "not all replicas that may vote are streaming"
     if any(not isinstance(member.get("lag"), int) or member["lag"] > MAX_LAG_BYTES for member in streaming_replicas):

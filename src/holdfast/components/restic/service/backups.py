@@ -163,7 +163,10 @@ def make_snapshot(
 def sign_snapshot(
     repository: Repository, lock_wait: str, name: str, result: commands.Result, snapshot_id: str
 ) -> None:
-    """Add a receipt for the snapshot, if one was made. Raises HostError unless the snapshot is complete."""
+    """Add a receipt, signed with the key of the application ``name``, if a snapshot was made.
+
+    Raises HostError unless the snapshot is complete.
+    """
     is_complete = False
     try:
         check_result(repository, result)
@@ -223,7 +226,9 @@ def back_up_as_standby(name: str, repository: Repository, lock_wait: str, overdu
     """Back up an application's shared folders if their usual host has not done so for ``overdue_after_s``.
 
     The usual host is the application's first host. It must have backed up these same folders at least once. Until
-    then they may be newly created, and still empty or half restored. Raises HostError.
+    then they may be newly created, and still empty or half restored.
+
+    Raises HostError, also if ``overdue_after_s`` is 0, which demands a backup now, and the usual host has made none.
     """
     application = read_settings().applications[name]
     shared_folders_only = Application(application.standby_folders, application.user, application.standby_folders)
@@ -326,7 +331,10 @@ def select_file_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
 
 
 def list_backups(folder: str = "") -> list[dict[str, object]]:
-    """Return the backups of files in every repository. `inventory.py` on the operator's side explains the keys."""
+    """Return the backups of files in every repository. `inventory.py` on the operator's side explains the keys.
+
+    With ``folder``, return the backups of the site that uses this folder in the off-site storages.
+    """
     checks = {} if folder else read_checks()
     repositories = repositories_in_folder(read_settings().file_repositories, folder)
     damage = {

@@ -44,7 +44,9 @@ def bind_mount_wrapper(copy: LocalCopy, wrapper: tuple[str, ...]) -> tuple[str, 
 
 
 def is_mount_due(parent_id_file: Path) -> bool:
-    """Return whether the next backup must read the network mount instead of the local copy, as one a day does.
+    """Return whether the next backup must read the network mount instead of the local copy.
+
+    One backup a day reads the mount, so that the backups do not depend on this host's disk alone.
 
     Every backup that reads the mount writes its snapshot's id to ``parent_id_file``, so that file's age is the time
     since the last such backup. If the file is missing, it is created, and the first such backup is due in a day.

@@ -130,6 +130,7 @@ def run(
     """
     check_reachable(repository)
     key = f"--password-file={DATABASE_KEY if repository.holds_databases else KEY}"
+    # The sealed repository holds the cluster's state, which is encrypted already; see `cluster_state.py`.
     key = "--insecure-no-password" if repository.is_sealed else key
     tls = map("{}={}".format, ("--cacert", "--tls-client-cert"), repository.certificates or ())
     # Each repository has its own cache. A copied repository has the same id as its original, so in a common cache
@@ -210,9 +211,9 @@ def is_harmless(error: str) -> bool:
 
 
 def parent_file(repository: Repository, application: str, host: str) -> Path:
-    """Return the file that holds the id of the last snapshot that this host made with this application and host name.
+    """Return the file that holds the id of the next backup's parent snapshot, which supplies the unchanged files.
 
-    The next backup uses that snapshot as its parent, from which restic takes the unchanged files.
+    The parent is the last snapshot that this host made of ``application`` under the host name ``host``.
     """
     return Path(CACHE, repository.label, f"parent {application} {host}")
 

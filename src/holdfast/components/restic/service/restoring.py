@@ -35,7 +35,7 @@ from .settings import Application, Repository, read_settings, repositories_in_fo
 PROGRAM = "/usr/local/lib/holdfast/restic-files"
 # How long a new server waits for an unreachable repository, which may be starting on another new host.
 UNREACHABLE_TIMEOUT_S = 20.0
-# A restore that is repeated within this time does not change the state that --undo returns to.
+# A restore that is repeated within this time does not change which backup --undo returns to.
 REPEATED_WITHIN_S = DAY_S
 # A repository, a backup in it, and the application with only those folders that are restored from that backup.
 RestoreSource = tuple[Repository, Snapshot, Application]
@@ -107,8 +107,9 @@ def refuse_unverified(sources: Iterable[RestoreSource]) -> None:
         if is_unverified(backup):
             raise HostError(
                 f"backup {backup.id} of {format_utc_second(backup.started_at)} on {repository.label} {backup.fault}. "
-                f"If you trust it (version 1.0.0 signed none), run this on {read_settings().host}, and try again: "
-                f"touch {ROOT}/accept-{backup.id}; a new server starts empty after: touch {ROOT}/reject-{backup.id}"
+                f"Holdfast 1.0.0 signed no backups. If you trust this one, run this on {read_settings().host}, and "
+                f"try again: touch {ROOT}/accept-{backup.id}; to let a new server start with empty folders instead, "
+                f"run: touch {ROOT}/reject-{backup.id}"
             )
 
 
@@ -220,7 +221,9 @@ def restore(name: str, target: str, only_missing: bool) -> None:
     notes += add_newer_files(name, sources, latest_time, only_missing)
     if is_resumed and not only_missing:
         moment = datetime.fromtimestamp(saved_at, UTC).isoformat()
-        notes.append(f"uploads since the interrupted restore come back with --missing --to {moment}")
+        notes.append(
+            f"to get back files uploaded since the interrupted restore, restore with --missing --to {moment}"
+        )
     set_restore_status(name)
     if target == UNDO:
         update_progress(undo_saved_at=undo_times | {name: saved_at})
@@ -238,7 +241,7 @@ def resolve_target(name: str, target: str, latest_time: float, site_folder: str)
     ]:
         return max(choices, key=lambda pair: backup_rank(pair[1]))
     errors = "".join(f"; {listing.error}" for listing in repository_listings if listing.error)
-    raise HostError(f"found no backup of the files of {name} on this host that is that old{errors}")
+    raise HostError(f"no backup of this host's files of {name} is that old{errors}")
 
 
 def save_undo_backup(name: str, repository: Repository, only_missing: bool) -> Snapshot | None:
@@ -253,7 +256,7 @@ def save_undo_backup(name: str, repository: Repository, only_missing: bool) -> S
         raise HostError(f"the current files cannot be saved, so nothing was changed: {'; '.join(failures.values())}")
     if repository.label in failures:
         return None
-    choice = find_best_backup(name, list_repositories([repository]), time.time(), True, only_this_host=True)
+    choice = find_best_backup(name, list_repositories([repository]), time.time(), undo=True, only_this_host=True)
     return choice[1] if choice else None
 
 
@@ -318,13 +321,15 @@ def restore_folders(
             # The backup dates from before the folder was shared, so it has the files of one host only. Delete
             # nothing, because the files that it lacks may come from other hosts.
             options = ("--overwrite=always" if was_empty else "--overwrite=never",)
-            notes.append(f"but {source} was not shared then: only missing files that {backup.host} had are back")
+            notes.append(
+                f"but {source} was not shared then: only missing files were restored, those of {backup.host}"
+            )
         # Holes in sparse files took no space when they were backed up, and must not fill the disk now.
         restore_args = (lock_option(repository), "restore", "--sparse", f"{backup.id}:{source}")
         if only_missing:
             changes = list_differences(repository, *restore_args, "--target", folder, *options)
             count = sum(not os.path.lexists(folder + item) for item in {change.item for change in changes})
-            notes.append(f"restored in {folder}: {count}" if count else f"nothing was restored in {folder}")
+            notes.append(f"files restored in {folder}: {count}" if count else f"nothing was restored in {folder}")
         bulk_load = application.bulk_load_command if folder in application.shared_folders else ()
         if state_dir.exists() and (owner := state_dir.lstat()).st_uid:
             restore_via_staging(repository, restore_args, Path(folder), options, owner, bulk_load, backup.data_bytes)

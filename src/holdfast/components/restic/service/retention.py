@@ -1,9 +1,11 @@
 """Retention: which backups of files, and which streams of databases, have expired.
 
+A stream is a snapshot that holds a database's full backup or one of its binlog files; see `streams.py`.
+
 A snapshot expires only when newer ones supersede it. Clients write the times of their snapshots, and a client may be
-an intruder. So a snapshot whose time differs from the time of its arrival never supersedes another. Neither does a
-snapshot with a fault: one that is unsigned, incomplete or repaired, or has failed a restore test. A snapshot without
-a fault is called clean.
+an intruder. So a snapshot whose time differs from the time of its arrival in the repository never supersedes another.
+Neither does a snapshot with a fault: one that is unsigned, incomplete or repaired, or has failed a restore test. A
+snapshot without a fault is called clean.
 """
 
 import time
@@ -134,7 +136,7 @@ def expired_files(all_snapshots: Iterable[Snapshot], keep_s: float) -> list[str]
 def find_base_backup_times(streams: Iterable[Snapshot], cutoff: float) -> dict[str, float]:
     """Return, by database, the start of the newest clean full backup that ended by ``cutoff``.
 
-    A database whose last restore test failed is left out: it is unknown which of its untested backups are clean.
+    A database whose last restore test failed is left out, because its untested backups may be damaged too.
     """
     full_backups = sorted((stream for stream in streams if stream.kind == FULL), key=lambda backup: backup.started_at)
     last_fault = {

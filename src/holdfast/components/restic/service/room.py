@@ -40,7 +40,10 @@ def refusal_reason(repository: Repository) -> str:
 
 
 def serve(folder: Path, server_argv: Sequence[str]) -> int:
-    """Run a folder's REST server and keep the marker up to date; return the server's exit code. Raises OSError."""
+    """Run the REST server for ``folder``, and keep `FULL_MARKER` up to date.
+
+    Returns the server's exit code. Raises OSError.
+    """
     marker = folder / FULL_MARKER
     with commands.spawn(server_argv, FOREVER, stdout=None, stderr=None) as process:
         for _ in polls(FOREVER, disks.BACKUP_WATCH_INTERVAL_S):
@@ -52,7 +55,11 @@ def serve(folder: Path, server_argv: Sequence[str]) -> int:
 
 
 def set_full_marker(marker: Path, *, is_full: bool) -> None:
-    """Create or remove the marker. Creating it also starts maintenance, which prunes the aborted backup's data."""
+    """Create or remove the marker.
+
+    A running backup is aborted when the disk is nearly full. So creating the marker also starts maintenance, which
+    prunes the data that such a backup has left behind.
+    """
     try:
         if is_full:
             marker.parent.mkdir(exist_ok=True)

@@ -40,7 +40,8 @@ class BackupOutcome:
     """The outcome of an application's backup.
 
     - ``failures``: the error for each repository that failed.
-    - ``excluded_file``: one of the files that were left out because they are larger than the whole disk, or "".
+    - ``excluded_file``: one of the files that were left out because their apparent size exceeds the size of the
+      disk that holds them, or "".
     """
 
     failures: dict[str, HostError]
@@ -98,10 +99,10 @@ def run_round(
     for outcome in outcomes.values():
         failures = {label: str(error) for label, error in outcome.failures.items()} | failures
     succeeded = {repository.label: started_at for repository in repositories if repository.label not in failures}
-    previous, names = read_progress(), read_settings().applications.keys()
+    previous, applications = read_progress(), read_settings().applications.keys()
     not_succeeded = {repository.label for repository in read_settings().file_repositories} - succeeded.keys()
     earlier_starts = {
-        name: begun_at for name, begun_at in previous.running_since.items() if name in names - outcomes.keys()
+        name: begun_at for name, begun_at in previous.running_since.items() if name in applications - outcomes.keys()
     }
     excluded_files = previous.excluded_files | {name: result.excluded_file for name, result in outcomes.items()}
     update_progress(
@@ -110,10 +111,12 @@ def run_round(
         errors={label: reason for label, reason in previous.errors.items() if label in not_succeeded} | failures,
         running_since={name: slow_backup.started_at for name, slow_backup in running_backups.items()}
         | earlier_starts,
-        excluded_files={name: path for name, path in excluded_files.items() if path and name in names},
+        excluded_files={name: path for name, path in excluded_files.items() if path and name in applications},
         folders=folders if len(repositories) == len(read_settings().file_repositories) else previous.folders,
     )
-    updated_repositories = [repository for repository in repositories if repository.label in succeeded and names]
+    updated_repositories = [
+        repository for repository in repositories if repository.label in succeeded and applications
+    ]
     for listing in list_repositories(updated_repositories[:1]):
         update_progress(file_counts=count_backed_up_files(listing.snapshots, read_settings().host, time.time()))
     return failures
@@ -153,7 +156,7 @@ def folders_to_back_up() -> frozenset[str]:
 
 
 def due_repositories() -> list[Repository]:
-    """Return the repositories whose hourly backup is due; all of them if a folder is new."""
+    """Return the repositories whose hourly backup is due; all of them if there is a new folder to back up."""
     state, repositories = read_progress(), read_settings().file_repositories
     if folders_to_back_up() - state.folders:
         return list(repositories)

@@ -28,7 +28,8 @@ class Repository:
     - ``is_local``: it is on this host's disk.
     - ``certificates``: for a repository on another host, the paths of the CA's certificate and of this host's own.
     - ``secrets``: maps environment variables to the files with their values.
-    - ``state_location``: the location of the repository for the cluster's state in the same storage, or "".
+    - ``state_location``: the location of another repository in the same storage, which holds the cluster's state;
+      "" if there is none.
     - ``is_sealed``: it holds the cluster's state, which is already encrypted, and so it has no password.
     - ``holds_databases``: it holds the backups of databases instead of files, and has its own key.
     """
@@ -62,7 +63,7 @@ class Repository:
 class Application:
     """An application whose ``folders`` are backed up. They belong to the system user ``user``.
 
-    - ``shared_folders``: those of the folders that all its hosts share.
+    - ``shared_folders``: the subset of ``folders`` that all hosts of the application share.
     - ``standby_folders``: shared folders that this host backs up only while their usual host does not.
     - ``has_untrusted_writers``: some host that lacks the application's signing key can write to the repositories, and
       so could forge a backup of these files.

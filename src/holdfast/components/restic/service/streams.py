@@ -45,7 +45,7 @@ def upload(label: str, owner: str, kind: str, name: str, extra_tags: Iterable[st
 
 
 def download(label: str, snapshot_id: str, name: str, folder: str = "") -> None:
-    """Print a stream. Raises HostError."""
+    """Print the stream with the file name ``name``. For ``folder``, see `list_streams`. Raises HostError."""
     repository = find_database_repository(label, folder)
     check_result(repository, run(repository, "dump", "--quiet", "--no-lock", snapshot_id, f"/{name}", stdout=None))
 
@@ -64,9 +64,9 @@ def list_streams(owner: str, folder: str = "") -> list[dict[str, object]]:
     return listings
 
 
-def find_database_repository(name: str, folder: str = "") -> Repository:
-    """Return the database repository with this name. Raises HostError."""
+def find_database_repository(label: str, folder: str = "") -> Repository:
+    """Return the database repository with this label. For ``folder``, see `list_streams`. Raises HostError."""
     for repository in repositories_in_folder(read_settings().database_repositories, folder):
-        if repository.label == name:
+        if repository.label == label:
             return repository
-    raise HostError(f"there is no repository {name}")
+    raise HostError(f"there is no repository for database backups at {label}")

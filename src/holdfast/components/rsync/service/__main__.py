@@ -87,7 +87,7 @@ def take_step(
         lost_term = term.number if term.lost and state.last_open_term and not state.copied_until else 0
         try:
             if not state.may_copy(source):
-                raise SuspectSourceError("the other site has another folder, perhaps an empty one")
+                raise SuspectSourceError("the other site's folder was created separately and may be empty")
             if generation < state.generation:
                 raise SuspectSourceError("the other site's folder was rolled back to an earlier state")
             mirror_folders(settings, host, check_term_unchanged, passes, lost_term, allow_empty_source=state.is_new())
@@ -108,8 +108,8 @@ def find_due_step(
 ) -> tuple[Step, Mapping[str, Report], FolderState, Term] | None:
     """Return the step that is due, with its sources, the folder's state and the term; None if no step is due.
 
-    Also reports the folder's state, and opens or closes the folder to match that state. Once the other site has
-    copied the folder's current `FolderState.generation`, increments it. Raises HostError, OSError.
+    Also reports the folder's state, and opens or closes the folder to match that state. Increments the folder's
+    `FolderState.generation` once the other site has copied the current generation. Raises HostError, OSError.
     """
     state, view = report_and_read_view(settings)
     remote_reports = view.reports(settings.layer, settings.remote_hosts)

@@ -31,7 +31,8 @@ GROUP = 65534
 REPLACED_FOLDER, RETENTION_S = Path(".replaced"), 7 * 86400
 # The prefix of the subfolders with files that this site had when it was declared lost. They never expire.
 LOST_PREFIX = "lost-"
-# Files replaced within this time are deleted only on a full disk, so that a mass deletion can be noticed first.
+# Files stay in `REPLACED_FOLDER` for at least this long, unless the disk is full. That leaves time to notice a mass
+# deletion and to recover the files.
 MIN_RETENTION_S = 86400
 # If the source is empty while this site has at least this many files, the source has probably lost them. With fewer
 # files, the application may simply have deleted them.
@@ -132,7 +133,7 @@ class Transfer:
     allow_empty_source: bool
 
     def write(self, *options: str, tolerated: Collection[int] = ()) -> RsyncResult:
-        """Run rsync between the mounted folders. Returns and raises as `_run`."""
+        """Run rsync between the mounted folders. For ``tolerated`` and the exceptions, see `_run`."""
         # Compare times to the nanosecond, because a file may change twice in one second and keep its size.
         argv = (*self.command, *self.backup_options, "--modify-window=-1", *options, self.source, self.target)
         return _run(argv, self.environment, self.on_tick, tolerated)
@@ -173,7 +174,7 @@ def mirror_folders(
     for name, owner in settings.owner_uids.items():
         command = (
             *("rsync", "--links", "--perms", "--times", "--fsync", "--timeout=60"),
-            # Skip files that are larger than the disk. They are sparse, and their holes would be sent as zeros.
+            # Skip files larger than this site's disk. They are sparse, and their holes would be sent as zeros.
             # (--sparse would save only disk space, and writes each file in pieces too small for a shared folder.)
             f"--max-size={shutil.disk_usage('.').total}",
             # rsync starts as root to read the TLS key. It writes as the folder's owner, because the application
@@ -227,8 +228,9 @@ def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory 
 
 def _copy_all(transfer: Transfer) -> frozenset[bytes] | None:
     """Make a full pass through the mounts; return the updated paths, or None if there are too many."""
-    # The first run may not delete. Most passes have nothing to delete, and so need not ask whether the source is
-    # empty. Even the exit code `VANISHED` causes a second run, because it can hide that deletions were skipped.
+    # Nothing may be deleted before checking that the source is not empty. Most passes have nothing to delete, so the
+    # first run is made without that check and without deletions. The check and a second run follow if rsync reports
+    # skipped deletions. They also follow any other tolerated exit code, even `VANISHED`, which can hide that report.
     runs = [transfer.write(*FULL_PASS_OPTIONS, "--max-delete=0", tolerated=PARTIAL_FAILURE_CODES)]
     if runs[0].exit_code:
         transfer.refuse_empty_source()
@@ -302,7 +304,7 @@ def _run(
             process.communicate()
             raise
         if process.returncode not in (0, VANISHED, *tolerated):
-            message = stderr.decode(errors="replace").partition("\n")[0] or f"rsync ended with {process.returncode}"
+            message = stderr.decode(errors="replace").partition("\n")[0] or f"rsync exit code {process.returncode}"
             if process.returncode in PARTIAL_FAILURE_CODES:
                 raise IncompleteError(message)
             raise RsyncError(message)

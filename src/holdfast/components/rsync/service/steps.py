@@ -13,7 +13,7 @@ from holdfast.model.site_state import Report, Term
 from holdfast.model.stored_keys import stored_keys
 
 Step = Enum("Step", "WAIT CLOSE COPY COPY_AND_OPEN OPEN")
-# The last term in which a site was declared lost, and a counter that has risen with the copies made since then.
+# A folder's version: the last term in which a site was declared lost, and a counter that restarts at 0 in that term.
 Generation = tuple[int, int]
 
 
@@ -45,9 +45,14 @@ class FolderState:
         details = {"origin": self.origin, "generation": list(self.generation)}
         # A new folder is open until its first step, even at the standby site. It takes no writes then, because the
         # applications there do not serve.
-        writes = self.is_open and self.term > 0
         return Report(
-            self.term, writes, not self.is_open, self.is_following, [self.last_open_term], self.copied_until, details
+            self.term,
+            accepts_writes=self.is_open and self.term > 0,
+            fenced=not self.is_open,
+            is_following=self.is_following,
+            position=[self.last_open_term],
+            complete_until=self.copied_until,
+            details=details,
         )
 
     def may_copy(self, source: Report) -> bool:

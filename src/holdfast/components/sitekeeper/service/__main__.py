@@ -89,7 +89,7 @@ def reconcile(settings: SitekeeperSettings, previous_term: Term, messages: Mappi
 
 
 def run(settings: SitekeeperSettings) -> None:
-    """Reconcile and publish the view until the unit is stopped."""
+    """Call `reconcile` and write this host's `SiteView` to `VIEW_FILE`, until the unit is stopped."""
     view = SiteView(0.0, read_term(SAVED_TERM_FILE) or Term(1, settings.sites[0]), IN_CHARGE.exists(), {})
     all_addresses = settings.local_addresses | settings.remote_addresses
     peer_addresses = {name: address for name, address in all_addresses.items() if name != settings.host}

@@ -1,7 +1,7 @@
 """Manage a staging copy. The program starts as root, but accesses an application's files as that application's user.
 
 tool SETTINGS fill [DUMP…]   replace code, files and database; DUMP is the command that prints the database dump
-tool SETTINGS list           print as JSON the digest and size of each code file, `before` and `now`
+tool SETTINGS list           print JSON: `now` has each code file's digest and size, `before` its earlier digest
 tool SETTINGS send           print the files named on standard input (JSON) in base64, each followed by a line "."
 tool SETTINGS note           merge the digests on standard input (JSON) into `before`; null marks a deleted file
 
@@ -104,7 +104,7 @@ def run_shell(settings: StagingSettings, script: str) -> str:
 
 
 def copy_folder(settings: StagingSettings, source: Path, target: Path) -> None:
-    """Copy a folder of production. Raises HostError."""
+    """Copy a folder from production to the staging copy. Raises HostError."""
     sizes = run_shell(
         settings, f"{as_user(settings.production_user, 'du', '--summarize', '--bytes', f'{source}/')} || true"
     )
@@ -167,7 +167,10 @@ def copy_code_and_uploads(settings: StagingSettings, settings_path: str) -> str:
 
 
 def fill(settings: StagingSettings, settings_path: str, dump: Sequence[str]) -> None:
-    """Replace code, files and database. A failed copy is emptied to free its disk space. Raises HostError."""
+    """Replace the copy's code, files and database with production's. Raises HostError.
+
+    If that fails, the copy is emptied to free its disk space.
+    """
     commands.systemctl("stop", *settings.units, timeout_s=STOP_TIMEOUT_S).stdout_or_raise()
     try:
         baseline = retry_on_deleted_files(partial(copy_code_and_uploads, settings, settings_path), HostError)

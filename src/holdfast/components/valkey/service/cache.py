@@ -43,8 +43,8 @@ class CacheSettings:
     - ``config_folder``, ``data_folder``: where the server and the sentinel keep their configuration and their data.
     - ``sentinel_settings``: the base file of the sentinel's configuration.
     - ``quarantine_program``: the program that moves damaged data aside.
-    - ``memory_claims``: how the layers share the memory of each server's host, by address. It is empty if the cluster
-      file sets ``maxmemory``.
+    - ``memory_claims``: for each server's address, the memory that each layer on that host asks for. It is empty if
+      the cluster file sets ``maxmemory``.
     """
 
     group: str

@@ -18,8 +18,9 @@ SAVED_STATE_LINE = re.compile(
 # The sentinel's polling and reconnect intervals (ms). The engine cannot read them from a configuration file.
 # - ping-period: the interval of liveness checks. A replica is promoted only if it replied within five such periods.
 #   Once the primary is gone, sentinels poll replicas once a second, so five periods must be well over a second.
-# - info-period: the interval of role checks. Once the primary is gone, the next check comes one second after the
-#   previous one. With a shorter interval the previous check would be more recent, so a promotion would be seen later.
+# - info-period: the interval of role checks, by which a sentinel sees a promotion. Once the primary is gone, the
+#   engine ignores this option, and makes the next check one second after the previous one. With a shorter interval,
+#   that previous check would be more recent. The next one would then come later, and would see the promotion later.
 # - min-link-reconnect-period: the value is so large that the sentinel never replaces a silent connection. If the
 #   primary's machine pauses briefly, the kernel retransmits the pings on the old connection until they arrive. It
 #   would retry a new connection only after a second, and the primary would count as down by then (DOWN_AFTER_MS).

@@ -1,7 +1,7 @@
 """Manage this host's cache server: cache-tool server SETTINGS start|await-copy|reload
 
 start       before it starts: write its configuration file, which names the primary to follow
-await-copy  let the sentinels promote a replica that started empty, once it has the data
+await-copy  if it started as an empty replica: wait until it has the data, then allow its promotion
 reload      make it reread its certificates and passwords
 
 Replicas copy their primary's data even if it is empty. So a server must not become the primary if it has no data,
@@ -55,6 +55,7 @@ def start(cache: Cache) -> None:
     if primary != settings.local_address or settings.servers == [settings.local_address]:
         # Quarantine damaged data only on a replica, which can copy it again, or on a single server. A primary with
         # replicas must not start empty, because they would be emptied too.
+        # The empty argument means that there is no test program; see `quarantine_setting` in `model/damaged_data.py`.
         arguments = (settings.server_unit, USER, settings.data_folder, DAMAGE_PATTERN, "", "appendonlydir")
         commands.run((settings.quarantine_program, *arguments), DATA_STALL, stdout=None, stderr=None)
     lines = [f"include {settings.config_folder}/holdfast.conf", *read_saved_maxmemory(cache)]
@@ -154,7 +155,7 @@ def await_copy(cache: Cache) -> None:
             cache.ask(address, port, "operator", "CONFIG", "SET", "replica-priority", "100", timeout_s=5)
             files.remove(cache.no_data_marker)
             return
-    raise HostError("this replica has no copy yet")
+    raise HostError("this replica has not yet saved a copy of the primary's data")
 
 
 def await_successor(cache: Cache, reason: str) -> tuple[str, str]:

@@ -23,7 +23,7 @@ TITLE_OPTION, TITLE = "proc-title-template", "{title} {listen-addr} {server-mode
 
 
 def common_size_mb(settings: CacheSettings, totals_mb: Mapping[str, int]) -> int:
-    """Return the smallest amount of memory that any of the cache's hosts can give it.
+    """Return the cache's share of memory on the host where that share is smallest.
 
     ``totals_mb`` has the total memory of each host, by address.
     """

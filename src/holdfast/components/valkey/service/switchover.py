@@ -79,9 +79,9 @@ def switch_over(cache: Cache, target: str = "") -> None:
 def promote(cache: Cache, target: str) -> None:
     """Promote a replica while writes are paused, after it has received all writes accepted before the pause.
 
-    The server's own FAILOVER is not used. It learns the replicas' offsets only once a second, and the sentinels
-    mistake the role change for a failure and promote again (measured: writes stalled for 0.15 to 1.05 s, then for
-    another 0.1 s).
+    The server's own FAILOVER command is not used, for two reasons. The primary learns the replicas' offsets only once
+    a second, which stalled writes for 0.15 to 1.05 s in measurements. And the sentinels mistake the role change for a
+    failure and promote again, which stalled writes for another 0.1 s.
     """
     own_address, port = cache.settings.local_address, cache.settings.port
     cache.ask(own_address, port, "operator", "CLIENT", "PAUSE", "5000", "WRITE")

@@ -6,7 +6,10 @@ from holdfast.host.collectors import Data, read_text, request_http
 
 
 def collect(url: str, folder: str) -> Data:
-    """Return the HTTP response. USER:PASSWORD is the first quoted text in curl's configuration in ``folder``."""
+    """Request ``url`` and return the HTTP response.
+
+    The login, USER:PASSWORD, is taken from the first quoted text in curl's configuration file in ``folder``.
+    """
     login = (read_text(f"{folder}/curl") or "").partition('"')[2].partition('"')[0]
     headers = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
     return request_http(url, headers, ca_file=f"{folder}/tls/ca.crt")

@@ -3,7 +3,8 @@
 A host sends its lines to each server in the order they were written, even after an outage. So a line is missing
 for good only if it is older than the newest line received from that host. Later lines are still on their way.
 
-victorialogs-upkeep FOLDER [SERVER]: with SERVER, copy this server's lines to that server instead.
+victorialogs-upkeep FOLDER          fetch and archive; FOLDER has the settings, the password and the CA's certificate
+victorialogs-upkeep FOLDER SERVER   instead, copy this server's lines to SERVER (HOST:PORT)
 """
 
 import base64
@@ -35,8 +36,8 @@ FORM_CONTENT_TYPE = "application/x-www-form-urlencoded"
 LINES_CONTENT_TYPE = "application/stream+json"
 # New lines become searchable after a short delay, and not in order. After this time, all of them are searchable.
 SETTLED_S = 15.0
-# If this server has no line at all from a host's journal or log file, it fetches only those of its lines that are
-# older than this. Newer ones may still be on their way.
+# If this server has no line at all from some journal or log file of a host, it fetches only the lines of that source
+# that are older than this. Newer ones may still be on their way.
 SILENT_S = 86400.0
 # A host retries a server every ten seconds. So if no line has arrived for this long, the host has nothing to send.
 STALLED_S = 30.0
@@ -148,7 +149,7 @@ def copy_missing_lines(local: LogServerClient, remote: LogServerClient, end_time
 
 
 def backfill(new_server: LogServerClient, old_server: LogServerClient) -> None:
-    """Copy an old server's lines to a new one. First wait until the hosts have sent the new one their journals."""
+    """Wait until the hosts have sent their journals to the new server. Then copy the lines that it still lacks."""
     end_times, last_progress, changed_s = old_server.fetch_newest_times(), dict[Source, float](), 0.0
     # The loop ends because the journals are finite.
     for elapsed_s in polls(FOREVER, SETTLED_S / 3):

@@ -71,7 +71,7 @@ def _read_pid(pid_file: Path) -> int:
 
 
 def _wait_for_exit(local: LocalDatabase, pidfd: int) -> ApiConnection | None:
-    """Wait for a process to exit. Return a connection to its manager that was opened meanwhile, or None.
+    """Wait for the database's process to exit. Return a connection to the manager that was opened meanwhile, or None.
 
     The connection is opened in advance because the handshake takes 0.01 s on an idle host, but 0.1 to 0.2 s when a
     database has just died and all its clients reconnect.

@@ -1,4 +1,4 @@
-"""Convert between the protocol's values and the dcs gateway's JSON, and format metrics. No input or output."""
+"""Convert between the types of `values.py` and the dcs gateway's JSON, and format metrics. No input or output."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -14,7 +14,7 @@ Json = dict[str, Any]
 def snapshot_request(prefix: str, watcher_prefix: str) -> Json:
     """Return the request that reads all relevant keys at one revision.
 
-    ``prefix`` begins the database's keys in the dcs, and ``watcher_prefix`` begins the watchers' keys.
+    ``prefix`` is the prefix of the database's keys in the dcs, and ``watcher_prefix`` that of the watchers' keys.
     """
     ranges = [{"key": encode_base64(prefix + name)} for name in ("leader", "sync", "config")]
     ranges += [_prefix_range(f"{prefix}members/"), _prefix_range(watcher_prefix)]
@@ -84,6 +84,7 @@ def _parse_watcher_key(pair: Json) -> WatcherKey:
 def txn_request(txn: Txn, prefix: str, watcher_prefix: str, lease: str = "") -> Json:
     """Return the gateway's request for a transaction.
 
+    A key in ``txn`` starts with "db:", which stands for ``prefix``, or with "our:" for ``watcher_prefix``.
     If the transaction uses a lease, the keys that it writes are attached to the lease with the ID ``lease``.
     """
     folders = {"db": prefix, "our": watcher_prefix}

@@ -1,4 +1,7 @@
-"""The fence: kernel rules, a state file that survives a reboot, and stopping replication from the fenced host.
+"""The fence, which cuts this host's replica off from an old leader.
+
+A fence consists of kernel rules and of a state file that survives a reboot. Raising it also stops the replication
+from the fenced host.
 
 This host's replica acknowledges an old leader's commits only through connections that *this* host opens to the old
 leader's database port, so the fence cuts those connections. It also cuts the connections to the old leader's API,

@@ -1,4 +1,4 @@
-"""Detect a hung database: its process exists but serves no new sessions, which its manager does not notice.
+"""Detect a hung database: its process exists but serves no new sessions. Its manager does not notice that.
 
 There are two checks. The *greeting* opens a connection and sends the protocol's first message. A server that
 accepts connections and starts sessions replies before it looks at accounts, locks, limits or disks, so a timeout
@@ -56,11 +56,11 @@ def reason_to_spare(role: DatabaseRole, now: float, killed_ago_s: float) -> str:
     if role.is_paused:
         return "an operator has paused automatic failover"
     if not role.leader:
-        return "there is no leader, and an election may need it"
+        return "there is no leader, and the election may need this database"
     if not role.is_dispensable:
         return "no replica could take over" if role.is_leader else "commits depend on this replica"
     if killed_ago_s < MIN_KILL_INTERVAL_S:
-        return f"it was killed already, which is done at most once in {MIN_KILL_INTERVAL_S:.0f} s"
+        return f"it was killed recently, and may be killed at most once in {MIN_KILL_INTERVAL_S:.0f} s"
     return ""
 
 
@@ -154,7 +154,10 @@ def record_success(local: LocalDatabase, check: str) -> None:
 
 
 def kill_database(local: LocalDatabase, pid: int, check: str, symptom: str) -> bool:
-    """Kill a database that fails ``check``, or log why it is spared. Return whether it was killed."""
+    """Kill a database that fails ``check``, or log why it is spared. Return whether it was killed.
+
+    ``symptom`` completes a sentence that begins with "the database".
+    """
     reason = (
         reason_to_spare(local.role, time.monotonic(), seconds_since_last_kill())
         or killing.describe_debugger(pid)
@@ -168,7 +171,7 @@ def kill_database(local: LocalDatabase, pid: int, check: str, symptom: str) -> b
         return False
     outcome = "a replica takes over" if local.role.is_leader else "it is restarted"
     reason = f"the database (process {pid}) {symptom}: killing it, so that {outcome}"
-    # Record it first: if this service dies halfway, the next process must not kill again at once.
+    # Record the kill first: if this service dies halfway, the next process must not kill again at once.
     _record_kill(reason)
     local.kill_count += 1
     local.log(reason)

@@ -14,10 +14,11 @@ from .settings import WatcherSettings
 
 # A host sends ten datagrams a second. Even with 30 % packet loss, the chance of losing ten in a row is 1 in 170,000.
 HEARTBEAT_S = 0.1
-# After SUSPECT_S of silence a peer is checked over TCP, after DOUBT_S it is reported in the dcs as doubted, and after
-# GONE_S it may be fenced. A pause of 0.8 s (a stalled disk, a snapshot) must not cause fencing. The peers of a paused
-# host see a longer silence (measured: 1.05 to 1.15 s), because it includes one heartbeat interval and the time until
-# the resumed host sends again.
+# After SUSPECT_S of silence, a peer is checked over TCP. After DOUBT_S, a silent leader is *doubted*, that is, its
+# silence is reported in the dcs. After GONE_S, it may be fenced (see `protocol.py`).
+# A pause of 0.8 s (a stalled disk, a snapshot) must not cause fencing. The peers of a paused host see a longer
+# silence (measured: 1.05 to 1.15 s), because it includes one heartbeat interval and the time until the resumed host
+# sends again.
 SUSPECT_S, DOUBT_S, GONE_S = 0.3, 0.6, 1.2
 # If the heartbeat loop is late by more than this, this host was paused, and the peers' silence proves nothing.
 PAUSE_THRESHOLD_S = 0.3
@@ -118,7 +119,7 @@ class Heartbeats:
 
 def exchange_heartbeats(heartbeats: Heartbeats) -> None:
     """Exchange heartbeats and answer liveness checks. Runs forever in its own thread, so nothing delays it."""
-    names = {address: name for name, address in heartbeats.peers.items()}
+    names_by_address = {address: name for name, address in heartbeats.peers.items()}
     with selectors.DefaultSelector() as selector:
         datagrams = _bind_socket(socket.SOCK_DGRAM, heartbeats)
         listener = _bind_socket(socket.SOCK_STREAM, heartbeats)
@@ -133,7 +134,7 @@ def exchange_heartbeats(heartbeats: Heartbeats) -> None:
                 heartbeats.discount_pause(now - previous_loop)
             for key, _ in events:
                 if key.fileobj is datagrams:
-                    _receive(datagrams, names, heartbeats, is_late)
+                    _receive(datagrams, names_by_address, heartbeats, is_late)
                 else:
                     _answer_check(listener, heartbeats.is_isolated)
             previous_loop = heartbeats.last_loop_at = now
@@ -163,13 +164,15 @@ def _send(datagrams: socket.socket, heartbeats: Heartbeats) -> None:
             datagrams.sendto(text, (address, heartbeats.port))
 
 
-def _receive(datagrams: socket.socket, names: dict[str, str], heartbeats: Heartbeats, is_late: bool) -> None:
+def _receive(
+    datagrams: socket.socket, names_by_address: dict[str, str], heartbeats: Heartbeats, is_late: bool
+) -> None:
     """Receive one datagram or, after a pause of this host, all queued ones, since they are all late."""
     with suppress(OSError):
         while True:
             text, (address, _) = datagrams.recvfrom(4096)
-            if address in names:
-                heartbeats.record_datagram(names[address], text.decode("ascii", "replace"), is_late)
+            if address in names_by_address:
+                heartbeats.record_datagram(names_by_address[address], text.decode("ascii", "replace"), is_late)
             if not is_late:
                 return
 
@@ -180,9 +183,9 @@ def _answer_check(listener: socket.socket, is_isolated: bool) -> None:
 
 
 def check_silent_peers(heartbeats: Heartbeats) -> None:
-    """Check over TCP whether the services of silent peers answer. Runs forever in its own thread.
+    """Check over TCP whether the watchers of silent peers answer. Runs forever in its own thread.
 
-    A refused connection is a sign of life: the host is up, and only this service is down. An accepted connection
+    A refused connection is a sign of life: the host is up, and only its watcher is down. An accepted connection
     without a reply is not, because the kernel accepts connections even when all programs have stopped.
     """
     while heartbeats.peer_trouble.wait():

@@ -37,8 +37,8 @@ RECENT_MS = 1800
 # correct itself. A check costs 20 ms, as the kernel scans its whole connection table. So checks are rare, unless the
 # last one found a remote connection.
 CHECK_EVERY_S, RECHECK_S, CONSECUTIVE_CHECKS = 10.0, 2.0, 2
-# How long the manager's connections are refused, which must exceed the interval between its requests. The kernel ends
-# the refusal even if this service dies.
+# How long the manager's connections are refused. This time must exceed the interval between the manager's requests.
+# The kernel ends the refusal even if this service dies.
 REFUSED_S = 2
 # The local member is healthy if it completes a quorum read within this time.
 HEALTH_TIMEOUT_S = 0.5
@@ -157,7 +157,10 @@ def reject_rules(used_members: frozenset[tuple[str, int]], uid: int) -> str:
 
 
 def keep_dcs_leader_away(local: LocalDatabase) -> None:
-    """Keep the dcs leader off the database leader's host, as losing both costs an extra election. Runs forever."""
+    """Keep the dcs leader off the database leader's host. Runs forever in its own thread.
+
+    If one host had both leaders and failed, the dcs would have to elect its own leader before the database could.
+    """
     consecutive_count = 0
     while True:
         time.sleep(LEADER_CHECK_EVERY_S)

@@ -46,7 +46,9 @@ def decide(this_host: HostIdentity, snapshot: Snapshot, fence: Fence | None, obs
         if target not in this_host.hosts:
             return _retract_or_unfence(this_host, Fence(target, revision), promise, f"{target} has left the database")
         # A promise without a fence means that the fence's state file was lost. The promise must still be kept.
-        return Decision("fence", f"a promise to fence {target} stands without a fence", None, target, revision)
+        return Decision(
+            "fence", f"this host has promised to fence {target}, but has no fence", None, target, revision
+        )
     if snapshot.leader is None:
         return Decision("rest", "there is no leader: the database runs its own election")
     if snapshot.leader.name == this_host.name:
@@ -79,10 +81,13 @@ def _decide_as_leader(this_host: HostIdentity, snapshot: Snapshot, observations:
 
 
 def _resign(this_host: HostIdentity, snapshot: Snapshot, reason: str) -> Decision:
-    """Decide to kill the database and withdraw the answer, so that the peers depose this leader like a dead one."""
+    """Decide to kill the database and withdraw the answer, so that the peers depose this leader like a dead one.
+
+    ``reason`` completes a sentence whose subject is this host's database.
+    """
     answer = snapshot.answers.get(this_host.name, MISSING_KEY)
     if answer.revision <= 0:
-        return Decision("rest", f"the leader here {reason}: it is to be deposed")
+        return Decision("rest", f"the leader on this host {reason}: waiting for the peers to depose it")
     return Decision("resign", reason, _delete_key(f"our:{ANSWERS}{this_host.name}", answer.revision))
 
 
@@ -152,7 +157,7 @@ def _reason_to_wait(this_host: HostIdentity, snapshot: Snapshot, observations: O
     if leader.name not in observations.gone_hosts or not observations.is_answer_overdue:
         return f"{leader.name} is doubted: it may still answer"
     if len(doubts) <= len(this_host.hosts) // 2:
-        return f"only {_join_names(doubts)} of {len(this_host.hosts)} hosts cannot reach {leader.name}: no majority"
+        return f"only {_join_names(doubts)} cannot reach {leader.name}: no majority of {len(this_host.hosts)} hosts"
     if answer.leader_revision == leader.revision and answer.revision > min(
         doubt.revision for doubt in doubts.values()
     ):
@@ -252,8 +257,9 @@ def fences_needed(sync: SyncKey) -> int:
 def narrow_sync_key(sync: SyncKey, fencing_voters: tuple[str, ...]) -> str:
     """Return a value for the sync key whose only voters are those that have fenced the leader.
 
-    The vote of any other voter proves nothing, because it may receive and acknowledge more commits right after
-    voting. (If commits wait for one replica, all voters must fence anyway, and the value is unchanged.)
+    In the election that follows, voters compare their WAL positions. The position of a voter without a fence proves
+    nothing, because that voter may receive and acknowledge more commits right after reporting it.
+    (If commits wait for one replica, all voters must fence anyway, and the value is unchanged.)
     """
     if set(fencing_voters) == set(sync.voters):
         return sync.text
@@ -294,8 +300,9 @@ def _retract_or_unfence(
 
     Retracting rewrites the promise key, which also makes any in-flight request to write a promise fail.
     """
-    # If the key still has the revision at which a promise was requested, that request may yet arrive. The test is for
-    # equality: revisions only grow, so a lower one means that the dcs has since lost its data.
+    # ``fence.promise_revision`` is the revision that the key had when this host sent its request to write a promise.
+    # If the key still has that revision, the request may yet arrive. The test is for equality: revisions only grow,
+    # so a lower one means that the dcs has since lost its data.
     if promise.leader_name or promise.revision == fence.promise_revision:
         key = f"our:{PROMISES}{this_host.name}"
         txn = Txn((*guards, Compare(key, promise.revision)), ((key, _encode_watcher_key("", 0)),))

@@ -25,8 +25,9 @@ NO_MAJORITY_S = 0.8
 STEP_S, ROLE_POLL_S = 0.05, 0.5
 # How often `SelfFencing.step` runs while all peers are reachable.
 IDLE_STEP_S = 0.2
-# A working manager stops its database within this time of losing the leader key, and an election takes longer. A host
-# that was paused meanwhile gets no such grace: another host already leads, so its database must stop at once.
+# After this host has lost the leader key, its manager gets this long to stop the database. A working manager needs
+# less time, and an election needs more. There is no such grace if another host became the leader while this one was
+# paused: this host's database must then stop at once.
 DEPOSED_GRACE_S = 1.0
 # The database is stopped once clients have been blocked for this long, because the peers are presumably electing a
 # new leader. It is not stopped if a peer was reached in that time, or if this host was paused.
@@ -120,7 +121,9 @@ class SelfFencing:
         load_rules(self_fence_rules(self.settings.database.port))
         self.blocked_since, self.heartbeats.is_isolated, self.pauses_at_block = now, True, self.heartbeats.pause_count
         self.block_count += 1
-        self.log("neither a majority of the hosts nor the dcs is reachable: another may lead, clients must wait")
+        self.log(
+            "neither a majority of the hosts nor the dcs is reachable: blocking clients, as another host may lead"
+        )
 
     def _unblock_clients(self, reason: str) -> None:
         load_rules(removal_rules(TABLE))

@@ -100,7 +100,7 @@ class Observations:
 
     - ``silent_hosts``: the hosts that have given no sign of life for long enough to be doubted.
     - ``gone_hosts``: the hosts that have been silent for long enough to be fenced.
-    - ``is_answer_overdue``: this host's doubt has been in the dcs long enough for the leader to answer.
+    - ``is_answer_overdue``: this host's doubt has been in the dcs so long that the leader should have answered.
     - ``is_fence_expired``: this host's fence has exceeded its time limit.
     - ``is_fence_verified``: the fence is in force, and the local database can receive no more WAL from the fenced
       host.
@@ -131,7 +131,7 @@ class DatabaseRole:
     - ``leader``: the host that leads; "" for none.
     - ``is_dispensable``: the cluster can do without this database. Either it leads and has a replica that may take
       over, or it is a replica that commits do not depend on.
-    - ``is_paused``: automatic failover is paused, so the manager does not react to a crash.
+    - ``is_paused``: automatic failover is paused, so the database's failover manager does not react to a crash.
     - ``observed_at``: the monotonic time of the snapshot; 0 if there has been none.
     """
 

@@ -35,6 +35,7 @@ ANSWER_TIMEOUT_S = 0.3
 FENCE_TIMEOUT_S, BACKOFF_S = 10.0, 20.0
 # How often the dcs is read while a fence stands, and how often the fence's rules are verified.
 FENCED_POLL_S, RECHECK_S = 1.0, 5.0
+# How often the status file and the metrics file are written.
 REPORT_S = 5.0
 # The name of the check that a leader fails when it reaches the dcs but not its peers.
 PEERS_CHECK = "peers"
@@ -92,7 +93,7 @@ class Watcher:
             self.wake_event.wait(BUSY_POLL_S if self._is_busy() else TICK_S)
             self._run_once()
         deadline = time.monotonic() + SHUTDOWN_TIMEOUT_S
-        # Without observations, the fenced host counts as reachable, so a fence that deposed nobody is lifted.
+        # Empty observations list no host as silent, so the protocol lifts a fence that deposed nobody.
         while self.fence and time.monotonic() < deadline:
             if self._step(Observations()).action not in ("retract", "unfence"):
                 break
@@ -156,7 +157,7 @@ class Watcher:
             self._act(decision)
         except DcsError as error:
             self.dcs_silent_since = self.dcs_silent_since or time.monotonic()
-            decision = Decision("rest", f"without the dcs nothing is decided: {error}")
+            decision = Decision("rest", f"no decision can be made without the dcs: {error}")
             # The text is constant, so it is logged once per outage. The status file has the error itself.
             self.log("the dcs does not answer: no decision is made until it does")
         except HostError as error:
@@ -295,7 +296,7 @@ class Watcher:
             ("self_fences_total", "Times that the database's clients had to wait.", self.self_fencing.block_count),
             ("stops_total", "Times this service itself was paused.", heartbeats.pause_count),
             ("process_deaths_total", "Observed exits of the database's process.", local.death_count),
-            ("kills_total", "Databases killed: hung, or out of reach.", local.kill_count),
+            ("kills_total", "Times the database was killed because it hung or was cut off.", local.kill_count),
             ("store_leader_moves_total", "Times the dcs's leader was moved away.", local.dcs_leader_moves),
-            ("manager_turns_total", "Times the manager was redirected to its local dcs.", local.manager_redirects),
+            ("manager_turns_total", "Times the failover manager was sent to the local dcs.", local.manager_redirects),
         ]

@@ -116,7 +116,7 @@ def _public_key(private_key_file: Path) -> str:
 
 
 def generate_keys(skipped_hosts: Sequence[str], *paths: Path) -> None:
-    """Generate the private keys that are missing, and record the hosts that will not receive the public keys."""
+    """Generate a private key in each missing file of ``paths``, and record the hosts that this apply leaves out."""
     files.replace(SKIPPED_HOSTS_FILE, " ".join(skipped_hosts))
     files.make_folder(FOLDER, 0o700)
     for path in paths:
@@ -144,7 +144,10 @@ def _wg_set(settings: TunnelSettings, *arguments: str) -> None:
 
 
 def load() -> None:
-    """Apply the settings to the interface. A missing interface is created in the kernel, or else by wireguard-go."""
+    """Apply the settings to the interface.
+
+    A missing interface is created with the kernel's WireGuard module, or with wireguard-go if that fails.
+    """
     settings = _read_settings()
     name = settings.interface
     attempts = (("ip", "link", "show", name), ("ip", "link", "add", name, "type", "wireguard"))
