@@ -65,7 +65,7 @@ def test_a_site_starts_from_its_backups_only_if_they_are_known_to_be_the_newest(
     refuse_outdated(20, 10, "shop.site2", ())
     with pytest.raises(OutdatedError, match="has newer backups"):
         refuse_outdated(20, 30, "shop.site2", ())
-    with pytest.raises(OutdatedError, match=r"cannot be read \(no answer"):
+    with pytest.raises(OutdatedError, match=r"cannot read .* \(no answer"):
         refuse_outdated(20, 0, "shop.site2", ["no answer"])
 
 

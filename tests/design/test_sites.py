@@ -116,7 +116,7 @@ def test_a_lost_site_that_still_answers_is_stopped_first() -> None:
     fence, promote = to_south(seen(NORTH, "a", "abc") | seen(NORTH, "", "z"), lost=True)
     assert (fence.member.host, promote.member.host) == ("a", "z")
     assert fence.pending(seen(SOUTH, "a", "abc"))
-    assert "until 1970-01-01 00:01:39.000 UTC" in promote.reason
+    assert "up to 1970-01-01 00:01:39.000 UTC" in promote.reason
 
 
 def test_the_loss_is_counted_in_transactions_where_the_lost_site_still_answers() -> None:

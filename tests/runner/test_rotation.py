@@ -116,7 +116,7 @@ def test_a_colleague_finishes_an_interrupted_rotation_with_the_new_key_only(desk
     stolen = recovery_key(desk)
     code, printed, said = desk.holdfast("rotate", "-y")
     assert (code, "run holdfast secret rotate" in said) == (Exit.INTERRUPTED, True)
-    assert "after a switchover: app, etcd, watcher\n" in printed
+    assert "after a switchover): app, etcd, watcher\n" in printed
     key, bob = recovery_key(desk), another(desk)
     for tried, expected in ((stolen, Exit.ERROR), (key, Exit.OK)):
         bob.monkeypatch.setenv(KEY, tried)

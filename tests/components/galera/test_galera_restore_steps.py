@@ -68,7 +68,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
         "NO_UNDO_BACKUP_FILE": tmp_path / "unsaved",
         "START_TIMEOUT_S": 0.0,
         "run_as_server_user": found.as_server,
-        "copy_in": lambda folder: SimpleNamespace(remove=lambda: files.remove(folder)),
+        "restored_copy_at": lambda folder: SimpleNamespace(remove=lambda: files.remove(folder)),
         "fetch_states": lambda *_: found.others,
         "fetch_state": lambda *_: MemberState(role=found.role),
     }.items():

@@ -134,7 +134,7 @@ def test_a_host_without_the_package_is_named() -> None:
 @pytest.mark.parametrize(
     ("statement", "words"),
     [
-        (b"CREATE EXTENSION IF NOT EXISTS postgis WITH SCHEMA public", "add postgis to extensions"),
+        (b"CREATE EXTENSION IF NOT EXISTS postgis WITH SCHEMA public", "add postgis to the database layer"),
         (b'CREATE EXTENSION "pg_graphql"', "Debian has no extension pg_graphql"),
         (b"CREATE EXTENSION IF NOT EXISTS vector WITH SCHEMA extensions", "expects it in extensions"),
     ],
