@@ -52,6 +52,7 @@ def merge_instances(sites: Iterable[Instances]) -> Instances:
 
 
 def _served_layers(spec: Spec, component: Component) -> tuple[Layer, ...]:
+    """Return the layers that a component serves. One with a ``beside_kind`` accompanies every layer of that kind."""
     if component.beside_kind:
         return spec.of_kind(component.beside_kind)
     if component.kind and spec.of_kind(component.kind):

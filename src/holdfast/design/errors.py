@@ -42,7 +42,7 @@ class SpecError(KnownError):
 class SourceError(KnownError):
     """An application's source that cannot be read.
 
-    ``message`` is written to follow the path of the source, as in "does not exist".
+    ``message`` is printed after the path of the source, as in "does not exist".
     """
 
     def __init__(self, message: str, hint: str = "") -> None:

@@ -34,7 +34,7 @@ _THIRD_PARTY_FOLDER = re.compile(
 _PRIVATE_FOLDER = re.compile(
     r"(?i)(^|/)(backups?|conf|config|data|invoices|logs?|private|secrets?|sessions?|storage)$"
 )
-_NO_LOG_FILE = "remove the line: `holdfast logs` shows PHP's errors"
+_LOG_FILE_REMEDY = "remove the line: `holdfast logs` shows PHP's errors"
 _UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
 # File, line, problem and remedy.
 SourceProblem = tuple[str, int, str, str]
@@ -95,7 +95,7 @@ def _find_old_paths(
                 and mask_non_code(text, True)[position] != " "
                 and not _is_only_mentioned(text, position)
             ):
-                remedy = _NO_LOG_FILE if match[0].endswith("log") else "build the path from __DIR__"
+                remedy = _LOG_FILE_REMEDY if match[0].endswith("log") else "build the path from __DIR__"
                 yield name, line_at(text, position), message.format(quote_input(match[0])), remedy
     for name, text in config_files.items():
         for line in htaccess.parse_directives(text):
@@ -175,7 +175,7 @@ def _find_site_copies(layer: Layer, names: Iterable[str]) -> Iterator[Finding]:
         for name in names
         if name.startswith(root_prefix) and not name.startswith(f"{root_prefix}.")
     ]
-    dangers = {_ARCHIVE: "anybody can download {}", _DUMP: "every release copies {} to the servers (Apache hides it)"}
+    dangers = {_ARCHIVE: "anybody can download {}", _DUMP: "every release copies {} to the servers needlessly"}
     for pattern, danger in dangers.items():
         if copies := [path for path in served_paths if pattern.fullmatch(path)]:
             message = danger.format(quote_input(copies[0]) + (f" and {len(copies) - 1} more" if copies[1:] else ""))

@@ -21,7 +21,7 @@ from holdfast.design.planning.first_file import (
 )
 from holdfast.design.planning.parsers import Hardware
 from holdfast.design.planning.prices import Prices
-from holdfast.design.planning.proposal import Alternative, Costs, Size
+from holdfast.design.planning.proposal import Alternative, Costs, ServerGroup
 from holdfast.design.planning.reading import interpret_answers
 from holdfast.design.planning.size import (
     MIN_DISK_GB,
@@ -206,12 +206,12 @@ def app_server_count(answers: Answers) -> int:
 
 def minimum_price(answers: Answers, prices: Prices) -> int:
     """Return the monthly price of the cheapest server and its disk, without other costs such as off-site backups."""
-    size = Size(1, "", min(prices.servers, key=lambda server: server.price), 0, Hardware(0, 0, MIN_DISK_GB))
+    size = ServerGroup(1, "", min(prices.servers, key=lambda server: server.price), 0, Hardware(0, 0, MIN_DISK_GB))
     return sum(price for item, price in _monthly_costs(answers, prices, [size], 0) if item in ("servers", "disks"))
 
 
 def _monthly_costs(
-    answers: Answers, prices: Prices, sizes: Sequence[Size], entry_count: int, managed_factor: float = 1
+    answers: Answers, prices: Prices, sizes: Sequence[ServerGroup], entry_count: int, managed_factor: float = 1
 ) -> Costs:
     """Return the monthly price of each item.
 

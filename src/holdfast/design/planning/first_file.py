@@ -9,7 +9,7 @@ from string import ascii_lowercase
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.design.planning.answers import Answers, App, Hosting, Loss, SecondPlace
-from holdfast.design.planning.proposal import Size
+from holdfast.design.planning.proposal import ServerGroup
 from holdfast.design.planning.reading import interpret_answers
 from holdfast.design.planning.size import MAX_PLANNED_CONNECTIONS, connections_needed, estimate_load
 from holdfast.design.planning.software import DEFAULT_DATABASE, MYSQL, OLD_PHP
@@ -116,7 +116,9 @@ def app_folders(answers: Answers) -> dict[str, App]:
     )
 
 
-def first_file(name: str, servers: Servers, answers: Answers = DEFAULT_ANSWERS, sizes: Sequence[Size] = ()) -> str:
+def first_file(
+    name: str, servers: Servers, answers: Answers = DEFAULT_ANSWERS, sizes: Sequence[ServerGroup] = ()
+) -> str:
     """Return the text of a cluster file. Its opening comment lists the ``sizes`` of the servers."""
     load, count = estimate_load(answers), len(servers.hosts)
     # The first database layer must be called "database", because drills measure the layer of that name.

@@ -32,7 +32,7 @@ class Load:
 
 
 @dataclass(frozen=True, slots=True)
-class Size:
+class ServerGroup:
     """A group of identical servers.
 
     - ``role``: their purpose; "" if all servers do the same work.
@@ -60,13 +60,13 @@ class Alternative:
     - ``costs``: (item, monthly price) pairs.
     - ``outage_s``: the outage after one server fails; infinite if it lasts until that server is back.
     - ``downtime_s``: the total downtime in a typical year, including outages of the whole site.
-    - ``data_loss``: the strictest goal for data loss that is met when a server fails; None if all data is lost.
+    - ``data_loss``: how much data a server's failure may cost, as one of the goals; None if all data is lost.
     - ``labour_hours``: the hours of work per month.
     - ``missed_goals``: the goals that are not met, as (question key, reason).
     """
 
     name: str
-    sizes: tuple[Size, ...]
+    sizes: tuple[ServerGroup, ...]
     costs: Costs
     outage_s: float
     downtime_s: float

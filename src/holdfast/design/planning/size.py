@@ -6,7 +6,7 @@ from math import ceil, inf, prod
 from holdfast.design.planning.answers import Answers, Business, Extra, SecondPlace, Storage
 from holdfast.design.planning.parsers import Hardware, Traffic, TrafficUnit
 from holdfast.design.planning.prices import Prices
-from holdfast.design.planning.proposal import Load, Size
+from holdfast.design.planning.proposal import Load, ServerGroup
 from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, YEAR_S, format_months
 
 # The duties of a server: the kinds of the layers that run on it, such as "app" and "database".
@@ -109,7 +109,9 @@ def backups_gb(load: Load, has_database: bool) -> float:
     return DATABASE_BACKUPS * load.data_gb * has_database + UPLOAD_BACKUPS * load.uploads_gb
 
 
-def size_servers(answers: Answers, prices: Prices, hosts: Sequence[Duties], hosts_down: int) -> tuple[Size, ...]:
+def size_servers(
+    answers: Answers, prices: Prices, hosts: Sequence[Duties], hosts_down: int
+) -> tuple[ServerGroup, ...]:
     """Return a size for each role among the hosts of one site; () if no server class is large enough.
 
     ``hosts_down`` is the number of hosts that may be down at peak load.
@@ -152,7 +154,7 @@ def size_servers(answers: Answers, prices: Prices, hosts: Sequence[Duties], host
                 update={"processors": int(existing_size.processors), "memory_gb": int(existing_size.memory_gb)}
             )
         capacity_per_s = load.planned_per_s * (server.processors - IDLE_PROCESSORS) / busy_cpus if busy_cpus else inf
-        sizes.append(Size(len(role_hosts), role, server, capacity_per_s, need))
+        sizes.append(ServerGroup(len(role_hosts), role, server, capacity_per_s, need))
     return tuple(sizes)
 
 

@@ -198,7 +198,10 @@ def stop_for_rewind(facts: MemberFacts) -> None:
 
 
 def reconcile(member: SiteMember, view: SiteView, waited_s: float) -> bool:
-    """Take one step and publish this member's report; return whether it writes. Raises one of `RECONCILE_ERRORS`."""
+    """Take one step and publish this member's report. Raises one of `RECONCILE_ERRORS`.
+
+    Returns whether the member accepts writes.
+    """
     own_report = None
     with suppress(HostError, OSError):
         own_report = beat_and_report(member.facts, view.term.number)
@@ -285,7 +288,8 @@ def fetch(member: SiteMember, name: str, path: Path) -> bool:
         return False
     if segment_start_lsn(name, member.facts) >= standby.parse_history(remote_reports[writer]).oldest_lsn:
         return False
-    # After a start PostgreSQL asks the archive first, for every segment since its last restartpoint.
+    # After a start PostgreSQL asks the archive first, for every segment since its last restartpoint. A segment
+    # that is already on the local disk is not fetched again.
     if remote_archive.has_complete_segment(member.facts, name):
         return False
     remote_archive.fetch(member.facts, member.remote_addresses[writer], name, path)

@@ -19,8 +19,8 @@ SAVED_STATE_LINE = re.compile(
 # - ping-period: the interval of liveness checks. A replica is promoted only if it replied within five such periods.
 #   Once the primary is gone, sentinels poll replicas once a second, so five periods must be well over a second.
 # - info-period: the interval of role checks, by which a sentinel sees a promotion. Once the primary is gone, the
-#   engine ignores this option, and makes the next check one second after the previous one. With a shorter interval,
-#   that previous check would be more recent. The next one would then come later, and would see the promotion later.
+#   engine ignores this option, and makes the next check one second after the previous one. The value is
+#   deliberately not lower: more frequent checks would move that next check, which sees the promotion, further ahead.
 # - min-link-reconnect-period: the value is so large that the sentinel never replaces a silent connection. If the
 #   primary's machine pauses briefly, the kernel retransmits the pings on the old connection until they arrive. It
 #   would retry a new connection only after a second, and the primary would count as down by then (DOWN_AFTER_MS).
