@@ -11,6 +11,7 @@ from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.lab.image import lowerdir, required_contents
 from holdfast.model.parts import Certificate, File, Unit, User, fill_values
+from holdfast.model.programs import CURRENT_VERSION, program_sources
 from holdfast.runner import authority
 from holdfast.runner.vault import Vault
 from tests.support.lab.cluster import LabCluster
@@ -74,6 +75,10 @@ def written(design: Design, file: Path, folder: Path) -> None:
             checks += [f"sh -n {part.path}"] if part.content.startswith("#!/bin/sh") else []
         elif isinstance(part, Unit) and part.verify:
             checks.append(shlex.join(part.verify))
+    for name, source in program_sources().items():
+        path = folder / CURRENT_VERSION.lstrip("/") / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(source)
     (folder / "check").write_text("".join(f"{each} || echo refused: {shlex.quote(each)}\n" for each in checks))
 
 

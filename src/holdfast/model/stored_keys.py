@@ -17,6 +17,8 @@ def stored_keys(**keys_by_field: str) -> Callable[[type[T]], type[T]]:
     """
 
     def register(record_class: type[T]) -> type[T]:
+        if record_class in _KEYS_BY_CLASS:
+            raise TypeError(f"{record_class.__name__} declares its stored keys twice")
         _KEYS_BY_CLASS[record_class] = keys_by_field
         return record_class
 

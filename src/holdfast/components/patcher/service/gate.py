@@ -15,9 +15,14 @@ from holdfast.model.stored_keys import stored_keys
 from holdfast.model.updates import Turn
 
 
-@stored_keys(is_full_copy="lasting", progress="work")
 @stored_keys(
-    is_leader="leads", is_standby="standby", running_jobs="busy", suspect_versions="suspects", minor_units="minor"
+    is_leader="leads",
+    is_standby="standby",
+    running_jobs="busy",
+    suspect_versions="suspects",
+    minor_units="minor",
+    is_full_copy="lasting",
+    progress="work",
 )
 @dataclass(frozen=True, slots=True)
 class MemberHealth:

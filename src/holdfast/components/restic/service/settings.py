@@ -9,7 +9,6 @@ from holdfast.model.stored_keys import stored_keys
 SETTINGS = Path("/etc/restic/files.json")
 
 
-@stored_keys(holds_databases="is_store")
 @stored_keys(
     label="place",
     location="repository",
@@ -17,6 +16,7 @@ SETTINGS = Path("/etc/restic/files.json")
     is_local="here",
     state_location="state",
     is_sealed="sealed",
+    holds_databases="is_store",
 )
 @dataclass(frozen=True, slots=True)
 class Repository:
