@@ -31,3 +31,12 @@ class TupleRefusal(NamedTuple):
 def test_a_renamed_field_keeps_its_key(record_class: type[Refusal]) -> None:
     assert records.dump(record_class("a", "full")) == {"host": "a", "why": "full"}
     assert records.load(record_class, {"host": "a", "why": "full", "reason": "ignored"}).reason == "full"
+
+
+def test_a_second_declaration_is_refused() -> None:
+    with pytest.raises(TypeError, match="declares its stored keys twice"):
+
+        @stored_keys(reason="why")
+        @stored_keys(ended_at="ended")
+        class Outcome:
+            pass
