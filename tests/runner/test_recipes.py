@@ -145,7 +145,10 @@ def test_an_image_is_built_fetched_or_taken_from_a_file(tmp_path: Path) -> None:
         ("image: Containerfile", "'Containerfile' is not a valid image name.*set `source`"),
         ("image: registry.example.org/me/shop, packages: [curl]", "does not apply to an image"),
         ("image: registry.example.org/me/shop, package: shop", "both `image` and `package` are given"),
-        ("source: site, command: x, registry: me@registry.example.org", "there is no image to fetch from this registry"),
+        (
+            "source: site, command: x, registry: me@registry.example.org",
+            "there is no image to fetch from this registry",
+        ),
     ],
 )
 def test_an_image_that_cannot_be_had_is_refused(tmp_path: Path, options: str, why: str) -> None:
