@@ -101,7 +101,8 @@ def test_a_repeated_request_does_not_make_a_due_scrub_younger(monkeypatch: pytes
 def test_a_full_scrub_rests_and_heals_in_batches(bricks: Mounts, monkeypatch: pytest.MonkeyPatch) -> None:
     rests = list[float]()
     monkeypatch.setattr(comparison, "MAX_DIFFERENCES", 1)
-    monkeypatch.setattr(time, "sleep", rests.append)
+    # Count only this module's sleeps: threads that other tests have left behind may sleep too.
+    monkeypatch.setattr(comparison, "time", SimpleNamespace(monotonic=time.monotonic, sleep=rests.append))
     assert comparison.scrub(bricks, [Path("app/old")]) == ([], [])
     assert not rests
     assert comparison.scrub(bricks) == ([], [])
