@@ -8,7 +8,6 @@ import json
 import zlib
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Sequence
 from functools import cache
-from importlib.resources import files
 from pathlib import Path
 from typing import Any
 
@@ -54,7 +53,7 @@ def _required_modules(helper: str, collectors: tuple[str, ...] = ()) -> list[tup
 
 def read_helper_source(name: str) -> str:
     """Return the source of a helper module."""
-    return (files(_PACKAGE) / f"{name}.py").read_text()
+    return module_source(f"{_PACKAGE}.{name}")
 
 
 def encode_request(helper: str, request: Data, keep_running: bool = False) -> bytes:
