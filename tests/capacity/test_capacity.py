@@ -140,7 +140,7 @@ def test_counters_of_a_server_are_read_from_its_kernel() -> None:
     ],
 )
 def test_only_a_page_counts_as_served(status: int, headers: dict[str, str], reason: str) -> None:
-    judged = shop.judge_page("/", HttpResponse(status, headers, b"text"))
+    judged = shop.judge_capacity_page("/", HttpResponse(status, headers, b"text"))
     assert (judged.outcome is Outcome.OK, judged.reason) == (not reason, reason)
 
 

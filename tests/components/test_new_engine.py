@@ -14,10 +14,11 @@ from holdfast.design.failures import cost_of, single_failures
 from holdfast.drills.clients import bank, ledger, register
 from holdfast.drills.clients.bank import Bank
 from holdfast.drills.clients.base import LoadPace
-from holdfast.drills.clients.endpoints import MemberEndpoint, Tunnels, sql_endpoints
+from holdfast.drills.clients.endpoints import MemberEndpoint, sql_endpoints
 from holdfast.drills.clients.ledger import Ledger
 from holdfast.drills.clients.register import Registers
 from holdfast.drills.clients.sql import SqlConnector, SqlLoad, create_tables
+from holdfast.drills.connections import HostConnections
 from holdfast.drills.faults.catalogue import faults_of, scenarios
 from holdfast.drills.faults.targets import resolve_target
 from holdfast.drills.history import Outcome
@@ -166,7 +167,7 @@ def test_the_clients_of_drills_speak_its_dialect(tmp_path: Path) -> None:
     assert (places.dialect, places.user, places.secret_name) == (DIALECT, "drill", "quill/drill")
 
     async def play() -> tuple[Ledger, Registers, Bank]:
-        pace, door = LoadPace(), Door(places, Tunnels(no_wire), tmp_path / "quill.db", "hush")
+        pace, door = LoadPace(), Door(places, HostConnections(no_wire), tmp_path / "quill.db", "hush")
         await create_tables(door, (*ledger.TABLES, *register.TABLES, *bank.TABLES))
         loads = (Ledger(door, pace, "run"), Registers(door, pace, "run"), Bank(door, pace, "run"))
         for load in loads:

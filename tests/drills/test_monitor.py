@@ -19,7 +19,7 @@ from holdfast.drills.monitoring.clocks import make_clock_reading
 from holdfast.drills.monitoring.host_monitor import StreamLog
 from holdfast.drills.monitoring.invariants import MAX_SAMPLE_GAP_S, find_violations
 from holdfast.drills.monitoring.monitor import Monitor, Observations
-from holdfast.drills.monitoring.samples import SampleContext, extract_samples, max_clock_error_s
+from holdfast.drills.monitoring.samples import extract_samples, max_clock_error_s
 from holdfast.lab.processes import read_cmdline, read_process_table
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State, Watch, WatchSample
@@ -230,7 +230,6 @@ def test_a_local_address_is_known_by_the_routing_table() -> None:
 
 def a_log(*events: dict[str, Any]) -> StreamLog:
     log = StreamLog(
-        "a",
         clock_readings=[make_clock_reading(10.0, 10.002, 1.001, 0.0), make_clock_reading(20.0, 20.002, 11.001, 10.0)],
     )
     log.watch_events += events
@@ -243,14 +242,14 @@ def heard(mono_s: float, *answers: list[object], arp: list[object] | None = None
 
 def test_answers_become_samples_on_the_clock_of_the_drill() -> None:
     watch = Watch("leader", "leads", (), "?", read_role)
-    answers = SampleContext({"w": watch}, "address", {"02:00:00:00:00:02": "b"})
+    watches, macs = {"w": watch}, {"02:00:00:00:00:02": "b"}
     arp = [2.0, 2.1, ["02:00:00:00:00:02", "02:00:00:00:00:99"]]
     log = a_log(heard(2.25, ["w", 2.0, 2.1, "leader 4"], ["w", 2.2, 2.3, "mumble"], arp=arp))
-    first, second = extract_samples(log, "a", answers)
+    first, second = extract_samples(log, "a", watches, macs)
     assert (first.asked_s, first.answered_s) == pytest.approx((11.0, 11.1))
     assert (first.role, first.observer, first.holders, first.tenure) == ("leader", "a", ("a",), "4")
     assert second.holders == ("b", "02:00:00:00:00:99")
-    assert extract_samples(StreamLog("a", watch_events=log.watch_events), "a", answers) == ()
+    assert extract_samples(StreamLog(watch_events=log.watch_events), "a", watches, macs) == ()
 
 
 # Findings

@@ -7,8 +7,8 @@ import pytest
 from holdfast.drills.monitoring.clocks import make_clock_reading
 from holdfast.drills.monitoring.host_monitor import StreamLog
 from holdfast.drills.monitoring.invariants import Sample, find_violations, role_moments
-from holdfast.drills.monitoring.monitor import ADDRESS_ROLE, address_roles
-from holdfast.drills.monitoring.samples import SampleContext, extract_samples
+from holdfast.drills.monitoring.monitor import address_roles
+from holdfast.drills.monitoring.samples import extract_samples
 from holdfast.lab.plan import Topology
 from holdfast.runner.onhost import watch
 from tests.support.cluster_files import build_spec
@@ -17,10 +17,10 @@ from tests.support.lab.providers import spec_on_page
 
 def said(host: str, from_s: float, to_s: float) -> tuple[Sample, ...]:
     """Return what a host says for 10 s, of which it holds the address for some."""
-    log = StreamLog(host, clock_readings=[make_clock_reading(0.0, 0.002, 0.001, 0.0)])
+    log = StreamLog(clock_readings=[make_clock_reading(0.0, 0.002, 0.001, 0.0)])
     moments = (number / 4 for number in range(41))
     log.watch_events += ({"answers": [], "arp": None, "holds": [at, at, from_s <= at <= to_s]} for at in moments)
-    return extract_samples(log, host, SampleContext({}, ADDRESS_ROLE, {}))
+    return extract_samples(log, host, {}, {})
 
 
 @pytest.mark.parametrize(("address", "here"), [("127.0.0.1", True), ("198.51.100.100", False)])

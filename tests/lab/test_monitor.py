@@ -6,7 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from holdfast.drills.monitoring.monitor import ADDRESS_ROLE, Monitor, Observations
+from holdfast.drills.monitoring.monitor import Monitor, Observations
+from holdfast.drills.monitoring.samples import ADDRESS_ROLE
 from holdfast.model.fault import HYPERVISOR
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import Wire

@@ -17,6 +17,8 @@ from holdfast.model.stored_keys import stored_keys
 GENERATOR_LIMIT, DISK_WAIT_LIMIT, CPU_BUSY_LIMIT, CPU_WAIT_LIMIT = 0.9, 0.5, 0.85, 0.8
 # A process that uses this share of a processor counts as limited by the speed of one processor.
 SINGLE_PROCESS_LIMIT = 0.9
+# Processor time that the hypervisor takes away is reported if it reaches this share.
+MIN_STOLEN_SHARE = 0.1
 # A database statement dominates if, on average, at least MIN_SESSIONS sessions are running it, and those are at least
 # MIN_SESSION_SHARE of all sessions that run a statement.
 MIN_SESSIONS, MIN_SESSION_SHARE = 2.0, 0.5
@@ -112,7 +114,9 @@ def _cpu_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
         f"busiest units, with the processors that each uses: {top_units}",
     ]
     if steal_times := [
-        f"{usage.host} {usage.stolen_share:.0%}" for usage in saturated_hosts if usage.stolen_share >= 0.1
+        f"{usage.host} {usage.stolen_share:.0%}"
+        for usage in saturated_hosts
+        if usage.stolen_share >= MIN_STOLEN_SHARE
     ]:
         evidence.append(f"the hypervisor steals processor time: {', '.join(steal_times)}")
     activity = _dominant_activity(saturated_hosts)

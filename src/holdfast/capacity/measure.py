@@ -80,6 +80,7 @@ class CapacityTest:
     async def find_capacity(self, stopped_host: str = "", first_per_s: float = INITIAL_RATE_PER_S) -> Capacity:
         """Raise the rate from ``first_per_s`` until visitors wait too long, then bisect to find the capacity."""
         steps: list[RateStep] = []
+        # The failed step with the lowest rate, and the hosts' usage during that step.
         lowest_overload: tuple[RateStep, tuple[HostUsage, ...]] | None = None
         request_ms = 0.0
         while (rate := next_rate(steps, first_per_s)) is not None:
@@ -112,11 +113,10 @@ class CapacityTest:
 
     async def _sample_activities(self, host: str, wire: Wire) -> tuple[Activity, ...]:
         design = self._environment.design
-        samplers = (
-            (design.contexts[member], design.components[member.component].diagnostics.activity)
-            for member in design.members_on(host)
-        )
-        probes = [make_probe(context, SAMPLE_S) for context, make_probe in samplers if make_probe]
+        probes = []
+        for member in design.members_on(host):
+            if make_probe := design.components[member.component].diagnostics.activity:
+                probes.append(make_probe(design.contexts[member], SAMPLE_S))
         outputs = await asyncio.gather(*(wire.run(probe.argv, timeout_s=SAMPLE_TIMEOUT_S) for probe in probes))
         if not probes:
             await asyncio.sleep(SAMPLE_S)

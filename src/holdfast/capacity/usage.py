@@ -43,16 +43,12 @@ def usage_between(
     """Return the usage of a host between two answers of `runner.onhost.usage`."""
     interval_s = max(after["at_s"] - before["at_s"], 1e-3)
     available_cpu_s = interval_s * after["processors"]
-    process_usage = {
-        pid: (process, (process["spent_s"] - _previous_cpu_s(before, pid, process)) / interval_s)
-        for pid, process in after["processes"].items()
-    }
     units: Counter[str] = Counter()
-    for process, used_processors in process_usage.values():
+    process_usages = []
+    for pid, process in after["processes"].items():
+        used_processors = (process["spent_s"] - _previous_cpu_s(before, pid, process)) / interval_s
         units[process["unit"] or process["name"]] += used_processors
-    busiest_process, busiest_processors = max(
-        process_usage.values(), key=lambda entry: entry[1], default=({"name": "", "unit": ""}, 0.0)
-    )
+        process_usages.append((process["name"], process["unit"], used_processors))
     return HostUsage(
         host=host,
         processors=after["processors"],
@@ -61,7 +57,7 @@ def usage_between(
         cpu_wait_share=(after["waited_s"] - before["waited_s"]) / interval_s,
         disk_wait_share=(after["disk_waited_s"] - before["disk_waited_s"]) / interval_s,
         processors_by_unit=dict(units.most_common(5)),
-        busiest_process=(busiest_process["name"], busiest_process["unit"], busiest_processors),
+        busiest_process=max(process_usages, key=lambda usage: usage[2], default=("", "", 0.0)),
         used_processors=units.total(),
         activities=activities,
     )

@@ -29,6 +29,8 @@ POLL_S = 0.1
 SETTLED_STREAK, SETTLE_TIMEOUT_S = 20, 60.0
 # People abandon a page after this time (Nielsen, Usability Engineering, 5.5).
 TIMEOUT_S = 10.0
+# During a step, a request times out after this multiple of the acceptable latency.
+TIMEOUT_FACTOR = 4
 
 
 class Visitors:
@@ -48,13 +50,11 @@ class Visitors:
 
         Each page is requested once. Raises LoadError if one of these requests fails.
         """
-        if self._pages == ("/",):
-            orders, _ = await shop.read_orders_page(self._client, 0, limit=1)
-            self._places_orders = orders is not None
+        self._places_orders = self._pages == ("/",) and await shop.is_sample_shop(self._client)
         if self._places_orders:
             self._pages = PAGES
         for page in self._pages:
-            result = await shop.visit(self._client, page, TIMEOUT_S)
+            result = await shop.read_page(self._client, page, TIMEOUT_S, shop.judge_capacity_page)
             if result.outcome is not Outcome.OK:
                 raise LoadError(
                     f"GET {page} returns no page, so nothing can be measured: {result.reason} "
@@ -68,7 +68,8 @@ class Visitors:
         while streak < SETTLED_STREAK:
             if time.monotonic() - started_s > SETTLE_TIMEOUT_S:
                 raise LoadError(f"after {SETTLE_TIMEOUT_S:g} s, visitors are still not served in time")
-            await self._visit(streak, due_s := time.monotonic())
+            due_s = time.monotonic()
+            await self._visit(streak, due_s)
             streak = streak + 1 if self._last_served_s >= due_s else 0
             await asyncio.sleep(max(0.0, due_s + POLL_S - time.monotonic()))
 
@@ -85,16 +86,16 @@ class Visitors:
         generator_cpu = (time.process_time() - cpu_start_s) / (time.monotonic() - started_s)
         finished.set()
         # Let pending requests finish before the next rate is tried.
-        await scheduler.stop(2 * self._limit_s, lambda: None)
+        await scheduler.stop(2 * self._limit_s, hang_up=lambda: None)
         return judge_step(rate_per_s, self._visits, started_s, self._limit_s, generator_cpu)
 
     async def run_fixed_rate(self, rate_per_s: float, duration_s: float) -> Tally:
         """Send requests at a rate for ``duration_s``, however well they are served, and return their tally."""
-        scheduler, timeout_s = RequestScheduler(), max(TIMEOUT_S, 4 * self._limit_s)
+        scheduler, timeout_s = RequestScheduler(), max(TIMEOUT_S, TIMEOUT_FACTOR * self._limit_s)
         self._visits = []
         scheduler.begin(rate_per_s, partial(self._visit, timeout_s=timeout_s), time.monotonic())
         await asyncio.sleep(duration_s)
-        await scheduler.stop(timeout_s + GIVE_UP_S, lambda: None)
+        await scheduler.stop(timeout_s + GIVE_UP_S, hang_up=lambda: None)
         return self.current_tally()
 
     def current_tally(self) -> Tally:
@@ -102,15 +103,15 @@ class Visitors:
         return tally_visits(self._visits, self._limit_s)
 
     async def _visit(self, number: int, due_s: float, timeout_s: float = 0.0) -> None:
-        timeout_s = timeout_s or 4 * self._limit_s
+        timeout_s = timeout_s or TIMEOUT_FACTOR * self._limit_s
         if self._places_orders and number % ORDER_EVERY == 0:
             # Vary the product, or all orders would wait for the lock on the same row.
             product = 1 + number // ORDER_EVERY % PRODUCTS
             result = await shop.place_order(self._client, f"load-{uuid4().hex}", timeout_s, product)
         else:
             page = self._pages[number % len(self._pages)]
-            read_page = shop.read_page if self._places_orders else shop.visit
-            result = await read_page(self._client, page, timeout_s)
+            judge = shop.judge_shop_page if self._places_orders else shop.judge_capacity_page
+            result = await shop.read_page(self._client, page, timeout_s, judge)
         took_s = time.monotonic() - due_s if result.outcome is Outcome.OK else None
         self._visits.append(Visit(due_s, took_s, result.reason))
         if took_s is not None and took_s <= self._limit_s:

@@ -23,6 +23,7 @@ from holdfast.drills.record import InjectedFault
 from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.drills.statistics import is_keeping_up, is_steady, success_times
 from holdfast.model.fault import HYPERVISOR, Injection, Targets
+from holdfast.runner.errors import RunError
 
 # The types of request ("paths") by which a drill measures an outage. Writes on WRITE_PATHS must never be lost.
 WRITE_PATHS, CACHE_PATHS, READ_PATHS = ("write order", "sql write"), ("cache write",), ("read page",)
@@ -42,7 +43,7 @@ MAINTENANCE_TIMEOUT_S = 30.0
 POLL_S = 0.25
 
 
-class DrillError(Exception):
+class DrillError(RunError):
     """A drill cannot start or cannot be judged. No fault remains active."""
 
 
@@ -119,11 +120,9 @@ class _Drill:
 
         After a while, only the members that customers need must be healthy, unless the drill uses both sites.
         """
-        return (
-            status.health == HEALTHY
-            if self.scenario.uses_both_sites
-            else status.is_good_enough_after(self.clock() - since_s)
-        )
+        if self.scenario.uses_both_sites:
+            return status.health == HEALTHY
+        return status.is_good_enough_after(self.clock() - since_s)
 
     async def prepare(self) -> None:
         """Wait for a healthy cluster, and for clients that are served in time. Raises DrillError."""
@@ -167,13 +166,10 @@ class _Drill:
         """Start the maintenance and inject each fault at its time; return when all are undone. Raises DrillError."""
         self.fault_s = self.clock()
         outage_watcher = asyncio.create_task(self._stop_on_outage())
-        tasks = [
-            *(() if self.scenario.loses_site else (self.maintenance.start(),)),
-            *(
-                asyncio.create_task(self._inject_planned(number, planned_fault, self.monitor.status))
-                for number, planned_fault in enumerate(self.scenario.faults)
-            ),
-        ]
+        # A failover to the other site is started later, as the response to the fault.
+        tasks = [] if self.scenario.loses_site else [self.maintenance.start()]
+        for number, planned_fault in enumerate(self.scenario.faults):
+            tasks.append(asyncio.create_task(self._inject_planned(number, planned_fault, self.monitor.status)))
         try:
             await asyncio.gather(*tasks)
         except (InjectionError, TargetError) as error:
@@ -193,10 +189,9 @@ class _Drill:
             begun_s = self.clock()
         await self._sleep_until(begun_s + planned_fault.at_s)
         if not self.stop_event.is_set():
-            target_status = (
-                self.monitor.status if planned_fault.at_s > 0 and not self.scenario.keeps_targets else status
-            )
-            self.faults.append(await self._run_fault(number, planned_fault, target_status))
+            if planned_fault.at_s > 0 and not self.scenario.keeps_targets:
+                status = self.monitor.status
+            self.faults.append(await self._run_fault(number, planned_fault, status))
 
     async def _run_fault(self, number: int, planned_fault: PlannedFault, status: Status | None) -> InjectedFault:
         """Resolve targets, inject, collect evidence, and undo. Raises DrillError, TargetError, InjectionError."""
@@ -216,11 +211,11 @@ class _Drill:
         injections_by_id = {
             f"{self.seed}-{number}-{i}-{fault.name}"[:100]: injection for i, injection in enumerate(injections)
         }
-        undo_after_s = (
-            hold_s + UNDO_TIMER_MARGIN_S + (self.environment.max_outage_s if self.scenario.loses_site else 0.0)
-        )
+        undo_after_s = hold_s + UNDO_TIMER_MARGIN_S
+        if self.scenario.loses_site:
+            undo_after_s += self.environment.max_outage_s
         took_s = await asyncio.gather(
-            *(self.injector.inject(item, id, undo_after_s) for id, item in injections_by_id.items())
+            *(self.injector.inject(injection, id, undo_after_s) for id, injection in injections_by_id.items())
         )
         to_s = self.clock()
         # On a busy computer, arming the undo timer takes seconds, and the fault only starts after that.
@@ -240,15 +235,12 @@ class _Drill:
         site_design, begun_s = self.environment.design.at(self.site), self.clock()
         while True:
             assert status is not None
+            site_status = derive_status(site_design, dict(status.members))
             try:
-                return resolve_target(
-                    target, site_design, derive_status(site_design, dict(status.members)), self.choose
-                )
+                return resolve_target(target, site_design, site_status, self.choose)
             except TargetError:
-                if (
-                    not any(reading.timed_out for _, reading in status.members)
-                    or self.clock() - begun_s > READY_TIMEOUT_S
-                ):
+                has_probe_timed_out = any(reading.timed_out for _, reading in status.members)
+                if not has_probe_timed_out or self.clock() - begun_s > READY_TIMEOUT_S:
                     raise
             await asyncio.sleep(POLL_S)
             status = self.monitor.status
@@ -271,7 +263,9 @@ class _Drill:
         if hold_s:
             await self._sleep_until(from_s + hold_s)
             # Collect the evidence again at the end, when counters such as that of dropped packets are highest.
-            evidence = await self.injector.wait_for_evidence(injections, 0.0, self.stop_event) or evidence
+            evidence = (
+                await self.injector.wait_for_evidence(injections, until_s=0.0, stop=self.stop_event) or evidence
+            )
         return evidence
 
     async def _sleep_until(self, moment_s: float) -> None:
@@ -309,12 +303,7 @@ class _Drill:
             if (status := self.monitor.status) is not previous:
                 previous, status_updates = status, status_updates + 1
             # Wait for the second new status: the probes of the first one may have run before the faults were undone.
-            if (
-                status_updates >= 2
-                and status is not None
-                and self._is_healthy(status, self.healed_s)
-                and self._is_steady()
-            ):
+            if status_updates >= 2 and status and self._is_healthy(status, self.healed_s) and self._is_steady():
                 return self.clock() - self.healed_s
             await self._show_progress(POLL_S, f"recovering: {summarize_problems(status)}")
         self.say(f"not recovered after {timeout_s:.0f} s: {summarize_problems(self.monitor.status)}")
@@ -382,15 +371,13 @@ class _Drill:
         """Wait for ``duration_s`` while showing ``activity`` and the clients' progress in the status line."""
         begun_s = self.clock()
         while (remaining_s := begun_s + duration_s - self.clock()) > 0:
-            histories, now_s = self.loads.histories, self.clock()
-            since_s = self.loads.begun_s
-            main_histories = self._histories(*WRITE_PATHS, *READ_PATHS)
-            quiet_s = {
-                path: now_s - max(_last_success_s(history), since_s) for path, history in main_histories.items()
-            }
-            gaps = [f"; no {path} for {gap_s:.0f} s" for path, gap_s in quiet_s.items() if gap_s > PAUSE_MAX_S]
-            request_count = sum(map(len, histories.values()))
-            self.environment.show_status(f"{now_s:6.1f} s  {activity} ({request_count} requests{''.join(gaps)})")
+            now_s, gaps = self.clock(), ""
+            for path, history in self._histories(*WRITE_PATHS, *READ_PATHS).items():
+                gap_s = now_s - max(_last_success_s(history), self.loads.begun_s)
+                if gap_s > PAUSE_MAX_S:
+                    gaps += f"; no {path} for {gap_s:.0f} s"
+            request_count = sum(map(len, self.loads.histories.values()))
+            self.environment.show_status(f"{now_s:6.1f} s  {activity} ({request_count} requests{gaps})")
             await asyncio.sleep(min(POLL_S, remaining_s))
 
 

@@ -48,59 +48,59 @@ def build_record(drill: DrillRun, design: Design, start_time: str, repeat_comman
     paths = drill.loads.statistics(drill.fault_s if drill.faults or drill.scenario.maintenance else None)
     checks = all_checks(drill)
     safety, reason = judge_safety(drill, checks)
-    targets = (
-        design.spec.site_promises
-        if drill.scenario.maintenance in (SITE_SWITCH, SITE_FAILOVER)
-        else design.spec.promises
-    )
-    pause_s, promised_s = drill.scenario.max_pause_s, targets.rto_s
-    rto_s = min(pause_s or promised_s, promised_s)
-    slack_factor = BUSY_COMPUTER_FACTOR if rto_s < promised_s else 1.0
-    promises = (
-        *judge_recovery_time(
-            paths, rto_s, drill.healed_s if drill.scenario.must_refuse_writes else None, slack_factor
-        ),
-        *(judge_failed_requests(drill.loads.histories) if pause_s else ()),
-        *judge_writes_stop(drill, paths),
-        *(
-            judge_no_loss(paths, safety)
-            if drill.site_lost_s is None
-            else judge_recovery_point(_ledgers(drill).values(), drill.site_lost_s, targets.rpo_s, safety)
-        ),
-        *judge_single_leader(drill),
-        *report_vip_overlaps(drill.observations.overlaps, paths, drill.loads.histories),
-        *(judge_no_failover(_sql_writes(drill), drill.fault_s) if drill.scenario.must_keep_leader else ()),
-        *judge_maintenance(drill.scenario, drill.maintenance),
-        *judge_completion(drill.stop_reason),
-    )
-    recovery = judge_self_healing(drill)
-    verdict = worst([safety, *(promise.verdict for promise in promises), recovery.verdict])
+    promises = tuple(_judge_promises(drill, design, paths, safety))
+    verdict = worst([safety, *(promise.verdict for promise in promises)])
+    is_planned_switch = drill.scenario.uses_both_sites and not drill.site_lost_s
+    recovery_error = "the cluster did not recover by itself in time" if drill.recovery_s is None else ""
     return DrillRecord(
         name=drill.scenario.name,
         title=drill.scenario.title,
         verdict=verdict,
-        reason=reason if verdict is safety else describe_first_unkept((*promises, recovery)),
+        reason=reason if verdict is safety else describe_first_unkept(promises),
         started_at=start_time,
         seed=drill.seed,
         length_s=drill.length_s,
         faults=drill.faults,
-        promises=(*promises, recovery),
+        promises=promises,
         checks=checks,
         paths=paths,
         moments=collect_moments(drill),
         points=latency_points(drill),
         # A planned switch of sites has no election, so it has no failover phases. Any phases in the journals would
         # come from undoing the switch.
-        phases_s={}
-        if drill.scenario.uses_both_sites and not drill.site_lost_s
-        else dict(drill.observations.phases_s),
+        phases_s={} if is_planned_switch else dict(drill.observations.phases_s),
         old_leader_acked_s=measure_old_leader_acks_s(drill),
         healthy_after_s=drill.recovery_s,
-        manual_repair_reason=drill.maintenance.undo_error
-        or ("" if drill.recovery_s is not None else "the cluster did not recover by itself in time"),
+        manual_repair_reason=drill.maintenance.undo_error or recovery_error,
         diagnosis="; ".join(drill.diagnoses),
         repeat_command=repeat_command,
     )
+
+
+def _judge_promises(
+    drill: DrillRun, design: Design, paths: Sequence[PathStatistics], safety: Verdict
+) -> Iterable[Promise]:
+    scenario, spec = drill.scenario, design.spec
+    limits = spec.site_promises if scenario.maintenance in (SITE_SWITCH, SITE_FAILOVER) else spec.promises
+    writes_from_s = drill.healed_s if scenario.must_refuse_writes else None
+    if 0 < scenario.max_pause_s < limits.rto_s:
+        yield from judge_recovery_time(paths, scenario.max_pause_s, writes_from_s, BUSY_COMPUTER_FACTOR)
+    else:
+        yield from judge_recovery_time(paths, limits.rto_s, writes_from_s)
+    if scenario.max_pause_s:
+        yield from judge_failed_requests(drill.loads.histories)
+    yield from judge_writes_stop(drill, paths)
+    if drill.site_lost_s is None:
+        yield from judge_no_loss(paths, safety)
+    else:
+        yield from judge_recovery_point(_ledgers(drill).values(), drill.site_lost_s, limits.rpo_s, safety)
+    yield from judge_single_leader(drill)
+    yield from report_vip_overlaps(drill.observations.overlaps, paths, drill.loads.histories)
+    if scenario.must_keep_leader:
+        yield from judge_no_failover(_sql_writes(drill), drill.fault_s)
+    yield from judge_maintenance(scenario, drill.maintenance)
+    yield from judge_completion(drill.stop_reason)
+    yield judge_self_healing(drill)
 
 
 def all_checks(drill: DrillRun) -> tuple[CheckResult, ...]:
@@ -231,7 +231,7 @@ def judge_writes_stop(drill: DrillRun, paths: Sequence[PathStatistics]) -> tuple
 
 
 def judge_failed_requests(requests: Mapping[str, History]) -> tuple[Promise, ...]:
-    """Judge that no request at the edge failed. A try that a customer had to repeat counts as failed."""
+    """Check that no request at the edge failed. A try that a customer had to repeat counts as failed."""
     failed, total = _edge_tries(requests)
     if failed:
         verdict = Verdict.BROKEN
@@ -242,20 +242,18 @@ def judge_failed_requests(requests: Mapping[str, History]) -> tuple[Promise, ...
 
 def _edge_tries(requests: Mapping[str, History]) -> tuple[int, int]:
     """Return how many requests at the edge failed, and how many were made."""
-    edge_paths = (WRITE_PATHS[0], *READ_PATHS)
+    edge_paths = ("write order", *READ_PATHS)
     histories = [history for path, history in requests.items() if without_application(path) in edge_paths]
     failed = sum(request.failed_tries for history in histories for request in history)
     return failed, sum(request.tries for history in histories for request in history)
 
 
 def judge_no_loss(paths: Sequence[PathStatistics], safety: Verdict) -> tuple[Promise, ...]:
-    """Judge that no acknowledged write is missing on the `WRITE_PATHS`. Returns no promise if the drill used none."""
+    """Check that no acknowledged write is missing on the `WRITE_PATHS`. Returns no promise if the drill used none."""
     write_paths = [path for path in paths if without_application(path.name) in WRITE_PATHS]
     verified_paths = [path for path in write_paths if path.lost is not None]
-    lost, acknowledged = (
-        sum(path.lost or 0 for path in verified_paths),
-        sum(path.acknowledged for path in verified_paths),
-    )
+    lost = sum(path.lost or 0 for path in verified_paths)
+    acknowledged = sum(path.acknowledged for path in verified_paths)
     if lost:
         verdict = Verdict.BROKEN
     else:
@@ -267,7 +265,7 @@ def judge_no_loss(paths: Sequence[PathStatistics], safety: Verdict) -> tuple[Pro
 def judge_recovery_point(
     ledgers: Collection[LedgerHistory], site_lost_s: float, rpo_s: float, safety: Verdict
 ) -> tuple[Promise, ...]:
-    """Judge that a failed site lost at most its last ``rpo_s`` of writes. If so, the verdict is ``safety``."""
+    """Check that a failed site lost at most its last ``rpo_s`` of writes. If so, the verdict is ``safety``."""
     if not ledgers:
         return ()
     lost = sum(write.ok for ledger in ledgers for write in lost_tail(ledger, site_lost_s))
@@ -279,7 +277,7 @@ def judge_recovery_point(
 
 
 def judge_single_leader(drill: DrillRun) -> tuple[Promise, ...]:
-    """Judge that no two hosts held the same leading role at the same time."""
+    """Check that no two hosts held the same leading role at the same time."""
     violations = drill.observations.violations
     longest_s = max(((violation.until_s or drill.length_s) - violation.at_s for violation in violations), default=0.0)
     measured = f"{len(violations)} times, for up to {longest_s:.2f} s: {violations[0].text}" if violations else "0 s"
@@ -325,9 +323,8 @@ def judge_maintenance(scenario: Scenario, maintenance: MaintenanceResult) -> tup
 
 def judge_completion(stop_reason: str) -> tuple[Promise, ...]:
     """Return a promise with the verdict "unknown" if the drill was stopped early, and nothing otherwise."""
-    return (
-        (Promise("the drill runs to completion", "completed", stop_reason, Verdict.UNKNOWN),) if stop_reason else ()
-    )
+    promise = Promise("the drill runs to completion", "completed", stop_reason, Verdict.UNKNOWN)
+    return (promise,) if stop_reason else ()
 
 
 def _sql_writes(drill: DrillRun) -> History:
@@ -337,7 +334,7 @@ def _sql_writes(drill: DrillRun) -> History:
 
 
 def judge_no_failover(writes: History, fault_s: float) -> tuple[Promise, ...]:
-    """Judge that the database never failed over, which means that one leader acknowledged all ``writes``.
+    """Check that the database never failed over, which means that one leader acknowledged all ``writes``.
 
     A leader is identified by its timeline, or by its host if the database reports no timeline. In a multi-primary
     database, all hosts that acknowledged writes before ``fault_s`` count as one leader.
@@ -364,11 +361,9 @@ def judge_self_healing(drill: DrillRun) -> Promise:
 def describe_first_unkept(promises: Iterable[Promise]) -> str:
     """Describe the first broken promise, or else the first unknown one; "" if all were kept."""
     promise = min(promises, key=lambda candidate: WORST_FIRST.index(candidate.verdict))
-    return (
-        ""
-        if promise.verdict is Verdict.KEPT
-        else f"{promise.sentence}: {promise.measured} (target {promise.target})."
-    )
+    if promise.verdict is Verdict.KEPT:
+        return ""
+    return f"{promise.sentence}: {promise.measured} (target {promise.target})."
 
 
 def collect_moments(drill: DrillRun) -> tuple[Moment, ...]:

@@ -1,4 +1,4 @@
-"""Serialize drill records as stable JSON."""
+"""Convert the records of drills to JSON data that carries a schema version."""
 
 from typing import Any
 
@@ -9,5 +9,5 @@ SCHEMA_VERSION = 1
 
 
 def as_json(record: DrillRecord | Proof) -> dict[str, Any]:
-    """Return one drill, or a proof, as plain JSON data, ``schema_version`` first."""
+    """Return the record of one drill, or of a whole suite, as JSON data. The first key is ``schema_version``."""
     return {"schema_version": SCHEMA_VERSION, **records.dump(record)}

@@ -34,10 +34,10 @@ def success_times(history: Iterable[Request], kind: RequestKind) -> tuple[float,
 
 
 def longest_gap(moments_s: Iterable[float], begin_s: float, end_s: float) -> Gap:
-    """Return the longest gap between the times ``moments_s`` in an interval, whose ends count as such times too.
+    """Return the longest gap between the times ``moments_s`` in the interval from ``begin_s`` to ``end_s``.
 
-    Times outside the interval are ignored, and the first gap wins a tie. Raises ValueError if the interval ends
-    before it begins.
+    The gaps before the first time and after the last one count too. Times outside the interval are ignored, and the
+    first gap wins a tie. Raises ValueError if the interval ends before it begins.
     """
     if end_s < begin_s:
         raise ValueError(f"the interval ends at {end_s}, before it begins at {begin_s}")
@@ -106,13 +106,18 @@ def path_statistics(
     latencies_s = [request.ended_s - request.intended_s for request in requests if request.ok]
     moments_s = tuple(sorted(request.ended_s for request in requests if request.ok))
     gap = longest_gap(moments_s, begin_s, end_s)
+    took_effect = lost = None
+    if final_keys is not None:
+        writes = requests_of_kind(requests, RequestKind.WRITE)
+        took_effect = sum(write.key in final_keys for write in writes if write.outcome is Outcome.INDETERMINATE)
+        lost = sum(write.key not in final_keys for write in writes if write.ok)
     return PathStatistics(
         name=name,
         acknowledged=outcomes[Outcome.OK],
         failed=outcomes[Outcome.FAIL],
         indeterminate=outcomes[Outcome.INDETERMINATE],
-        took_effect=_count_writes(requests, Outcome.INDETERMINATE, final_keys, is_present=True),
-        lost=_count_writes(requests, Outcome.OK, final_keys, is_present=False),
+        took_effect=took_effect,
+        lost=lost,
         longest_gap_s=round_up(gap.length_s, DIGITS),
         gap_from_s=gap.from_s,
         recovered_s=recovery_time_s(moments_s, begin_s, first_fault_s, end_s),
@@ -120,15 +125,6 @@ def path_statistics(
         p99_s=_round_up_optional(percentile(latencies_s, 99)),
         p999_s=_round_up_optional(percentile(latencies_s, 99.9)),
     )
-
-
-def _count_writes(
-    requests: History, outcome: Outcome, final_keys: Collection[str] | None, *, is_present: bool
-) -> int | None:
-    if final_keys is None:
-        return None
-    writes = requests_of_kind(requests, RequestKind.WRITE)
-    return sum((request.key in final_keys) is is_present for request in writes if request.outcome is outcome)
 
 
 def _round_up_optional(value: float | None) -> float | None:

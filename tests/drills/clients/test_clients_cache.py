@@ -4,13 +4,15 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import cast
 
 import pytest
 from redis import exceptions
 
 from holdfast.drills.clients.base import LoadPace
 from holdfast.drills.clients.cache import WRITE, CacheConnector, CacheLoad
-from holdfast.drills.clients.endpoints import Endpoints, Tunnels
+from holdfast.drills.clients.endpoints import Endpoints
+from holdfast.drills.connections import HostConnections
 from holdfast.drills.history import Outcome
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError, Wire, WireError
 from holdfast.wire.cache import CacheSession, translate_error
@@ -60,7 +62,7 @@ class FakeDoor(CacheConnector):
 
     def __init__(self, store: Store) -> None:
         super().__init__(
-            Endpoints(("a", "b"), 5002, (), "app", "cache/app"), Tunnels(no_wire), Path("ca.crt"), "hush"
+            Endpoints(("a", "b"), 5002, (), "app", "cache/app"), HostConnections(no_wire), Path("ca.crt"), "hush"
         )
         object.__setattr__(self, "store", store)
 
@@ -68,7 +70,7 @@ class FakeDoor(CacheConnector):
         store: Store = getattr(self, "store")  # noqa: B009
         if store.down:
             raise NotSentError("connection refused")
-        return Session(store)
+        return cast(CacheSession, Session(store))
 
 
 def load_on(store: Store, for_s: float = 0.3) -> CacheLoad:

@@ -7,8 +7,9 @@ import pytest
 
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
-from holdfast.drills.clients.endpoints import MemberEndpoint, Tunnels, cache_endpoints, sql_endpoints
+from holdfast.drills.clients.endpoints import MemberEndpoint, cache_endpoints, sql_endpoints
 from holdfast.drills.clients.loads import Loads
+from holdfast.drills.connections import HostConnections
 from holdfast.model.probes import Output
 from holdfast.wire.base import Wire, WireError
 from tests.support.cluster_files import example_design
@@ -95,9 +96,9 @@ class Machine:
 def test_many_clients_share_one_connection() -> None:
     async def play() -> tuple[list[int], int]:
         machine = Machine()
-        tunnels = Tunnels(machine.connect)
-        ports = await asyncio.gather(*(tunnels.forward_port("a", 5000) for _ in range(20)))
-        await tunnels.close()
+        connections = HostConnections(machine.connect)
+        ports = await asyncio.gather(*(connections.forward_port("a", 5000) for _ in range(20)))
+        await connections.close()
         return ports, len(machine.wires)
 
     assert asyncio.run(play()) == ([40000] * 20, 1)
@@ -106,17 +107,17 @@ def test_many_clients_share_one_connection() -> None:
 def test_a_lost_connection_is_made_anew_and_a_dead_host_is_tried_again() -> None:
     async def play() -> list[object]:
         machine = Machine()
-        tunnels = Tunnels(machine.connect)
-        seen: list[object] = [await tunnels.forward_port("a", 5000)]
+        connections = HostConnections(machine.connect)
+        seen: list[object] = [await connections.forward_port("a", 5000)]
         machine.wires[0].down = machine.dead = True
         with pytest.raises(WireError):
-            await tunnels.forward_port("a", 5000)
+            await connections.forward_port("a", 5000)
         with pytest.raises(WireError):
-            await tunnels.forward_port("a", 5000)
+            await connections.forward_port("a", 5000)
         machine.dead = False
-        seen += await asyncio.gather(tunnels.forward_port("a", 5000), tunnels.forward_port("a", 5000))
+        seen += await asyncio.gather(connections.forward_port("a", 5000), connections.forward_port("a", 5000))
         seen.append(len(machine.wires))
-        await tunnels.close()
+        await connections.close()
         return seen
 
     assert asyncio.run(play()) == [40000, 40001, 40001, 2]
@@ -125,9 +126,9 @@ def test_a_lost_connection_is_made_anew_and_a_dead_host_is_tried_again() -> None
 def test_one_who_gives_up_does_not_take_the_way_from_the_others() -> None:
     async def play() -> int:
         machine = Machine()
-        tunnels = Tunnels(machine.connect)
-        impatient = asyncio.create_task(tunnels.forward_port("a", 5000))
-        patient = asyncio.create_task(tunnels.forward_port("a", 5000))
+        connections = HostConnections(machine.connect)
+        impatient = asyncio.create_task(connections.forward_port("a", 5000))
+        patient = asyncio.create_task(connections.forward_port("a", 5000))
         await asyncio.sleep(0)
         impatient.cancel()
         return await patient

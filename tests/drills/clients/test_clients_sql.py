@@ -13,10 +13,11 @@ from holdfast.drills.check.values import PRIMARY, REPLICA
 from holdfast.drills.clients import bank, ledger, register
 from holdfast.drills.clients.bank import Bank, transfer_changes
 from holdfast.drills.clients.base import LoadError, LoadPace
-from holdfast.drills.clients.endpoints import MemberEndpoint, SqlEndpoints, Tunnels
+from holdfast.drills.clients.endpoints import MemberEndpoint, SqlEndpoints
 from holdfast.drills.clients.ledger import Ledger
 from holdfast.drills.clients.register import Registers
 from holdfast.drills.clients.sql import SqlConnector, SqlLoad, read_all_members, run_on_leader
+from holdfast.drills.connections import HostConnections
 from holdfast.drills.history import Outcome
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError, Wire, WireError
 from holdfast.wire.sql import Rows, SqlSession
@@ -109,7 +110,7 @@ class FakeDoor(SqlConnector):
     """Leads to databases in memory, by host; the routes of every host lead to the first of them."""
 
     def __init__(self, *databases: Database) -> None:
-        super().__init__(PLACES, Tunnels(no_wire), Path("ca.crt"), "hush")
+        super().__init__(PLACES, HostConnections(no_wire), Path("ca.crt"), "hush")
         object.__setattr__(self, "databases", databases)
 
     def _session(self, number: int) -> SqlSession:

@@ -12,7 +12,7 @@ import pytest
 
 from holdfast.drills.clients.base import CustomerPace, LoadError, LoadPace
 from holdfast.drills.clients.customers import MAX_CONCURRENT_RETRIES, READ, WRITE, CustomerLoad
-from holdfast.drills.clients.shop import judge_order, judge_read, judge_visit, read_all_orders
+from holdfast.drills.clients.shop import judge_availability, judge_order, judge_shop_page, read_all_orders
 from holdfast.drills.history import Outcome, Request, RequestKind
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpResponse
@@ -46,14 +46,16 @@ def test_only_a_number_is_an_acknowledgement_and_only_4xx_a_refusal(
 
 
 def test_a_read_must_show_goods() -> None:
-    assert judge_read("/api/products", answer(200, {"products": [1]})).outcome is Outcome.OK
-    assert judge_read("/api/products", answer(200, {"products": []})).outcome is Outcome.FAIL
-    assert judge_read("/", answer(200, b"<html>")).outcome is Outcome.OK
-    assert judge_read("/", answer(503, b"<html>")).outcome is Outcome.FAIL
+    assert judge_shop_page("/api/products", answer(200, {"products": [1]})).outcome is Outcome.OK
+    assert judge_shop_page("/api/products", answer(200, {"products": []})).outcome is Outcome.FAIL
+    assert judge_shop_page("/", answer(200, b"<html>")).outcome is Outcome.OK
+    assert judge_shop_page("/", answer(503, b"<html>")).outcome is Outcome.FAIL
 
 
 def test_an_application_that_asks_for_a_login_is_there() -> None:
-    outcomes = {status: judge_visit(answer(status, b"")).outcome for status in (200, 302, 401, 404, 502, 503)}
+    outcomes = {
+        status: judge_availability("/", answer(status, b"")).outcome for status in (200, 302, 401, 404, 502, 503)
+    }
     assert [status for status, outcome in outcomes.items() if outcome is Outcome.FAIL] == [502, 503]
 
 

@@ -328,7 +328,7 @@ def test_a_place_that_is_cut_off_is_healed_when_it_answers_again() -> None:
     async def story() -> None:
         injector = Injector(connect)
         await injector.inject(an_injection("a"), "x", 30)
-        wire = injector._wires["a"]
+        wire = await injector._connections.open("a")
         assert isinstance(wire, FakeWire)
         wire.down, places["a"].absent = True, 2
         assert await injector.evidence(an_injection("a")) == ()

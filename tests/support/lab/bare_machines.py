@@ -11,9 +11,9 @@ from pathlib import Path
 from holdfast.design.design import make_design
 from holdfast.design.load import load
 from holdfast.drills.faults.injector import Injector
+from holdfast.host import records
 from holdfast.lab.hypervisor import LabHypervisor
 from holdfast.lab.lab import Lab, LabPlan, MachinePlan
-from holdfast.lab.plan import parse_plan
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
 from holdfast.model.probes import Output
 from holdfast.wire.base import Address, Wire
@@ -69,7 +69,7 @@ class Site:
     @staticmethod
     def restored(plan: str, key: str) -> "Site":
         """The same site in another process."""
-        return Site(Lab(parse_plan(plan), print), Path(key))
+        return Site(Lab(records.parse(LabPlan, plan), print), Path(key))
 
     @property
     def hypervisor(self) -> LabHypervisor:
@@ -139,7 +139,7 @@ async def prepare(site: Site, host: str) -> None:
 
 
 async def on(injector: Injector, place: str, *argv: str) -> Output:
-    async with injector._wire(place) as wire:
+    async with injector._connections.use(place) as wire:
         return await wire.run(argv, timeout_s=10)
 
 

@@ -13,9 +13,10 @@ from functools import partial
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.values import PRIMARY, LedgerHistory, SetRead
 from holdfast.drills.clients.base import LoadPace
-from holdfast.drills.clients.endpoints import Tunnels, sql_endpoints
+from holdfast.drills.clients.endpoints import sql_endpoints
 from holdfast.drills.clients.sessions import Result
 from holdfast.drills.clients.sql import READ_TIMEOUT_S, SqlConnector, SqlLoad, create_tables, read_all_members
+from holdfast.drills.connections import HostConnections
 from holdfast.drills.history import Outcome, RequestKind
 from holdfast.drills.record import Verdict
 from holdfast.runner import authority
@@ -126,7 +127,9 @@ async def appended(cluster: LabCluster, seed: int, meanwhile: Callable[[Lists], 
     assert endpoints
     dialect = replace(endpoints.dialect, settings=(*endpoints.dialect.settings, *settings.items()))
     password = made.vault.values_for(made.design, authority.now())[endpoints.secret_name]
-    connector = SqlConnector(replace(endpoints, dialect=dialect), Tunnels(made.connect), cluster.authority, password)
+    connector = SqlConnector(
+        replace(endpoints, dialect=dialect), HostConnections(made.connect), cluster.authority, password
+    )
     lists = Lists(connector, seed)
     try:
         await create_tables(connector, TABLES)
@@ -139,5 +142,5 @@ async def appended(cluster: LabCluster, seed: int, meanwhile: Callable[[Lists], 
         await lists.read_back()
     finally:
         await lists.close()
-        await connector.tunnels.close()
+        await connector.connections.close()
     return lists

@@ -25,20 +25,16 @@ def check_cache(history: CacheHistory) -> tuple[CheckResult, ...]:
     if not acked_writes:
         return (unknown_result(RULE, "No write to the cache was acknowledged."),)
     lost_writes = [write for write in acked_writes if write.key not in history.final_keys]
-    counts = f"{len(lost_writes)} of {len(acked_writes)} acknowledged keys are gone"
-    return (
-        make_result(
-            RULE,
-            [
-                _describe_lost_write(write, history)
-                for write in lost_writes
-                if abs(age_at_failure_s(write, history.failures_s)) > history.bound_s
-            ],
-            f"{counts}{_describe_loss_window(lost_writes, history)} (allowed: {history.bound_s:g} s).",
-            f"{counts}{_describe_loss_window(lost_writes, history)}; "
-            f"{{count}} of them were acknowledged more than {history.bound_s:g} s from the start of a failure.",
-        ),
-    )
+    violations = [
+        _describe_lost_write(write, history)
+        for write in lost_writes
+        if abs(age_at_failure_s(write, history.failures_s)) > history.bound_s
+    ]
+    loss = f"{len(lost_writes)} of {len(acked_writes)} acknowledged keys are gone"
+    loss += _describe_loss_window(lost_writes, history)
+    bound = f"{history.bound_s:g} s"
+    broken_text = f"{loss}; {{count}} of them were acknowledged more than {bound} from the start of a failure."
+    return (make_result(RULE, violations, f"{loss} (allowed: {bound}).", broken_text),)
 
 
 def age_at_failure_s(write: Request, failures_s: Iterable[tuple[float, float]]) -> float:
@@ -68,5 +64,4 @@ def _describe_loss_window(lost_writes: Sequence[Request], history: CacheHistory)
         f"the latest {max(after_start_s):.3f} s after one had begun" if after_start_s else "",
         f"{ages_s.count(math.inf)} without any failure" if math.inf in ages_s else "",
     ]
-    summary = ", ".join(part for part in parts if part)
-    return f", {summary}" if summary else ""
+    return "".join(f", {part}" for part in parts if part)

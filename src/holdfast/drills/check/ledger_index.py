@@ -130,7 +130,7 @@ def make_bitset(positions: Iterable[int], size: int) -> int:
 
 def bit_positions(bits: int) -> Iterator[int]:
     """Yield the positions of the set bits, lowest first."""
-    text = bin(bits)[:1:-1]
+    text = f"{bits:b}"[::-1]
     position = text.find("1")
     while position >= 0:
         yield position
@@ -145,7 +145,7 @@ def union(sets: Iterable[int]) -> int:
 def visibility_deadlines(writes: Sequence[Request], primary_reads: Iterable[IndexedRead]) -> tuple[float, ...]:
     """Return, for each write, the time after which reads must see it.
 
-    Reads of replicas do not count: a replica may show a commit before the leader does, on a healthy cluster too.
+    Reads of replicas do not count: even in a healthy cluster, a replica may show a commit before the leader does.
     """
     known_s = [write.ended_s if write.outcome is Outcome.OK else math.inf for write in writes]
     seen_bits = 0

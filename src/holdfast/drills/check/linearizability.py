@@ -37,13 +37,6 @@ class Call:
     state_after: RegisterState
     expected_value: str | None = None
 
-    def apply(self, state: RegisterState) -> RegisterState | None:
-        """Return the register's state after this call, or None if the call is impossible in ``state``."""
-        required_state = (
-            self.state_after if self.expected_value is None else (self.expected_value, self.state_after[1] - 1)
-        )
-        return self.state_after if state == required_state else None
-
 
 @dataclass(frozen=True, slots=True)
 class SearchState:
@@ -159,28 +152,24 @@ def _apply_reads(problem: SearchProblem, state: SearchState) -> SearchState:
     ordered_bits, has_progressed = state.ordered_bits, True
     while has_progressed:
         ready_positions, _ = _ready_calls(problem, ordered_bits)
-        matching_reads = [
-            position for position in ready_positions if _is_read_of(problem.calls[position], state.value)
-        ]
-        has_progressed = bool(matching_reads)
-        for position in matching_reads:
-            ordered_bits |= 1 << position
+        has_progressed = False
+        for position in ready_positions:
+            call = problem.calls[position]
+            if call.expected_value is None and call.state_after == state.value:
+                ordered_bits |= 1 << position
+                has_progressed = True
     return SearchState(ordered_bits, state.indeterminate_bits, state.value)
-
-
-def _is_read_of(call: Call, value: RegisterState) -> bool:
-    return call.expected_value is None and call.state_after == value
 
 
 def _write_successors(problem: SearchProblem, state: SearchState) -> Iterator[SearchState]:
     """Yield the states that one more write can lead to."""
     ready_positions, deadline_s = _ready_calls(problem, state.ordered_bits)
+    value, version = state.value
     for position in ready_positions:
         call = problem.calls[position]
-        state_after = call.apply(state.value)
-        if call.expected_value is not None and state_after:
-            yield SearchState(state.ordered_bits | 1 << position, state.indeterminate_bits, state_after)
-    value, version = state.value
+        _, new_version = call.state_after
+        if call.expected_value == value and new_version == version + 1:
+            yield SearchState(state.ordered_bits | 1 << position, state.indeterminate_bits, call.state_after)
     # An indeterminate write cannot have created a version that was acknowledged to another write.
     if version + 1 in problem.acked_versions:
         return

@@ -12,14 +12,14 @@ def lost_tail(history: LedgerHistory, site_lost_s: float) -> History:
     ``site_lost_s`` is the time of the site's failure. Writes that were acknowledged after that time are excluded,
     because they went to the other site. Refused writes are excluded too, because they had no effect.
     """
+    if not history.final_keys:
+        return ()
     surviving_keys = {key for keys in history.final_keys.values() for key in keys}
     earlier_writes = (
         write for write in history.writes if (write.ended_s if write.ok else write.started_s) < site_lost_s
     )
     return tuple(
-        write
-        for write in earlier_writes
-        if history.final_keys and write.outcome is not Outcome.FAIL and write.key not in surviving_keys
+        write for write in earlier_writes if write.outcome is not Outcome.FAIL and write.key not in surviving_keys
     )
 
 

@@ -31,18 +31,14 @@ def check_stale(index: LedgerIndex) -> CheckResult:
     """
     if not (total := len(index.primary_reads)):
         return unknown_result("stale", "No read at the primary endpoint.")
+    requirements = sorted((known_s, 1, position) for position, known_s in enumerate(index.known_since_s))
+    timed_reads = ((_earliest_effect_s(index, indexed_read), indexed_read) for indexed_read in index.primary_reads)
     return make_result(
         "stale",
-        _find_stale_reads(index),
+        _find_incomplete_reads(index, timed_reads, requirements),
         f"Each of {total} reads at the primary endpoint contained all required keys.",
         f"{{count}} of {total} reads at the primary endpoint lacked keys that were known before.",
     )
-
-
-def _find_stale_reads(index: LedgerIndex) -> Iterator[str]:
-    requirements = sorted((known_s, 1, position) for position, known_s in enumerate(index.known_since_s))
-    timed_reads = ((_earliest_effect_s(index, indexed_read), indexed_read) for indexed_read in index.primary_reads)
-    return _find_incomplete_reads(index, timed_reads, requirements)
 
 
 def _find_incomplete_reads(
@@ -67,7 +63,8 @@ def _earliest_effect_s(index: LedgerIndex, indexed_read: IndexedRead) -> float:
     """Return the earliest time at which a read can take effect: after it and all writes that it saw have begun."""
     if not indexed_read.bits:
         return indexed_read.read.started_s
-    return max(index.writes[indexed_read.bits.bit_length() - 1].started_s, indexed_read.read.started_s)
+    latest_write = index.writes[indexed_read.bits.bit_length() - 1]
+    return max(latest_write.started_s, indexed_read.read.started_s)
 
 
 def format_read(indexed_read: IndexedRead) -> str:

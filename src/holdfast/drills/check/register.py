@@ -55,10 +55,8 @@ class VersionEvent:
     @property
     def description(self) -> str:
         """A description of the event for messages."""
-        return (
-            f"version {self.version} {'made' if self.is_write else 'read'} "
-            f"by {self.session} at {format_time(self.started_s)}"
-        )
+        verb = "made" if self.is_write else "read"
+        return f"version {self.version} {verb} by {self.session} at {format_time(self.started_s)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,9 +142,8 @@ def _find_duplicate_versions(register: Register) -> Iterator[str]:
 
 def _values_by_version(register: Register) -> dict[int, str]:
     """Return the value of each version that has a known writer."""
-    return {register.initial_state[1]: register.initial_state[0]} | {
-        version_of(write): write.value for write in register.acked_writes
-    }
+    initial_value, initial_version = register.initial_state
+    return {initial_version: initial_value} | {version_of(write): write.value for write in register.acked_writes}
 
 
 def _find_value_conflicts(register: Register) -> Iterator[str]:
@@ -159,13 +156,14 @@ def _find_value_conflicts(register: Register) -> Iterator[str]:
                 f"{write.session} expected {write.expected_value} when it created version {write.version}, "
                 f"but the previous value was {previous_value}"
             )
-    read_values: dict[int, str] = {}
+    known_values = dict(values)
     for read in register.reads:
-        known_value = values.get(read.version, read_values.setdefault(read.version, read.value))
+        # If a version has no known writer, its first read determines its value.
+        known_value = known_values.setdefault(read.version, read.value)
         if known_value != read.value:
             yield f"version {read.version} was read as {read.value} by {read.session}, but it is {known_value}"
         elif read.version not in values and not _may_have_been_written(register, read.value, read.ended_s):
-            yield (f"{read.value} was read by {read.session} at {format_time(read.started_s)}, but was never written")
+            yield f"{read.value} was read by {read.session} at {format_time(read.started_s)}, but was never written"
 
 
 def _may_have_been_written(register: Register, value: str, until_s: float) -> bool:
@@ -198,7 +196,8 @@ def _find_stale_events(register: Register) -> Iterator[tuple[VersionEvent, str]]
             if by_end_time[cursor].version > newest_version:
                 newest_version, newest_description = by_end_time[cursor].version, by_end_time[cursor].description
             cursor += 1
-        if event.version < newest_version + event.is_write:
+        min_version = newest_version + 1 if event.is_write else newest_version
+        if event.version < min_version:
             yield event, f"{event.description} after {newest_description}"
 
 
@@ -267,7 +266,7 @@ RULES = (
     ),
     Rule(
         name="register final",
-        count_items=lambda register: register.is_missing + (register.final_state is not None),
+        count_items=lambda register: 1 if register.is_missing or register.final_state else 0,
         find_violations=_find_final_conflicts,
         kept_text="{total} registers ended in the state that was acknowledged.",
         broken_text="{count} contradictions between the final state of {total} registers and their acknowledgements.",

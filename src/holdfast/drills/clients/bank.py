@@ -11,7 +11,6 @@ from holdfast.drills.clients.sql import (
     READ_TIMEOUT_S,
     SqlConnector,
     SqlLoad,
-    classify_read_result,
     execute,
     run_on_leader,
 )
@@ -92,7 +91,7 @@ class Bank(SqlLoad):
         if (slot := self.take_slot(number)) is None:
             return
         session, started_s = slot.session, self._clock()
-        result = classify_read_result(await self._pool.use(slot, self._query_balances))
+        result = await self._pool.use(slot, self._query_balances)
         balances, address = result.value or ((), "")
         node = self._connector.endpoints.host_name(address)
         ended_s = self.record_result(RequestKind.READ, READ, intended_s, started_s, result, host=node)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from holdfast.drills.history import History, Outcome, Request
+from holdfast.runner.errors import RunError
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 
 Clock = Callable[[], float]
@@ -22,7 +23,7 @@ DRILL_NAMESPACE = "holdfast_drill"
 STOP_GRACE_S = 5.0
 
 
-class LoadError(Exception):
+class LoadError(RunError):
     """A load could not start or finish properly."""
 
 

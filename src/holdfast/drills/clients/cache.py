@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from functools import partial
 from typing import TypeVar
 
 from holdfast.drills.check.values import CacheHistory
@@ -25,20 +24,13 @@ class CacheConnector(Connector):
 
     async def open_primary(self, host: str) -> CacheSession:
         """Open a session from a host to the primary, through the host's router. Raises NotSentError, WireError."""
-        local_port = await self.tunnels.forward_port(host, self.endpoints.port)
+        local_port = await self.connections.forward_port(host, self.endpoints.port)
         return await open_cache(CacheAddress(local_port, self.endpoints.user, self.password, self.ca), self.timeout_s)
 
 
-async def _put_key(session: CacheSession, key: str, timeout_s: float) -> None:
-    await session.put(key, "1", EXPIRE_S, timeout_s=timeout_s)
-
-
-async def _read_keys(session: CacheSession, prefix: str) -> frozenset[str]:
-    return await session.keys(prefix, timeout_s=READ_TIMEOUT_S)
-
-
 async def _remove_drill_keys(session: CacheSession) -> None:
-    await session.remove(await _read_keys(session, f"{DRILL_NAMESPACE}:"), timeout_s=READ_TIMEOUT_S)
+    keys = await session.keys(f"{DRILL_NAMESPACE}:", timeout_s=READ_TIMEOUT_S)
+    await session.remove(keys, timeout_s=READ_TIMEOUT_S)
 
 
 class CacheLoad(SessionLoad[CacheSession]):
@@ -73,13 +65,16 @@ class CacheLoad(SessionLoad[CacheSession]):
         slot.write_count += 1
         session, started_s = slot.session, self._clock()
         key = f"{self._prefix}{session}:{slot.write_count}"
-        result = await self._pool.use(slot, partial(_put_key, key=key, timeout_s=self._pace.give_up_s))
+        timeout_s = self._pace.give_up_s
+        result = await self._pool.use(slot, lambda cache: cache.put(key, "1", EXPIRE_S, timeout_s=timeout_s))
         self.record_result(RequestKind.WRITE, WRITE, intended_s, started_s, result, key=key, session=session)
 
     async def read_back(self) -> None:
         """Read the surviving keys. If that fails on every host, store the reason in ``read_errors``."""
         try:
-            self._final_keys = await self._run_from_any_host(partial(_read_keys, prefix=self._prefix))
+            self._final_keys = await self._run_from_any_host(
+                lambda cache: cache.keys(self._prefix, timeout_s=READ_TIMEOUT_S)
+            )
         except LoadError as error:
             self.read_errors = {"cache": str(error)}
 

@@ -15,8 +15,7 @@ from holdfast.wire.http import HttpRequester
 
 # The paths (types of request) under which this load records its requests. They are not URL paths.
 READ, STATIC, WRITE = "read page", "read static", "write order"
-# Final reads are normally recorded by member. That of the orders goes through the edge to any host, so it is recorded
-# under this name.
+# The final read of the orders is recorded under this name instead of a member's, because it goes through the edge.
 EDGE = "edge"
 # The session name of the client that lists the orders; see `CustomerLoad`.
 AUDITOR = "auditor"
@@ -53,14 +52,13 @@ class CustomerLoad(Load):
         """Detect whether the application is the shop, and find its latest order number. Raises LoadError."""
         # An application that is served below a URL path is never treated as the shop, because the shop's URLs on that
         # domain would belong to another application.
-        orders, _ = await shop.read_orders_page(self._client, 0, limit=1) if self._start_page == "/" else (None, "")
-        self.is_shop = orders is not None
+        self.is_shop = self._start_page == "/" and await shop.is_sample_shop(self._client)
         if not self.is_shop:
             self._pages = (self._start_page,)
             return
         existing_orders = await shop.read_all_orders(self._client)
         self._last_preexisting_order = existing_orders[-1][1] if existing_orders else 0
-        if (await shop.read_page(self._client, STATIC_PAGE, TIMEOUT_S)).outcome is Outcome.OK:
+        if (await shop.read_page(self._client, STATIC_PAGE, TIMEOUT_S, shop.judge_shop_page)).outcome is Outcome.OK:
             self._pages = (*PAGES, STATIC_PAGE)
 
     async def start(self, begun_s: float) -> None:
@@ -72,7 +70,8 @@ class CustomerLoad(Load):
 
     async def _read(self, number: int, intended_s: float) -> None:
         page, started_s = self._pages[number % len(self._pages)], self._clock()
-        attempt = await shop.read_page(self._client, page, self._pace.customers.read_timeout_s, is_shop=self.is_shop)
+        judge = shop.judge_shop_page if self.is_shop else shop.judge_availability
+        attempt = await shop.read_page(self._client, page, self._pace.customers.read_timeout_s, judge)
         path = STATIC if page == STATIC_PAGE else READ
         request = Request(RequestKind.READ, path, intended_s, started_s, self._clock(), attempt.outcome)
         self.record(replace(request, host=attempt.host, reason=attempt.reason))
@@ -110,9 +109,9 @@ class CustomerLoad(Load):
     @property
     def final_keys(self) -> Mapping[str, frozenset[str] | None]:
         """The keys of the orders read back in the end."""
-        return (
-            {WRITE: None if self.orders is None else frozenset(self._own_keys(self.orders))} if self.is_shop else {}
-        )
+        if not self.is_shop:
+            return {}
+        return {WRITE: None if self.orders is None else frozenset(self._own_keys(self.orders))}
 
     @property
     def history(self) -> LedgerHistory | None:
@@ -126,7 +125,7 @@ class CustomerLoad(Load):
         """Stop issuing requests and wait for running ones; see `Load.stop`."""
         # Wait for all retries: an order that was cut short would be missing from the history, but might exist.
         pace = self._pace.customers
-        await self._scheduler.stop(pace.give_up_s + 2 * pace.write_timeout_s, lambda: None)
+        await self._scheduler.stop(pace.give_up_s + 2 * pace.write_timeout_s, self.hang_up)
 
     async def read_back(self) -> None:
         """Read all orders placed since the start. On failure, store the reason in ``read_errors``."""

@@ -1,7 +1,5 @@
-"""The endpoints that loads connect to: applications, local routers and members, and the SSH tunnels to them."""
+"""The endpoints that loads connect to: applications, local routers and members."""
 
-import asyncio
-import contextlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,16 +10,12 @@ from holdfast.drills.faults.targets import is_additional_layer
 from holdfast.model.component import Binding, bindings_of_kind
 from holdfast.model.domains import requestable_names
 from holdfast.model.grouping import group_by_key
-from holdfast.model.probes import Output
 from holdfast.model.spec import Spec
 from holdfast.model.sql import SqlDialect, SqlTerms
 from holdfast.model.terms import CacheTerms, HttpTerms, LocalCacheTerms, LocalSqlTerms, Terms
-from holdfast.runner.fleet import Connect
-from holdfast.wire.base import Wire, WireError
 from holdfast.wire.http import HttpClient
 
 T = TypeVar("T", bound=Terms)
-CLOSE_TIMEOUT_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +149,8 @@ def _server_bindings(design: Design, terms: type[T]) -> list[Binding[T]]:
 
 
 def _router_bindings(design: Design, terms: type[T], servers: Sequence[Binding[Terms]]) -> list[Binding[T]]:
-    """Return one binding for each router to the layer of ``servers``. ``terms`` is the class of its terms."""
+    """Return one binding for each router to the layer of ``servers``. ``terms`` selects the kind of router."""
+    # A router's offer matches if it names the servers' layer, or no layer at all.
     layers = ("", *(design.contexts[binding.server].layer.name for binding in servers[:1]))
     return _unique_by_server(
         binding for binding in bindings_of_kind(design.bindings, terms) if binding.offer.layer in layers
@@ -169,66 +164,3 @@ def _unique_by_server(bindings: Iterable[Binding[T]]) -> list[Binding[T]]:
 
 def _member_endpoint(binding: Binding[Terms]) -> MemberEndpoint:
     return MemberEndpoint(binding.server.name, binding.host.name, binding.host.address, binding.offer.port)
-
-
-class Tunnels:
-    """Port forwardings to the hosts, over dedicated SSH connections that are reopened when they break.
-
-    All clients can thus run on this computer and share one clock, while their sessions originate on the hosts.
-    """
-
-    def __init__(self, connect: Connect) -> None:
-        self._connect = connect
-        self._wires: dict[str, asyncio.Future[Wire]] = {}
-
-    async def forward_port(self, host: str, port: int, address: str = "127.0.0.1") -> int:
-        """Return a local port that is forwarded through a host to ``address`` and ``port``. Raises WireError."""
-        wire = await self._wire(host)
-        try:
-            return await wire.forward(port, address)
-        except WireError:
-            # The connection died with the host or its network: reconnect once.
-            await self._discard(host, wire)
-            return await (await self._wire(host)).forward(port, address)
-
-    async def run(self, host: str, argv: tuple[str, ...]) -> Output:
-        """Run a command on a host. Raises WireError; if the connection is lost, the next call opens a new one."""
-        wire = await self._wire(host)
-        try:
-            return await wire.run(argv)
-        finally:
-            if wire.is_lost():
-                await self._discard(host, wire)
-
-    async def _wire(self, host: str) -> Wire:
-        connect_task = self._wires.get(host)
-        if connect_task is None or (connect_task.done() and not _is_connected(connect_task)):
-            connect_task = self._wires[host] = asyncio.ensure_future(self._connect(host))
-        # Several clients may be waiting: cancelling one must not cancel the connection for the others.
-        return await asyncio.shield(connect_task)
-
-    async def _discard(self, host: str, wire: Wire) -> None:
-        connect_task = self._wires.get(host)
-        # Another client may have replaced the connection already.
-        if connect_task and _is_connected(connect_task) and connect_task.result() is wire:
-            del self._wires[host]
-            await _close_connection(connect_task)
-
-    async def close(self) -> None:
-        """Close all connections."""
-        connect_tasks = list(self._wires.values())
-        self._wires.clear()
-        for connect_task in connect_tasks:
-            connect_task.cancel()
-        await asyncio.gather(*map(_close_connection, connect_tasks), return_exceptions=True)
-
-
-def _is_connected(connect_task: asyncio.Future[Wire]) -> bool:
-    return connect_task.done() and not connect_task.cancelled() and not connect_task.exception()
-
-
-async def _close_connection(connect_task: asyncio.Future[Wire]) -> None:
-    if _is_connected(connect_task):
-        with contextlib.suppress(TimeoutError, WireError):
-            # The host may be dead, so do not wait long for a clean shutdown.
-            await asyncio.wait_for(connect_task.result().close(), CLOSE_TIMEOUT_S)

@@ -4,11 +4,11 @@ import asyncio
 
 from holdfast.drills.check.files import CHANGED_TEXT, ORIGINAL_TEXT, FileChange, FileHistory, Listing
 from holdfast.drills.clients.base import DRILL_NAMESPACE, Clock, Load, LoadError, LoadPace
-from holdfast.drills.clients.endpoints import Tunnels
+from holdfast.drills.connections import HostConnections
 from holdfast.model.quoting import shell_argv
 from holdfast.wire.base import WireError
 
-# Each file is changed once, so the order in which late commands arrive does not matter.
+# Each file is changed only once, so it does not matter if a fault delays some changes and reorders them.
 FILE_COUNT = 45
 CHANGES_PER_S, LISTINGS_PER_S = 0.5, 1.0
 # The arguments are the test folder, the text of the files, and their names. The script fails unless the folder's
@@ -27,9 +27,11 @@ _LIST = 'cd "$1" && grep --recursive --text ""'
 class FileLoad(Load):
     """Changes files in a dedicated folder below ``mount``, which all ``hosts`` have mounted."""
 
-    def __init__(self, tunnels: Tunnels, mount: str, hosts: tuple[str, ...], pace: LoadPace, clock: Clock) -> None:
+    def __init__(
+        self, connections: HostConnections, mount: str, hosts: tuple[str, ...], pace: LoadPace, clock: Clock
+    ) -> None:
         super().__init__(pace, clock)
-        self._tunnels, self._folder, self._hosts = tunnels, f"{mount}/{DRILL_NAMESPACE}", hosts
+        self._connections, self._folder, self._hosts = connections, f"{mount}/{DRILL_NAMESPACE}", hosts
         self._changes: list[FileChange] = []
         self._listings: list[Listing] = []
 
@@ -87,7 +89,7 @@ class FileLoad(Load):
     async def _run(self, host: str, argv: tuple[str, ...]) -> str | None:
         """Return a command's output, or None if it failed or the host did not answer."""
         try:
-            output = await asyncio.wait_for(self._tunnels.run(host, argv), self._pace.give_up_s)
+            output = await asyncio.wait_for(self._connections.run(host, argv), self._pace.give_up_s)
         except (WireError, TimeoutError):
             return None
         return None if output.exit_code else output.stdout

@@ -6,15 +6,8 @@ from typing import LiteralString
 
 from holdfast.drills.check.values import PRIMARY, REPLICA, LedgerHistory, SetRead
 from holdfast.drills.clients.base import Clock, LoadPace
-from holdfast.drills.clients.sessions import Result, SessionPool
-from holdfast.drills.clients.sql import (
-    READ_TIMEOUT_S,
-    SqlConnector,
-    SqlLoad,
-    classify_read_result,
-    execute,
-    read_all_members,
-)
+from holdfast.drills.clients.sessions import SessionPool
+from holdfast.drills.clients.sql import READ_TIMEOUT_S, SqlConnector, SqlLoad, execute, read_all_members
 from holdfast.drills.history import RequestKind
 from holdfast.wire.sql import SqlSession
 
@@ -103,7 +96,7 @@ class Ledger(SqlLoad):
         if (slot := self.take_slot(number, pool)) is None:
             return
         session, started_s = slot.session, self._clock()
-        result: Result[tuple[tuple[str, ...], str]] = classify_read_result(await pool.use(slot, self._query_keys))
+        result = await pool.use(slot, self._query_keys)
         keys, address = result.value or ((), "")
         node = self._connector.endpoints.host_name(address)
         ended_s = self.record_result(RequestKind.READ, path, intended_s, started_s, result, host=node)

@@ -13,11 +13,12 @@ from holdfast.drills.clients.bank import Bank
 from holdfast.drills.clients.base import Clock, CustomerPace, Load, LoadError, LoadPace
 from holdfast.drills.clients.cache import CacheConnector, CacheLoad
 from holdfast.drills.clients.customers import CustomerLoad
-from holdfast.drills.clients.endpoints import Application, Tunnels, cache_endpoints, sql_endpoints
+from holdfast.drills.clients.endpoints import Application, cache_endpoints, sql_endpoints
 from holdfast.drills.clients.files import FileLoad
 from holdfast.drills.clients.ledger import Ledger
 from holdfast.drills.clients.register import Registers
 from holdfast.drills.clients.sql import SqlConnector, create_tables, drop_tables
+from holdfast.drills.connections import HostConnections
 from holdfast.drills.faults.targets import members_offering
 from holdfast.drills.history import History, qualify_path
 from holdfast.drills.record import PathStatistics
@@ -25,7 +26,7 @@ from holdfast.drills.statistics import path_statistics
 from holdfast.model.folders import mount_point
 from holdfast.model.terms import SharedFolderTerms
 from holdfast.runner.fleet import Connect
-from holdfast.wire.http import FailoverHttpClient
+from holdfast.wire.http import FailoverHttpClient, HttpClient
 
 
 class Loads:
@@ -65,31 +66,30 @@ class Loads:
         if not re.fullmatch(r"[A-Za-z0-9-]{1,40}", run_name):
             raise ValueError(f"{run_name!r} is not a valid run name: use 1 to 40 letters, digits and hyphens")
         pace = LoadPace(CustomerPace(reads_per_s=design.spec.drills_pages_per_s))
-        self._tunnels, self._clock = Tunnels(connect), clock
-        sql = None if shop_only else sql_endpoints(design)
-        # With two sites the cache is not tested, because each site has its own independent cache.
-        cache = None if shop_only or len(design.spec.by_site) > 1 else cache_endpoints(design)
-        timeout_s = pace.connect_timeout_s
-        sql_connector = SqlConnector(sql, self._tunnels, ca, secrets[sql.secret_name], timeout_s) if sql else None
-        cache_connector = (
-            CacheConnector(cache, self._tunnels, ca, secrets[cache.secret_name], timeout_s) if cache else None
-        )
-        self._http_clients = [
-            client for application in applications for client in (application.client, *application.fallbacks)
-        ]
+        self._connections, self._clock = HostConnections(connect), clock
+        self._http_clients: list[HttpClient] = []
         self.customers: dict[str, CustomerLoad] = {}
         for application in applications:
             name = application.name if len(applications) > 1 else ""
             client = FailoverHttpClient((application.client, *application.fallbacks))
+            self._http_clients += client.clients
             self.customers[name] = CustomerLoad(client, pace, run_name, clock, application.page)
-        self.ledger = Ledger(sql_connector, pace, run_name, clock) if sql_connector else None
-        self.registers = (
-            Registers(sql_connector, pace, run_name, clock) if sql_connector and not ledgers_only else None
-        )
-        self.bank = Bank(sql_connector, pace, run_name, clock) if sql_connector and not ledgers_only else None
-        self.cache = CacheLoad(cache_connector, pace, run_name, clock) if cache_connector else None
-        self.files = _make_file_load(design, self._tunnels, pace, clock) if changes_files else None
-        self._sql_connector = sql_connector
+        self._sql_connector: SqlConnector | None = None
+        self.ledger: Ledger | None = None
+        self.registers: Registers | None = None
+        self.bank: Bank | None = None
+        self.cache: CacheLoad | None = None
+        if not shop_only and (sql := sql_endpoints(design)):
+            self._sql_connector = SqlConnector(sql, self._connections, ca, secrets[sql.secret_name])
+            self.ledger = Ledger(self._sql_connector, pace, run_name, clock)
+            if not ledgers_only:
+                self.registers = Registers(self._sql_connector, pace, run_name, clock)
+                self.bank = Bank(self._sql_connector, pace, run_name, clock)
+        # With two sites the cache is not tested, because each site has its own independent cache.
+        if not shop_only and len(design.spec.by_site) == 1 and (cache := cache_endpoints(design)):
+            cache_connector = CacheConnector(cache, self._connections, ca, secrets[cache.secret_name])
+            self.cache = CacheLoad(cache_connector, pace, run_name, clock)
+        self.files = _make_file_load(design, self._connections, pace, clock) if changes_files else None
         self.begun_s = self.ended_s = 0.0
 
     @property
@@ -157,7 +157,7 @@ class Loads:
     async def close(self) -> None:
         """End all sessions and connections; safe to call again."""
         await asyncio.gather(*(load.close() for load in self.active_loads), return_exceptions=True)
-        await asyncio.gather(self._tunnels.close(), *(client.close() for client in self._http_clients))
+        await asyncio.gather(self._connections.close(), *(client.close() for client in self._http_clients))
 
     @property
     def histories(self) -> Mapping[str, History]:
@@ -187,10 +187,10 @@ class Loads:
         )
 
 
-def _make_file_load(design: Design, tunnels: Tunnels, pace: LoadPace, clock: Clock) -> FileLoad | None:
+def _make_file_load(design: Design, connections: HostConnections, pace: LoadPace, clock: Clock) -> FileLoad | None:
     """Return a client of the design's first shared folder, or None if it has none."""
     members = members_offering(design, SharedFolderTerms.kind)
     if not members:
         return None
     hosts = tuple(member.host for member in members if member.component == members[0].component)
-    return FileLoad(tunnels, mount_point(design.contexts[members[0]].layer.name), hosts, pace, clock)
+    return FileLoad(connections, mount_point(design.contexts[members[0]].layer.name), hosts, pace, clock)

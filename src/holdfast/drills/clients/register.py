@@ -11,7 +11,6 @@ from holdfast.drills.clients.sql import (
     READ_TIMEOUT_S,
     SqlConnector,
     SqlLoad,
-    classify_read_result,
     execute,
     run_on_leader,
 )
@@ -71,7 +70,7 @@ class Registers(SqlLoad):
 
     async def _read(self, slot: Slot[SqlSession], key: str, intended_s: float) -> str | None:
         session, started_s = slot.session, self._clock()
-        result = classify_read_result(await self._pool.use(slot, partial(_read_register, key=key)))
+        result = await self._pool.use(slot, partial(_read_register, key=key))
         ended_s = self.record_result(RequestKind.READ, READ, intended_s, started_s, result, key=key)
         if result.value is None:
             return None

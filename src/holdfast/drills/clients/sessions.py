@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any, Generic, Protocol, TypeVar
 
 from holdfast.drills.clients.base import REQUEST_ERRORS, Clock, InDoubtError, Load, LoadError, LoadPace, outcome_of
-from holdfast.drills.clients.endpoints import Endpoints, Tunnels
+from holdfast.drills.clients.endpoints import Endpoints
+from holdfast.drills.connections import HostConnections
 from holdfast.drills.history import Outcome, Request, RequestKind
 from holdfast.wire.base import NotSentError, WireError
 
@@ -141,7 +142,6 @@ class SessionPool(Generic[ConnectionT]):
         self._max_per_host = max_per_host
         self._timeout_s = timeout_s
         self._session_count = 0
-        self.hosts = hosts
         self.slots: list[Slot[ConnectionT]] = []
         self.skipped_requests = 0
         for _ in range(per_host):
@@ -181,7 +181,7 @@ class SessionPool(Generic[ConnectionT]):
         return slot
 
     async def use(self, slot: Slot[ConnectionT], work: Callable[[ConnectionT], Awaitable[T]]) -> Result[T]:
-        """Run one request in a taken slot, then release the slot.
+        """Run one request in a slot that `take` has returned, then release the slot.
 
         An indeterminate request ends its session: the slot continues under a new session name.
         """
@@ -237,7 +237,7 @@ class Connector:
     """The settings for opening sessions. The password comes from the vault and is only sent to the server."""
 
     endpoints: Endpoints
-    tunnels: Tunnels
+    connections: HostConnections
     ca: Path
     password: str = field(repr=False)
     timeout_s: float = 3.0
@@ -277,9 +277,9 @@ class SessionLoad(Load, Generic[ConnectionT]):
     ) -> float:
         """Record a request that ends now, and return its end time. ``fields`` are optional fields of `Request`."""
         ended_s = self._clock()
-        self.record(
-            Request(kind, path, intended_s, started_s, ended_s, result.outcome, reason=result.reason, **fields)
-        )
+        # A read has no effect, so an unanswered one has simply failed.
+        outcome = Outcome.FAIL if kind is RequestKind.READ and result.outcome is not Outcome.OK else result.outcome
+        self.record(Request(kind, path, intended_s, started_s, ended_s, outcome, reason=result.reason, **fields))
         return ended_s
 
     async def prepare(self) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import pairwise
 
@@ -37,19 +38,12 @@ class Attempt:
         return self.outcome is Outcome.INDETERMINATE or not self.was_sent
 
 
-async def read_page(client: HttpRequester, path: str, timeout_s: float, *, is_shop: bool = True) -> Attempt:
-    """Read a page. If ``is_shop`` is true, the content is checked; otherwise any status below 500 is a success."""
+async def read_page(
+    client: HttpRequester, path: str, timeout_s: float, judge: Callable[[str, HttpResponse], Attempt]
+) -> Attempt:
+    """Read a page. ``judge`` is called with the path and the response, and decides whether the read succeeded."""
     try:
-        answer = await client.ask("GET", path, timeout_s=timeout_s)
-        return judge_read(path, answer) if is_shop else judge_visit(answer)
-    except (NotSentError, UnansweredError) as error:
-        return Attempt(Outcome.FAIL, reason=str(error))
-
-
-async def visit(client: HttpRequester, path: str, timeout_s: float) -> Attempt:
-    """Read a page of any application for a capacity test. Only 2xx is a success; see `judge_page`."""
-    try:
-        return judge_page(path, await client.ask("GET", path, timeout_s=timeout_s))
+        return judge(path, await client.ask("GET", path, timeout_s=timeout_s))
     except (NotSentError, UnansweredError) as error:
         return Attempt(Outcome.FAIL, reason=str(error))
 
@@ -65,19 +59,17 @@ async def place_order(client: HttpRequester, key: str, timeout_s: float, product
         return Attempt(Outcome.INDETERMINATE, reason=str(error))
 
 
-def judge_read(path: str, answer: HttpResponse) -> Attempt:
+def judge_shop_page(path: str, answer: HttpResponse) -> Attempt:
     """Classify the response to a read of the shop. Success requires content, not only status 200."""
     host = answer.headers.get("x-served-by", "")
     if answer.status != 200:
         return Attempt(Outcome.FAIL, host, reason=f"HTTP {answer.status}")
-    has_content = (
-        bool(parse_json_object(answer.body).get("products")) if path.startswith("/api/") else bool(answer.body)
-    )
-    return Attempt(Outcome.OK if has_content else Outcome.FAIL, host, reason="" if has_content else "an empty answer")
+    content = parse_json_object(answer.body).get("products") if path.startswith("/api/") else answer.body
+    return Attempt(Outcome.OK, host) if content else Attempt(Outcome.FAIL, host, reason="an empty answer")
 
 
-def judge_visit(answer: HttpResponse) -> Attempt:
-    """Classify the response of an application other than the shop, for `read_page`.
+def judge_availability(_path: str, answer: HttpResponse) -> Attempt:
+    """Classify the response of an application other than the shop, during a drill.
 
     Only 5xx is a failure. A redirect to a login page, or a refusal, still shows that the application answers.
     """
@@ -86,7 +78,7 @@ def judge_visit(answer: HttpResponse) -> Attempt:
     return Attempt(Outcome.OK if is_served else Outcome.FAIL, answer.headers.get("x-served-by", ""), reason=reason)
 
 
-def judge_page(path: str, answer: HttpResponse) -> Attempt:
+def judge_capacity_page(path: str, answer: HttpResponse) -> Attempt:
     """Classify a response in a capacity test, which measures how many visitors a cluster can serve.
 
     Only 2xx is a success. Errors and redirects are answered faster than real pages, so counting them would overstate
@@ -108,6 +100,12 @@ def judge_order(answer: HttpResponse) -> Attempt:
         return Attempt(Outcome.OK, host, number)
     refused = 400 <= answer.status < 500
     return Attempt(Outcome.FAIL if refused else Outcome.INDETERMINATE, host, reason=f"HTTP {answer.status}")
+
+
+async def is_sample_shop(client: HttpRequester) -> bool:
+    """Return whether an application is the sample shop, which is recognised by its list of orders."""
+    orders, _ = await read_orders_page(client, after_number=0, limit=1)
+    return orders is not None
 
 
 async def read_all_orders(

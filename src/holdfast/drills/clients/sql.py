@@ -13,8 +13,7 @@ from typing import Any, LiteralString, TypeVar
 
 from holdfast.drills.clients.base import Clock, InDoubtError, LoadError, LoadPace
 from holdfast.drills.clients.endpoints import MemberEndpoint, SqlEndpoints
-from holdfast.drills.clients.sessions import Connector, Result, SessionLoad, run_from_any_host
-from holdfast.drills.history import Outcome
+from holdfast.drills.clients.sessions import Connector, SessionLoad, run_from_any_host
 from holdfast.model.sql import SqlDialect
 from holdfast.wire.drivers import OPENERS
 from holdfast.wire.sql import Rows, SqlAddress, SqlSession
@@ -51,7 +50,7 @@ class SqlConnector(Connector):
         return await self._open(server.host, server.port, server.address)
 
     async def _open(self, host: str, port: int, address: str = "127.0.0.1") -> SqlSession:
-        local_port = await self.tunnels.forward_port(host, port, address)
+        local_port = await self.connections.forward_port(host, port, address)
         endpoints = self.endpoints
         settings = self.dialect.settings
         sql_address = SqlAddress(local_port, endpoints.database, endpoints.user, self.password, self.ca, settings)
@@ -77,11 +76,8 @@ async def run_on_leader(connector: SqlConnector, work: Callable[[SqlSession], Aw
 async def create_tables(connector: SqlConnector, statements: tuple[LiteralString, ...]) -> None:
     """Create the tables of the loads, after dropping those of an earlier drill. Raises LoadError."""
     dialect = connector.dialect
-    script = (
-        *dialect.drop,
-        *dialect.create,
-        *(statement.replace("{row_key}", dialect.row_key) for statement in statements),
-    )
+    definitions = (statement.replace("{row_key}", dialect.row_key) for statement in statements)
+    script = (*dialect.drop, *dialect.create, *definitions)
     await run_on_leader(connector, partial(_run_all, statements=script), SETUP_TIMEOUT_S)
 
 
@@ -148,8 +144,3 @@ class SqlLoad(SessionLoad[SqlSession]):
         super().__init__(connector.endpoints.client_hosts, connector.open_leader, sessions_per_host, pace, clock)
         self._connector = connector
         self._run_name = run_name
-
-
-def classify_read_result(result: Result[T]) -> Result[T]:
-    """Return the result of a read. An unanswered read counts as failed, since reads have no effect."""
-    return result if result.outcome is Outcome.OK else Result(Outcome.FAIL, reason=result.reason)

@@ -40,7 +40,7 @@ def faults_of(design: Design) -> tuple[Fault, ...]:
 def _adapt_to_layer(fault: Fault, engine: str, component: str, design: Design) -> Fault:
     """Adapt an engine's fault to one layer: in a layer called news, ``ENGINE-memory`` becomes ``news-memory``.
 
-    ``component`` is the name of the layer's members: the engine's name, or the layer's if it has a custom name.
+    ``component`` is the layer's custom name if it has one, and otherwise the engine's name.
     """
     return replace(
         fault,
@@ -70,17 +70,16 @@ def scenarios(design: Design) -> tuple[Scenario, ...]:
 
 
 def _bind_scenario(template: Scenario, design: Design, faults: Mapping[str, Fault]) -> Scenario | None:
-    """Resolve a scenario's faults and targets for a design; return None if the design lacks something it needs."""
+    """Resolve a scenario's faults for a design; return None if the design lacks something it needs."""
     if template.uses_both_sites and not design.spec.sites:
         return None
     bound_faults = []
     for planned_fault in template.faults:
         name = _resolve_fault_name(planned_fault.fault, design, faults)
-        if name not in faults or not is_target_possible(
-            target := planned_fault.target or faults[name].target, design
-        ):
+        if name not in faults or not is_target_possible(planned_fault.target, design):
             return None
-        bound_faults.append(PlannedFault(name, target, planned_fault.at_s, planned_fault.hold_s))
+        bound_faults.append(replace(planned_fault, fault=name))
+    # A drill without faults needs either a second site or a database.
     is_applicable = template.faults or template.uses_both_sites or design.spec.hosts_of("database")
     return replace(template, faults=tuple(bound_faults)) if is_applicable else None
 
@@ -104,8 +103,8 @@ def _default_component(design: Design, kind: str) -> str:
 def _find_vip_component(design: Design) -> str:
     """Return the component that moves the floating address.
 
-    It is the vital component that needs an ``entry`` (the edge's listener) on its own host. The component that orders
-    certificates has the same need, but is not vital.
+    Two components need an ``entry`` (the edge's listener) on their own host: this one, and the one that orders
+    certificates. Only this one is ``vital``, which means that customers depend on it.
     """
     bindings = (
         binding for binding in design.bindings if binding.offer.kind == "entry" and binding.need.scope == "here"

@@ -41,7 +41,8 @@ def _member_faults(design: Design) -> Iterable[Fault]:
 
 def member_fault_name(design: Design, component: str, action: str) -> str:
     """Return the name of the fault that does an action (``kill``, ``hang``, …) to the main unit of a component."""
-    main_unit = next(iter(units := _service_units(design, component)), "")
+    units = _service_units(design, component)
+    main_unit = next(iter(units), "")
     return f"{_fault_prefix(component, main_unit, units)}-{action}"
 
 
@@ -74,7 +75,7 @@ def _fault_prefix(component: str, unit: str, units: Iterable[str]) -> str:
     # The -site and -guard services exist only with a second site or host. They are not counted, so that adding a site
     # or a host does not rename the existing faults.
     main_units = [name for name in units if not name.endswith(("-site.service", "-guard.service"))]
-    if main_units in ([unit], []) or stem == component:
+    if not main_units or main_units == [unit] or stem == component:
         return component
     return stem if stem.startswith(f"{component}-") else f"{component}-{stem}"
 
@@ -115,12 +116,7 @@ _ACTIONS: dict[str, tuple[Callable[[str, str], Injection], str, str]] = {
 def _unit_fault(prefix: str, action: str, unit: str, hosts: frozenset[str], target: str) -> Fault:
     make_injection, title, diagnosis = _ACTIONS[action]
     promise = _CACHE_PROMISE if target == "cache_primary" else SERVICE_PROMISE
-    name, unit_title, unit_diagnosis = f"{prefix}-{action}", title.format(unit=unit), diagnosis.format(unit=unit)
+    injections = on_each_host(hosts, lambda host: make_injection(host, unit))
     return Fault(
-        name,
-        unit_title,
-        target,
-        promise,
-        unit_diagnosis,
-        on_each_host(hosts, lambda host: make_injection(host, unit)),
+        f"{prefix}-{action}", title.format(unit=unit), target, promise, diagnosis.format(unit=unit), injections
     )

@@ -2,19 +2,20 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import asynccontextmanager
+from collections.abc import Callable, Iterable
 
+from holdfast.drills.connections import HostConnections
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
 from holdfast.runner import agent
 from holdfast.runner.agent import HelperError
+from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Connect
-from holdfast.wire.base import Wire, WireError
+from holdfast.wire.base import WireError
 
 RETRY_S = 0.5
 
 
-class InjectionError(Exception):
+class InjectionError(RunError):
     """A fault could not be injected or undone."""
 
 
@@ -28,11 +29,9 @@ class Injector:
     def __init__(
         self, connect: Connect, timeout_s: float = 120.0, clock: Callable[[], float] = time.monotonic
     ) -> None:
-        self._connect = connect
+        self._connections = HostConnections(connect)
         self._timeout_s = timeout_s
         self._clock = clock
-        self._wires: dict[str, Wire] = {}
-        self._connect_locks: dict[str, asyncio.Lock] = {}
         self._active: dict[tuple[str, str], Injection] = {}
 
     @property
@@ -42,7 +41,7 @@ class Injector:
 
     async def open(self, machines: Iterable[str]) -> None:
         """Connect to the machines concurrently, so that injections start without delay. Raises WireError."""
-        await asyncio.gather(*(self._open(machine) for machine in machines))
+        await asyncio.gather(*map(self._connections.open, machines))
 
     async def inject(self, injection: Injection, injection_id: str, undo_after_s: float) -> float:
         """Start the undo timer, then inject a fault; return how many seconds its commands took on the machine.
@@ -59,10 +58,11 @@ class Injector:
             "undo_after_s": undo_after_s,
             # The source of the program that the undo timer runs, a dead man's switch.
             "switch": agent.read_helper_source("switch"),
+            "inject": injection.inject,
+            "heal": injection.heal,
         }
-        commands = {"inject": injection.inject, "heal": injection.heal}
         try:
-            answer = await self._ask(injection.host, request | commands)
+            answer = await self._ask(injection.host, request)
         except HelperError as error:
             raise InjectionError(
                 f"{_format_machine(injection.host)}: {injection_id} could not be injected: {error}"
@@ -118,59 +118,32 @@ class Injector:
         """
         errors: list[BaseException] = []
         for on_hypervisor in (True, False):
-            injections = [
-                (injection, injection_id)
+            healings = [
+                self.heal(injection, injection_id)
                 for (machine, injection_id), injection in self._active.items()
-                if (machine == HYPERVISOR) is on_hypervisor
+                if (machine == HYPERVISOR) == on_hypervisor
             ]
-            results = await asyncio.gather(
-                *(self.heal(injection, injection_id) for injection, injection_id in injections),
-                return_exceptions=True,
-            )
+            results = await asyncio.gather(*healings, return_exceptions=True)
             errors += [result for result in results if isinstance(result, BaseException)]
         if errors:
             raise InjectionError("; ".join(map(str, errors)))
 
     async def close(self) -> None:
         """Close all connections. This does not undo any fault."""
-        wires, self._wires = self._wires, {}
-        await asyncio.gather(*(wire.close() for wire in wires.values()), return_exceptions=True)
-
-    async def _open(self, machine: str) -> None:
-        async with self._wire(machine):
-            pass
+        await self._connections.close()
 
     async def _check_evidence(self, machine: str, evidence: Evidence) -> str:
         """Return the sentence for one piece of evidence; "" if its command fails or its output is unreadable."""
         try:
-            async with self._wire(machine) as wire:
+            async with self._connections.use(machine) as wire:
                 output = await wire.run(evidence.argv, timeout_s=evidence.timeout_s)
-        except WireError:
-            return ""
-        try:
             return "" if output.timed_out else evidence.read(output)
-        except (ValueError, KeyError, IndexError, TypeError, AttributeError):
+        except (WireError, ValueError, LookupError, TypeError, AttributeError):
             return ""
 
     async def _ask(self, machine: str, request: agent.Data) -> agent.Data:
-        async with self._wire(machine) as wire:
+        async with self._connections.use(machine) as wire:
             return await agent.ask(wire, "fault", request)
-
-    @asynccontextmanager
-    async def _wire(self, machine: str) -> AsyncIterator[Wire]:
-        """Yield the connection to a machine. A broken one is discarded, so that the next use reconnects."""
-        async with self._connect_locks.setdefault(machine, asyncio.Lock()):
-            if machine not in self._wires:
-                self._wires[machine] = await self._connect(machine)
-            wire = self._wires[machine]
-        try:
-            yield wire
-        except WireError:
-            if self._wires.get(machine) is wire:
-                del self._wires[machine]
-                # A broken connection cannot close cleanly, and waiting for that would delay reconnecting.
-                await asyncio.wait([asyncio.create_task(wire.close())], timeout=RETRY_S)
-            raise
 
 
 def _format_machine(machine: str) -> str:

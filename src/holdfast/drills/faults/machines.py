@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from itertools import permutations
 
 from holdfast.components.injections import drop_packets, dropped_packets_evidence, run_transient_unit
 from holdfast.host.disks import MIB, START_FREE_MIB
@@ -35,8 +36,8 @@ with open(sys.argv[1], "wb", buffering=0) as file:
         time.sleep(0.05)
 """
 _FILL_PATH = "/var/lib/holdfast-drill.fill"
-# A disk counts as full with up to this much free space. The limit is not zero, because services that crash on a full
-# disk free their temporary files. Even so, no database can start with so little space.
+# A disk counts as full with up to this much free space. No database can start with so little. The limit is not zero,
+# because a service that crashes on a full disk deletes its temporary files.
 _FULL_BYTES = START_FREE_MIB * MIB
 # This program allocates space in ever smaller steps, up to the last block available to root.
 _FILL = """
@@ -207,7 +208,7 @@ def _isolate_group(targets: Targets) -> tuple[tuple[str, str], ...]:
 
 
 def _separate_hosts(targets: Targets) -> tuple[tuple[str, str], ...]:
-    return tuple((source, other) for source in targets.hosts for other in targets.hosts if source != other)
+    return tuple(permutations(targets.hosts, 2))
 
 
 def _packet_loss_fault(percent: int) -> Fault:

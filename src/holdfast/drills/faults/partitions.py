@@ -15,9 +15,8 @@ from holdfast.model.fault import Fault, Hypervisor, Injection, Targets
 
 _DROP = "counter drop"
 _VRRP = "ip protocol 112 accept"
-# A function that builds nftables rules. It takes the other hosts' addresses as an nftables set, and the address of
-# the fault's second target ("" if there is none). It returns the input rules and the output rules.
-_Rules = Callable[[str, str], tuple[tuple[str, ...], tuple[str, ...]]]
+# The rules of the input chain, and those of the output chain.
+_Rules = tuple[tuple[str, ...], tuple[str, ...]]
 
 
 def partial_partition_faults(design: Design) -> tuple[Fault, ...]:
@@ -57,7 +56,7 @@ def partial_partition_faults(design: Design) -> tuple[Fault, ...]:
 
 
 def ports_of(design: Design, kind: str) -> tuple[int, ...]:
-    """Return all TCP ports on which the members that offer a kind listen, for clients or for each other."""
+    """Return all TCP ports of a kind of service, such as ``dcs``: those for clients and those for peers."""
     peers = (peer for member in members_offering(design, kind) for peer in design.declarations[member].peers)
     return tuple(sorted({*_client_ports(design, kind), *(peer.port for peer in peers if peer.protocol == "tcp")}))
 
@@ -67,18 +66,25 @@ def _client_ports(design: Design, kind: str) -> tuple[int, ...]:
     return tuple(sorted({offer.port for offer in offers if offer.kind == kind}))
 
 
-def _partial_fault(design: Design, name: str, title: str, diagnosis: str, target: str, rules: _Rules) -> Fault:
+def _partial_fault(
+    design: Design, name: str, title: str, diagnosis: str, target: str, rules: Callable[[str, str], _Rules]
+) -> Fault:
+    """Return a fault that isolates the first host of its target.
+
+    ``rules`` is called with the other hosts' addresses as an nftables set, and with the address of the target's
+    second host ("" if there is none).
+    """
     addresses = {host.name: host.address for host in design.spec.hosts}
     tag = name.replace("-", "_")
 
     def injections(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         isolated_host, *other_targets = targets.hosts
+        # A target such as "leader+sync_standby" needs two hosts.
         if not other_targets and "+" in target:
             return ()
         peer_set = _nft_set(address for host, address in addresses.items() if host != isolated_host)
-        return (
-            drop_packets(isolated_host, tag, *rules(peer_set, addresses[other_targets[0]] if other_targets else "")),
-        )
+        second_address = addresses[other_targets[0]] if other_targets else ""
+        return (drop_packets(isolated_host, tag, *rules(peer_set, second_address)),)
 
     return Fault(name, title, target, SERVICE_PROMISE, diagnosis, injections, hold_s=40.0)
 
@@ -87,9 +93,7 @@ def _nft_set(elements: Iterable[object]) -> str:
     return f"{{ {', '.join(map(str, elements))} }}"
 
 
-def _port_rules(
-    address: str, ports: tuple[int, ...], action: str = "accept"
-) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def _port_rules(address: str, ports: tuple[int, ...], action: str = "accept") -> _Rules:
     """Return input and output rules for TCP packets whose source or destination port is one of ``ports``.
 
     ``address`` is the remote address, an nftables set of addresses, or "" for any address.
@@ -99,9 +103,7 @@ def _port_rules(
     return tuple(source + rule for rule in rules), tuple(target + rule for rule in rules)
 
 
-def _drop_all_except(
-    ssh_port: int, peer_set: str, incoming: tuple[str, ...], outgoing: tuple[str, ...]
-) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def _drop_all_except(ssh_port: int, peer_set: str, incoming: tuple[str, ...], outgoing: tuple[str, ...]) -> _Rules:
     return (
         (f"tcp dport {ssh_port} accept", _VRRP, *incoming, f"ip saddr {peer_set} {_DROP}"),
         (f"tcp sport {ssh_port} accept", _VRRP, *outgoing, f"ip daddr {peer_set} {_DROP}"),

@@ -17,7 +17,7 @@ _SERVICE_PROMISE = "clients are served within the promised time"
 _UNDER_WAY_S = 2.0
 
 # A planned fault refers to a fault by its name (``machine-cut``), by a kind and an action (``sql:kill``), or by the
-# code of a known disaster (``#A1``). Its second argument is its target; see `targets`.
+# code of a known disaster (``#A1``; see `catalogue`). Its second argument selects the hosts to hit; see `targets`.
 SCENARIOS = (
     Scenario(
         "leader-crash",

@@ -31,9 +31,15 @@ class UnknownTargetError(TargetError):
 
 
 class _TargetContext(NamedTuple):
+    """The input for resolving one target.
+
+    ``excluded_hosts`` have been matched by an earlier target. ``component`` is the target's prefix, if it has one.
+    """
+
     design: Design
     status: Status
     draw: Draw
+    excluded_hosts: tuple[str, ...]
     component: str = ""
 
 
@@ -43,10 +49,9 @@ def resolve_target(target: str, design: Design, status: Status, draw: Draw) -> t
     ``draw`` picks one of several candidates at random. Targets joined by ``+`` are resolved from left to right, and a
     host that an earlier target matched is not picked again.
     """
-    context = _TargetContext(design, status, draw)
     hosts: tuple[str, ...] = ()
     for part in target.split("+"):
-        hosts += _resolve_single(part.strip(), context, hosts)
+        hosts += _resolve_single(part.strip(), _TargetContext(design, status, draw, excluded_hosts=hosts))
     return hosts
 
 
@@ -135,20 +140,20 @@ _KINDS = {
 }
 
 
-def _resolve_single(target: str, context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
+def _resolve_single(target: str, context: _TargetContext) -> tuple[str, ...]:
     host_names = {host.name for host in context.design.spec.hosts}
     if target in _LEADER_TARGETS:
         return _find_leader(context, *_LEADER_TARGETS[target])
     if target in _FOLLOWER_TARGETS:
-        return _pick_follower(context, *_FOLLOWER_TARGETS[target], excluded_hosts)
+        return _pick_follower(context, *_FOLLOWER_TARGETS[target])
     if resolver := _RESOLVERS.get(target):
-        return resolver(context, excluded_hosts)
+        return resolver(context)
     prefix, colon, name = target.partition(":")
     if prefix in context.design.components and name in _KINDS:
-        return _resolve_single(name, context._replace(component=prefix), excluded_hosts)
+        return _resolve_single(name, context._replace(component=prefix))
     if prefix == "zone" and colon:
         return _zone_hosts(name, context)
-    if (host_name := name if prefix == "host" and colon else target) in host_names:
+    if (host_name := target.removeprefix("host:")) in host_names:
         return (host_name,)
     known = ", ".join([*_LEADER_TARGETS, *_FOLLOWER_TARGETS, *_RESOLVERS, "zone:NAME", *sorted(host_names)])
     raise UnknownTargetError(f"{target!r} is neither a host nor a target name; known: {known}")
@@ -174,13 +179,15 @@ def members_offering(design: Design, kind: str) -> tuple[Member, ...]:
 def _members(design: Design, kind: str, component: str = "") -> tuple[Member, ...]:
     """Return the members of ``component`` that offer a kind.
 
-    Without ``component``, use the default one: the component that is named after its engine, or else the first.
+    Without ``component``, use the default one: the component that is named after its engine, or else the first
+    by name.
     """
     members = members_offering(design, kind)
-    names = sorted(
-        {member.component for member in members}, key=lambda name: (design.components[name].name != name, name)
-    )
-    return tuple(member for member in members if member.component in ((component,) if component else names[:1]))
+    if members and not component:
+        names = {member.component for member in members}
+        named_after_engine = {name for name in names if design.components[name].name == name}
+        component = min(named_after_engine or names)
+    return tuple(member for member in members if member.component == component)
 
 
 def _roles(context: _TargetContext, kind: str) -> dict[str, str]:
@@ -212,36 +219,33 @@ def _find_leader(context: _TargetContext, kind: str, description: str) -> tuple[
 
 
 def _pick_follower(
-    context: _TargetContext, kind: str, description: str, must_be_synchronous: bool, excluded_hosts: tuple[str, ...]
+    context: _TargetContext, kind: str, description: str, must_be_synchronous: bool
 ) -> tuple[str, ...]:
     definitions = _role_definitions(context, kind)
     roles = {host: role for host, role in _roles(context, kind).items() if role not in definitions.roles}
     followers = [host for host, role in roles.items() if not must_be_synchronous or role in definitions.standby_roles]
-    return _pick_host(context, followers, f"a {description}", excluded_hosts)
+    return _pick_host(context, followers, f"a {description}")
 
 
-def _leader(context: _TargetContext) -> tuple[str, ...]:
+def _resolve_leader(context: _TargetContext) -> tuple[str, ...]:
     return _find_leader(context, *_LEADER_TARGETS["leader"])
 
 
-def _pick_host(
-    context: _TargetContext, hosts: Iterable[str], description: str, excluded_hosts: tuple[str, ...]
-) -> tuple[str, ...]:
-    candidates = sorted(set(hosts) - set(excluded_hosts))
+def _pick_host(context: _TargetContext, hosts: Iterable[str], description: str) -> tuple[str, ...]:
+    candidates = sorted(set(hosts) - set(context.excluded_hosts))
     if not candidates:
-        raise TargetError(
-            f"no host is {description} now" + (f" besides {', '.join(excluded_hosts)}" if excluded_hosts else "")
-        )
+        exception = f" besides {', '.join(context.excluded_hosts)}" if context.excluded_hosts else ""
+        raise TargetError(f"no host is {description} now{exception}")
     return (context.draw(candidates),)
 
 
-def _cache_shard(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
+def _resolve_cache_shard(context: _TargetContext) -> tuple[str, ...]:
     """A host with a shard of a sharded cache (such a cache has no primary)."""
     hosts = (member.host for member in members_offering(context.design, "cache-shard"))
-    return _pick_host(context, hosts, "a host with a cache shard", excluded_hosts)
+    return _pick_host(context, hosts, "a host with a cache shard")
 
 
-def _vip_holder(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
+def _resolve_vip_holder(context: _TargetContext) -> tuple[str, ...]:
     """The host that holds the floating address."""
     holders = _vip_holders(context)
     if not context.design.spec.edge.vip:
@@ -256,24 +260,24 @@ def _vip_holders(context: _TargetContext) -> tuple[str, ...]:
     return tuple(member.host for member, reading in context.status.members if reading.role == "holder")
 
 
-def _vip_standby(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
+def _resolve_vip_standby(context: _TargetContext) -> tuple[str, ...]:
     """A host that would take the floating address over."""
-    _vip_holder(context, ())
+    _resolve_vip_holder(context)  # Raises TargetError unless there is exactly one holder.
     vip_components = {member.component for member, reading in context.status.members if reading.role == "holder"}
     standby_hosts = [
         member.host
         for member, reading in context.status.members
         if member.component in vip_components and reading.role not in ("", "holder")
     ]
-    return _pick_host(context, standby_hosts, "a standby for the floating address", excluded_hosts)
+    return _pick_host(context, standby_hosts, "a standby for the floating address")
 
 
-def _app(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
+def _resolve_app(context: _TargetContext) -> tuple[str, ...]:
     """A host that runs the application."""
-    return _pick_host(context, context.design.spec.hosts_of("app"), "an application host", excluded_hosts)
+    return _pick_host(context, context.design.spec.hosts_of("app"), "an application host")
 
 
-def _minority(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
+def _resolve_minority(context: _TargetContext) -> tuple[str, ...]:
     """As many dcs hosts as may fail without losing the quorum, starting with the host of the database's leader.
 
     If the database's leader is not on a dcs host, the leader of the dcs is included instead.
@@ -289,50 +293,50 @@ def _minority(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tupl
     return tuple(sorted(chosen_hosts))
 
 
-def _majority(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
+def _resolve_majority(context: _TargetContext) -> tuple[str, ...]:
     """So many dcs hosts that the dcs loses its quorum without them: all except those of `minority`."""
-    minority_hosts = _minority(context, excluded_hosts)
+    minority_hosts = _resolve_minority(context)
     return tuple(sorted({member.host for member in members_offering(context.design, "dcs")} - set(minority_hosts)))
 
 
-def _everyone(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
+def _resolve_everyone(context: _TargetContext) -> tuple[str, ...]:
     """Every host of the cluster."""
     return tuple(host.name for host in context.design.spec.hosts)
 
 
-def _leader_side(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
+def _resolve_leader_side(context: _TargetContext) -> tuple[str, ...]:
     """The host of the database's leader, plus one application host if the leader's host is not one itself."""
-    leader = _leader(context)
+    leader = _resolve_leader(context)
     if leader[0] in context.design.spec.hosts_of("app"):
         return leader
-    return leader + _app(context, (*excluded_hosts, *leader))
+    return leader + _resolve_app(context)
 
 
-def _leader_zone(context: _TargetContext, _excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
+def _resolve_leader_zone(context: _TargetContext) -> tuple[str, ...]:
     """Every host in the zone of the database's leader."""
-    return _zone_hosts(context.design.spec.host(_leader(context)[0]).zone, context)
+    return _zone_hosts(context.design.spec.host(_resolve_leader(context)[0]).zone, context)
 
 
-def _other(context: _TargetContext, excluded_hosts: tuple[str, ...]) -> tuple[str, ...]:
+def _resolve_other(context: _TargetContext) -> tuple[str, ...]:
     """The host with the fewest leading roles, never the database's leader."""
     role_counts = Counter(host for kind in _KINDS_WITH_LEADER for host in _leader_hosts(context, kind))
     role_counts.update(_vip_holders(context))
-    candidates = set(_everyone(context, ())) - {*_leader_hosts(context, "sql"), *excluded_hosts}
+    candidates = set(_resolve_everyone(context)) - {*_leader_hosts(context, "sql"), *context.excluded_hosts}
     fewest_roles = min((role_counts[host] for host in candidates), default=0)
     least_busy_hosts = [host for host in candidates if role_counts[host] == fewest_roles]
-    return _pick_host(context, least_busy_hosts, "without a leading role", excluded_hosts)
+    return _pick_host(context, least_busy_hosts, "without a leading role")
 
 
 # The first line of each function's docstring is shown to users; see `target_descriptions`.
-_RESOLVERS: dict[str, Callable[[_TargetContext, tuple[str, ...]], tuple[str, ...]]] = {
-    "cache_shard": _cache_shard,
-    "vip_holder": _vip_holder,
-    "vip_standby": _vip_standby,
-    "app": _app,
-    "minority": _minority,
-    "majority": _majority,
-    "leader_side": _leader_side,
-    "leader_zone": _leader_zone,
-    "everyone": _everyone,
-    "other": _other,
+_RESOLVERS: dict[str, Callable[[_TargetContext], tuple[str, ...]]] = {
+    "cache_shard": _resolve_cache_shard,
+    "vip_holder": _resolve_vip_holder,
+    "vip_standby": _resolve_vip_standby,
+    "app": _resolve_app,
+    "minority": _resolve_minority,
+    "majority": _resolve_majority,
+    "leader_side": _resolve_leader_side,
+    "leader_zone": _resolve_leader_zone,
+    "everyone": _resolve_everyone,
+    "other": _resolve_other,
 }

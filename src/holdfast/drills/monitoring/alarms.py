@@ -14,47 +14,36 @@ _NUMBER = re.compile(r"\d+(\.\d+)?")
 
 
 @dataclass(frozen=True, slots=True)
-class Alarm:
-    """One problem reported by ``status``. ``host`` is "" if it concerns the whole cluster."""
-
-    text: str
-    host: str = ""
-
-    @property
-    def key(self) -> tuple[str, str]:
-        """The alarm's identity: its host and its text with the numbers masked."""
-        return self.host, _NUMBER.sub("#", self.text)
-
-
-@dataclass(frozen=True, slots=True)
 class StatusSample:
     """All alarms at one moment of the drill's clock."""
 
     at_s: float
-    alarms: tuple[Alarm, ...]
+    alarms: tuple[Moment, ...]
 
 
 def sample_status(status: Status, at_s: float) -> StatusSample:
     """Return the alarms of a status. An unreachable host yields one alarm, not one per member."""
-    unhealthy = [(member, reading) for member, reading in status.members if reading.state is not State.OK]
-    alarms = [Alarm(violation) for violation in status.violations]
-    alarms += [_member_alarm(member, reading) for member, reading in unhealthy]
+    alarms = [Moment(at_s, "alarm", violation) for violation in status.violations]
+    for member, reading in status.members:
+        if reading.state is not State.OK:
+            alarms.append(Moment(at_s, "alarm", _describe_problem(member, reading), member.host))
     return StatusSample(at_s, tuple(dict.fromkeys(alarms)))
 
 
-def _member_alarm(member: Member, reading: Reading) -> Alarm:
+def _describe_problem(member: Member, reading: Reading) -> str:
     if reading.facts == UNREACHABLE:
-        return Alarm(f"{member.host} does not answer", member.host)
-    return Alarm(f"{member.name}: {reading.reason or reading.state.value}", member.host)
+        return f"{member.host} does not answer"
+    return f"{member.name}: {reading.reason or reading.state.value}"
 
 
 def alarm_moments(history: Sequence[StatusSample]) -> tuple[Moment, ...]:
     """Return each alarm with its start and end. An alarm that is still active in the last sample has no end."""
-    open_moments: dict[tuple[str, str], Moment] = {}
-    ended_moments: list[Moment] = []
+    active_alarms: dict[tuple[str, str], Moment] = {}
+    ended_alarms: list[Moment] = []
     for sample in history:
-        new_moments = {alarm.key: Moment(sample.at_s, "alarm", alarm.text, alarm.host) for alarm in sample.alarms}
-        for key in open_moments.keys() - new_moments.keys():
-            ended_moments.append(replace(open_moments.pop(key), until_s=sample.at_s))
-        open_moments = new_moments | open_moments
-    return tuple(sorted((*ended_moments, *open_moments.values()), key=lambda moment: (moment.at_s, moment.text)))
+        current_alarms = {(alarm.host, _NUMBER.sub("#", alarm.text)): alarm for alarm in sample.alarms}
+        for key in active_alarms.keys() - current_alarms.keys():
+            ended_alarms.append(replace(active_alarms.pop(key), until_s=sample.at_s))
+        # An alarm that was active already keeps its start time.
+        active_alarms = current_alarms | active_alarms
+    return tuple(sorted((*ended_alarms, *active_alarms.values()), key=lambda moment: (moment.at_s, moment.text)))

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from holdfast.drills.connections import CLOSE_TIMEOUT_S, close_wire
 from holdfast.drills.monitoring.clocks import ClockReading, MachineClock, build_clock, make_clock_reading
 from holdfast.runner import agent
 from holdfast.runner.agent import Data, HelperError
@@ -26,7 +27,6 @@ SILENT_S = 3.0
 # ready after this many polls, because a watch never answers if its service is down.
 READY_AFTER_POLLS = 12
 RETRY_S = 0.5
-CLOSE_TIMEOUT_S = 2.0
 
 
 @dataclass(slots=True)
@@ -37,7 +37,6 @@ class StreamLog:
     machine's clock. ``ended_s`` is when the stream ended on the drill's clock, or 0 while it is open.
     """
 
-    machine: str
     mac: str = ""
     clock_readings: list[ClockReading] = field(default_factory=list)
     watch_events: list[Data] = field(default_factory=list)
@@ -78,7 +77,7 @@ class HostMonitor:
         self._on_event = on_event
         self._stopping = asyncio.Event()
         self._last_event_s = clock()
-        self._lines: asyncio.Queue[bytes | None] = asyncio.Queue()
+        self._input_lines: asyncio.Queue[bytes | None] = asyncio.Queue()
         self._stream_ready = asyncio.Event()
         self._clock_requests: dict[str, float] = {}
         self._clock_answered = asyncio.Event()
@@ -91,7 +90,7 @@ class HostMonitor:
     def probe(self, number: int) -> None:
         """Request a run of the health probes. Their outputs arrive in an event that carries the same ``number``."""
         if self._stream_ready.is_set():
-            self._lines.put_nowait(f"probe {number}\n".encode())
+            self._input_lines.put_nowait(f"probe {number}\n".encode())
 
     async def run(self) -> None:
         """Monitor until `end` is called. A broken stream is reopened as soon as the machine answers again."""
@@ -117,7 +116,7 @@ class HostMonitor:
         """Stop monitoring and close the connection."""
         self._stopping.set()
         if self.wire is not None:
-            await _close_wire(self.wire)
+            await close_wire(self.wire)
 
     async def _open(self) -> Wire | None:
         try:
@@ -130,11 +129,12 @@ class HostMonitor:
         """Read a stream until it ends. If the connection turns out to be dead, return its replacement."""
         stream = asyncio.create_task(self._listen(wire))
         try:
-            while not (await asyncio.wait({stream}, timeout=SILENT_S))[0]:
-                new_wire = await self._reconnect_if_silent(stream)
-                if new_wire is not None:
+            while True:
+                await asyncio.wait({stream}, timeout=SILENT_S)
+                if stream.done():
+                    return None
+                if new_wire := await self._reconnect_if_silent(stream):
                     return new_wire
-            return None
         finally:
             await _drop_stream(wire, stream)
 
@@ -151,18 +151,18 @@ class HostMonitor:
         with suppress(asyncio.CancelledError):
             new_wire = await connect_task
             if new_wire is not None and self.silent_s < SILENT_S:
-                await _close_wire(new_wire)
+                await close_wire(new_wire)
                 return None
             return new_wire
         return None
 
     async def _listen(self, wire: Wire) -> None:
-        log = StreamLog(self.machine)
-        self._clock_requests, self._lines = {}, asyncio.Queue()
+        log = StreamLog()
+        self._clock_requests, self._input_lines = {}, asyncio.Queue()
         self._stream_ready.clear()
         clock_task = asyncio.create_task(self._poll_clock())
         try:
-            async for event in agent.events(wire, "watch", self._request, _iter_lines(self._lines)):
+            async for event in agent.events(wire, "watch", self._request, _iter_lines(self._input_lines)):
                 self._handle_event(log, event)
         except (WireError, HelperError) as error:
             self.error = str(error)
@@ -201,16 +201,16 @@ class HostMonitor:
         number = 0
         while True:
             is_stopping = self._stopping.is_set()
-            request_count = CLOCK_BURST_REQUESTS if is_stopping or not number else 1
+            request_count = CLOCK_BURST_REQUESTS if is_stopping or number == 0 else 1
             for _ in range(request_count):
                 number += 1
                 self._clock_answered.clear()
                 self._clock_requests[str(number)] = self._clock()
-                self._lines.put_nowait(f"clock {number}\n".encode())
+                self._input_lines.put_nowait(f"clock {number}\n".encode())
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._clock_answered.wait(), CLOCK_TIMEOUT_S)
             if is_stopping:
-                self._lines.put_nowait(None)
+                self._input_lines.put_nowait(None)
                 return
             await self._pause(CLOCK_INTERVAL_S)
 
@@ -227,11 +227,6 @@ async def _iter_lines(lines: "asyncio.Queue[bytes | None]") -> AsyncIterator[byt
 async def _drop_stream(wire: Wire, stream: "asyncio.Task[None]") -> None:
     """Cancel a stream. Its connection is closed first, or the cancellation could wait for a machine that is down."""
     if not stream.done():
-        await _close_wire(wire)
+        await close_wire(wire)
         stream.cancel()
         await asyncio.wait({stream}, timeout=CLOSE_TIMEOUT_S)
-
-
-async def _close_wire(wire: Wire) -> None:
-    with suppress(TimeoutError, WireError):
-        await asyncio.wait_for(wire.close(), CLOSE_TIMEOUT_S)

@@ -66,9 +66,8 @@ class RolePeriod:
 
 @dataclass(frozen=True, slots=True)
 class Overlap:
-    """A period during which two or more hosts held an exclusive role. ``holders``: pairs of host and tenure."""
+    """A period during which two or more hosts held an exclusive role. ``holders`` has (host, tenure) pairs."""
 
-    role: str
     holders: frozenset[tuple[str, str]]
     observers: frozenset[str]
     from_s: float
@@ -107,54 +106,33 @@ def _split_into_periods(samples: list[Sample]) -> Iterable[RolePeriod]:
     yield from open_periods.values()
 
 
-def find_overlaps(
-    roles: Sequence[Role], periods: Sequence[RolePeriod], errors_s: Mapping[str, float]
-) -> tuple[Overlap, ...]:
-    """Return the periods in which a role had two holders. ``errors_s``: the clock error of each observer."""
-    overlaps = []
-    for role in roles:
-        periods_in_role = [period for period in periods if period.role == role.name]
-        overlaps += [
-            _make_overlap(first, second)
-            for first, second in combinations(periods_in_role, 2)
-            if _do_periods_overlap(role, first, second, errors_s)
-        ]
-    return _merge_overlaps(overlaps)
-
-
-def _do_periods_overlap(role: Role, first: RolePeriod, second: RolePeriod, errors_s: Mapping[str, float]) -> bool:
-    if first.host == second.host or (not role.self_reported and first.observer != second.observer):
-        return False
-    # Clock errors cancel out if the observer is the same.
-    slack_s = 0.0
-    if first.observer != second.observer:
-        slack_s = errors_s.get(first.observer, 0.0) + errors_s.get(second.observer, 0.0)
-    return min(first.to_s, second.to_s) - max(first.from_s, second.from_s) > slack_s
-
-
-def _make_overlap(first: RolePeriod, second: RolePeriod) -> Overlap:
-    return Overlap(
-        first.role,
-        frozenset({(first.host, first.tenure), (second.host, second.tenure)}),
-        frozenset({first.observer, second.observer}),
-        max(first.from_s, second.from_s),
-        min(first.to_s, second.to_s),
-    )
+def _find_overlaps(role: Role, periods: Iterable[RolePeriod], errors_s: Mapping[str, float]) -> Iterable[Overlap]:
+    """Yield an overlap for each pair of ``periods`` in which two hosts certainly held ``role`` at the same time."""
+    for first, second in combinations(periods, 2):
+        observers = frozenset({first.observer, second.observer})
+        if first.host == second.host or (len(observers) > 1 and not role.self_reported):
+            continue
+        # Clock errors cancel out if the observer is the same.
+        error_s = sum(errors_s.get(observer, 0.0) for observer in observers) if len(observers) > 1 else 0.0
+        from_s, to_s = max(first.from_s, second.from_s), min(first.to_s, second.to_s)
+        if to_s - from_s > error_s:
+            holders = frozenset({(first.host, first.tenure), (second.host, second.tenure)})
+            yield Overlap(holders, observers, from_s, to_s)
 
 
 def _merge_overlaps(overlaps: Iterable[Overlap]) -> tuple[Overlap, ...]:
     """Merge the overlaps of a role that touch or intersect, regardless of the observer."""
     merged_overlaps: list[Overlap] = []
-    for current in sorted(overlaps, key=lambda overlap: (overlap.role, overlap.from_s)):
+    for current in sorted(overlaps, key=lambda overlap: overlap.from_s):
         last = merged_overlaps[-1] if merged_overlaps else None
-        if last is not None and last.role == current.role and current.from_s <= last.to_s:
+        if last is not None and current.from_s <= last.to_s:
             holders, observers = last.holders | current.holders, last.observers | current.observers
             merged_overlaps[-1] = replace(
                 last, holders=holders, observers=observers, to_s=max(last.to_s, current.to_s)
             )
         else:
             merged_overlaps.append(current)
-    return tuple(sorted(merged_overlaps, key=lambda overlap: overlap.from_s))
+    return tuple(merged_overlaps)
 
 
 def find_violations(
@@ -163,26 +141,24 @@ def find_violations(
     """Return a moment for each period in which a role had two holders. ``period_s`` is the polling interval.
 
     The moment has the kind ``violation``, or the kind ``role`` if the overlap stayed within the role's grace period.
+    ``errors_s`` has the clock error of each observer.
     """
-    roles_by_name = {role.name: role for role in roles}
-    overlaps = find_overlaps(roles, role_periods(samples), errors_s)
-    return tuple(
-        Moment(
-            overlap.from_s,
-            "violation" if overlap.to_s - overlap.from_s > roles_by_name[overlap.role].grace_s else "role",
-            _describe_overlap(overlap, roles_by_name[overlap.role].self_reported, period_s),
-            until_s=overlap.to_s,
-        )
-        for overlap in overlaps
-    )
+    all_periods, moments = role_periods(samples), []
+    for role in roles:
+        periods = [period for period in all_periods if period.role == role.name]
+        for overlap in _merge_overlaps(_find_overlaps(role, periods, errors_s)):
+            kind = "violation" if overlap.to_s - overlap.from_s > role.grace_s else "role"
+            text = _describe_overlap(role, overlap, period_s)
+            moments.append(Moment(overlap.from_s, kind, text, until_s=overlap.to_s))
+    return tuple(sorted(moments, key=lambda moment: moment.at_s))
 
 
-def _describe_overlap(overlap: Overlap, self_reported: bool, period_s: float) -> str:
+def _describe_overlap(role: Role, overlap: Overlap, period_s: float) -> str:
     holders = " and ".join(_with_tenure(host, tenure) for host, tenure in sorted(overlap.holders))
     length_s = overlap.to_s - overlap.from_s
-    observers = "" if self_reported else f", observed by {' and '.join(sorted(overlap.observers))}"
+    observers = "" if role.self_reported else f", observed by {' and '.join(sorted(overlap.observers))}"
     return (
-        f"{overlap.role}: {holders} at once for {length_s:.2f} s{observers} "
+        f"{role.name}: {holders} at once for {length_s:.2f} s{observers} "
         f"(polled every {period_s:g} s, so it may have lasted up to {2 * period_s:g} s longer)"
     )
 

@@ -8,7 +8,6 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Any
 
 from holdfast.design.design import Design
 from holdfast.drills.monitoring.clocks import MachineClock
@@ -40,7 +39,7 @@ class JournalEntry:
 
 
 def journal_units(design: Design, member: Member) -> tuple[str, ...]:
-    """Return a member's own units, and those that its probes and milestones name. They make up its journal."""
+    """Return the units that make up a member's journal: its own, and those of its probes and milestones."""
     declared_units = [part.name for part in design.parts[member] if isinstance(part, Unit)]
     probed_units = [unit for probe in probes_of(design, member) for unit in probe.units]
     milestone_units = [milestone.unit for milestone in component_milestones(design, member.component)]
@@ -48,7 +47,7 @@ def journal_units(design: Design, member: Member) -> tuple[str, ...]:
 
 
 def component_milestones(design: Design, component: str) -> tuple[Milestone, ...]:
-    """Return a component's milestones. One that names no unit gets the component's first unit that must run."""
+    """Return a component's milestones. A milestone's unit defaults to the component's first running unit."""
     parts = (part for member in design.members_of(component) for part in design.parts[member])
     main_unit = next((part.name for part in parts if isinstance(part, Unit) and part.running), "")
     return tuple(
@@ -70,19 +69,18 @@ async def read_journal(
 
 def parse_entries(text: str, host: str, clock: MachineClock) -> tuple[JournalEntry, ...]:
     """Parse a journal in JSON lines format, skipping invalid lines."""
-    parsed = (_parse_entry(line, host, clock) for line in text.splitlines())
-    return tuple(entry for entry in parsed if entry is not None)
-
-
-def _parse_entry(line: str, host: str, clock: MachineClock) -> JournalEntry | None:
-    try:
-        data: dict[str, Any] = json.loads(line)
-        wall_s = int(data["__REALTIME_TIMESTAMP"]) / 1e6
-    except (ValueError, KeyError, TypeError):
-        return None
-    # systemd logs its messages about a unit as process 1, and names the unit in UNIT.
-    unit = data.get("UNIT") or data.get("_SYSTEMD_UNIT") or ""
-    return JournalEntry(clock.from_wall(wall_s), wall_s, host, str(unit), _decode_message(data.get("MESSAGE")))
+    entries = []
+    for line in text.splitlines():
+        try:
+            fields = json.loads(line)
+            wall_s = int(fields["__REALTIME_TIMESTAMP"]) / 1e6
+        except (ValueError, KeyError, TypeError):
+            continue
+        # systemd logs its messages about a unit as process 1, and names the unit in UNIT.
+        unit = fields.get("UNIT") or fields.get("_SYSTEMD_UNIT") or ""
+        message = _decode_message(fields.get("MESSAGE"))
+        entries.append(JournalEntry(clock.from_wall(wall_s), wall_s, host, str(unit), message))
+    return tuple(entries)
 
 
 def _decode_message(message: object) -> str:
@@ -119,15 +117,13 @@ def milestone_moments(matches: Iterable[tuple[Milestone, JournalEntry]]) -> tupl
 def measure_phases(matches: Iterable[tuple[Milestone, JournalEntry]], fault_s: float) -> dict[str, float]:
     """Return the seconds from the fault to each phase of the failover.
 
-    A phase is dated by its first milestone that does not come before the preceding phases. A router may find the new
-    leader before that leader accepts writes, so ``route`` is never dated before ``promote``.
+    The time of a phase is that of its first milestone since the preceding phases. A router may find the new leader
+    before that leader accepts writes. In that case, ``route`` gets the time of ``promote``.
     """
     milestone_times = sorted((entry.at_s, milestone.phase) for milestone, entry in matches)
     phase_times_s: dict[str, float] = {}
     for phase, predecessors in PHASES.items():
-        earliest_s = max(
-            [fault_s, *(phase_times_s[predecessor] for predecessor in predecessors if predecessor in phase_times_s)]
-        )
+        earliest_s = max((phase_times_s.get(predecessor, fault_s) for predecessor in predecessors), default=fault_s)
         if times_s := [at_s for at_s, name in milestone_times if name == phase and at_s >= earliest_s]:
             phase_times_s[phase] = times_s[0]
     if {"promote", "route"} <= phase_times_s.keys():

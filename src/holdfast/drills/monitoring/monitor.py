@@ -15,7 +15,7 @@ from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sampl
 from holdfast.drills.monitoring.host_monitor import SILENT_S, HostMonitor, StreamLog
 from holdfast.drills.monitoring.invariants import Role, Sample, find_violations, role_moments
 from holdfast.drills.monitoring.journals import JournalEntry
-from holdfast.drills.monitoring.samples import SampleContext, extract_samples, max_clock_error_s
+from holdfast.drills.monitoring.samples import ADDRESS_ROLE, extract_samples, max_clock_error_s
 from holdfast.drills.record import Moment
 from holdfast.model.component import Context
 from holdfast.model.fault import HYPERVISOR
@@ -38,7 +38,6 @@ PAUSE_S = 4.0
 READY_TIMEOUT_S = 20.0
 # The time limit for one round of probes. The slowest probe may take 3 s, and longer on an overloaded machine.
 ROUND_TIMEOUT_S = 8.0
-ADDRESS_ROLE = "floating address"
 # How long two hosts may hold the floating address. A holder that is cut off from the other edge hosts needs time to
 # notice that. The limit applies only if there are three or more edge hosts: of two hosts, neither can tell which one
 # is isolated.
@@ -93,7 +92,7 @@ class Monitor:
         self._period_s = period_s
         self._status_period_s = status_period_s
         self._round_number = 0
-        self._answered_rounds: dict[str, int] = {}
+        # The readings of each host that has answered the current round of health probes.
         self._readings: dict[str, Mapping[Member, Reading]] = {}
         self._status_samples: list[StatusSample] = []
         self._begun_s = self._paused_until_s = 0.0
@@ -155,7 +154,7 @@ class Monitor:
         roles, samples = self._roles(), self._samples()
         errors_s = {machine_name: max_clock_error_s(logs) for machine_name, logs in self._logs().items()}
         overlap_moments = find_violations(roles, samples, errors_s, self._period_s)
-        overlaps = tuple(moment for moment in overlap_moments if moment.kind == "role")
+        overlaps = tuple(moment for moment in overlap_moments if moment.kind != "violation")
         moments = (
             *role_moments(roles, samples, begun_s, end_s),
             *overlaps,
@@ -164,7 +163,7 @@ class Monitor:
         )
         return Observations(
             moments=tuple(sorted(moments, key=lambda moment: moment.at_s)),
-            violations=tuple(moment for moment in overlap_moments if moment.kind != "role"),
+            violations=tuple(moment for moment in overlap_moments if moment.kind == "violation"),
             overlaps=overlaps,
             phases_s={} if fault_s is None else journals.measure_phases(failover_matches, fault_s),
             journals=self._format_journals(entries_by_host),
@@ -173,9 +172,10 @@ class Monitor:
     def _watch_request(self, machine_name: str) -> Data:
         watches = self._watches.get(machine_name, {})
         spec = self._design.spec
+        site_spec = spec if machine_name == HYPERVISOR else spec.at(spec.host(machine_name).site)
         return {
             "period_s": self._period_s,
-            "address": (spec.at(spec.host(machine_name).site) if machine_name else spec).edge.vip or "",
+            "address": site_spec.edge.vip or "",
             # If a provider routes the address, its holders are not looked up with ARP. The provider's router may
             # answer ARP for the address, and would count as a second holder.
             "routed": spec.edge.moved_by_provider,
@@ -185,12 +185,9 @@ class Monitor:
             "probes": probes_to_run(self._design, self._design.members_on(machine_name)),
         }
 
-    def _handle_event(self, machine_name: str, event: Data) -> None:
-        if event["event"] == "probed":
-            self._readings[machine_name] = readings_of(
-                self._design, self._design.members_on(machine_name), event["outputs"]
-            )
-            self._answered_rounds[machine_name] = int(event["n"])
+    def _handle_event(self, host: str, event: Data) -> None:
+        if event["event"] == "probed" and int(event["n"]) == self._round_number:
+            self._readings[host] = readings_of(self._design, self._design.members_on(host), event["outputs"])
 
     async def _wait_until_ready(self, machine: HostMonitor) -> None:
         begun_s = self._clock()
@@ -204,11 +201,13 @@ class Monitor:
             begun_s = self._clock()
             async with self._round_lock:
                 await self._run_round()
+            # Pause for at least a quarter of the period, even after a slow round.
             await asyncio.sleep(max(begun_s + self._status_period_s - self._clock(), self._status_period_s / 4))
 
     async def _run_round(self) -> None:
         """Probe all hosts at once, as ``status`` does, and record the resulting cluster status."""
         self._round_number += 1
+        self._readings.clear()
         begun_s = self._clock()
         hosts = list(self._watches)
         for host in hosts:
@@ -217,15 +216,12 @@ class Monitor:
             await asyncio.sleep(0.05)
         readings: dict[Member, Reading] = {}
         for host in hosts:
-            readings |= self._readings[host] if self._has_answered(host) else self._missing_readings(host)
+            readings |= self._readings[host] if host in self._readings else self._missing_readings(host)
         self.status = derive_status(self._design, readings)
         self._status_samples.append(sample_status(self.status, self._clock()))
 
-    def _has_answered(self, host: str) -> bool:
-        return self._answered_rounds.get(host) == self._round_number
-
     def _is_pending(self, host: str) -> bool:
-        return not self._has_answered(host) and self._machines[host].silent_s < SILENT_S
+        return host not in self._readings and self._machines[host].silent_s < SILENT_S
 
     def _missing_readings(self, host: str) -> Mapping[Member, Reading]:
         if self._is_pending(host):
@@ -272,8 +268,9 @@ class Monitor:
         }
         samples: list[Sample] = []
         for machine_name, machine_logs in logs.items():
-            context = SampleContext(self._watches.get(machine_name, {}), ADDRESS_ROLE, machines_by_mac)
-            samples += (sample for log in machine_logs for sample in extract_samples(log, machine_name, context))
+            watches = self._watches.get(machine_name, {})
+            for log in machine_logs:
+                samples += extract_samples(log, machine_name, watches, machines_by_mac)
         return tuple(samples)
 
     def _format_journals(self, entries: Mapping[str, tuple[JournalEntry, ...]]) -> dict[str, str]:
@@ -297,9 +294,8 @@ def address_roles(spec: Spec) -> tuple[Role, ...]:
         # Each host reports only on itself. With two sites these reports are not compared, because each site has its
         # own holder. Two holders are never a violation, because the provider routes the address to only one host.
         return (Role(ADDRESS_ROLE, activity, self_reported=not spec.sites, grace_s=inf),)
-    return (
-        Role(ADDRESS_ROLE, activity, self_reported=False, grace_s=ISOLATION_GRACE_S if min(edge_counts) > 2 else inf),
-    )
+    grace_s = ISOLATION_GRACE_S if min(edge_counts) > 2 else inf
+    return (Role(ADDRESS_ROLE, activity, self_reported=False, grace_s=grace_s),)
 
 
 def _watches_on(design: Design, host: str) -> dict[str, Watch]:

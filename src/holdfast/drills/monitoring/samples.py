@@ -1,29 +1,22 @@
 """Convert the event streams of hosts to samples on the drill's clock. Pure."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 
 from holdfast.drills.monitoring.host_monitor import StreamLog
 from holdfast.drills.monitoring.invariants import Sample
 from holdfast.model.probes import Watch
 
+# The name of the role of holding the floating address.
+ADDRESS_ROLE = "floating address"
 
-@dataclass(frozen=True, slots=True)
-class SampleContext:
-    """What is needed to interpret a machine's answers.
 
-    - ``watches``: the commands that poll for roles, by their key in the answers.
-    - ``address_role``: the name of the role of holding the floating address.
-    - ``machines_by_mac``: the name of the machine that has each MAC address.
+def extract_samples(
+    log: StreamLog, machine: str, watches: Mapping[str, Watch], machines_by_mac: Mapping[str, str]
+) -> tuple[Sample, ...]:
+    """Return the answers in a machine's stream as samples, or no samples if its clocks were never read.
+
+    ``watches`` has the commands that poll for roles, under the keys that the answers refer to.
     """
-
-    watches: Mapping[str, Watch]
-    address_role: str
-    machines_by_mac: Mapping[str, str]
-
-
-def extract_samples(log: StreamLog, machine: str, context: SampleContext) -> tuple[Sample, ...]:
-    """Return a stream's answers as samples on the drill's clock, or no samples if its clocks were never read."""
     clock = log.clock
     if clock is None:
         return ()
@@ -36,18 +29,18 @@ def extract_samples(log: StreamLog, machine: str, context: SampleContext) -> tup
     samples: list[Sample] = []
     for event in log.watch_events:
         for key, asked_s, answered_s, text in event["answers"]:
-            watch = context.watches[key]
+            watch = watches[key]
             # An answer that cannot be read yields no sample.
             if role_state := watch.read(text):
                 holders: tuple[str, ...] = (machine,) if role_state.has_role else ()
                 samples.append(make_sample(watch.role, holders, asked_s, answered_s, role_state.tenure))
         if event["arp"]:
             asked_s, answered_s, macs = event["arp"]
-            holders = tuple(context.machines_by_mac.get(mac, mac) for mac in macs)
-            samples.append(make_sample(context.address_role, holders, asked_s, answered_s))
+            holders = tuple(machines_by_mac.get(mac, mac) for mac in macs)
+            samples.append(make_sample(ADDRESS_ROLE, holders, asked_s, answered_s))
         elif event["holds"]:
             asked_s, answered_s, is_holder = event["holds"]
-            samples.append(make_sample(context.address_role, (machine,) if is_holder else (), asked_s, answered_s))
+            samples.append(make_sample(ADDRESS_ROLE, (machine,) if is_holder else (), asked_s, answered_s))
     return tuple(samples)
 
 
