@@ -34,7 +34,8 @@ PUBLIC_KEY = KEY.export_public_key().decode()
 CRASHING_UP = """
 import os, signal, subprocess, sys
 from holdfast.lab.lab import Lab
-from holdfast.lab.plan import parse_plan
+from holdfast.host import records
+from holdfast.lab.plan import LabPlan
 real, left = subprocess.run, int(sys.argv[2])
 def run(*arguments, **options):
     global left
@@ -44,7 +45,7 @@ def run(*arguments, **options):
         os.kill(os.getpid(), signal.SIGKILL)
     return done
 subprocess.run = run
-Lab(parse_plan(sys.argv[1]), print).up()
+Lab(records.parse(LabPlan, sys.argv[1]), print).up()
 """
 
 

@@ -7,11 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.host import records
 from holdfast.lab import disk, freezer, partitions, power, slow_disk, slow_link
 from holdfast.lab.computer import module_argv
 from holdfast.lab.frames import MAX_QUEUED_FRAMES, DelayQueue
 from holdfast.lab.hypervisor import LabHypervisor
-from holdfast.lab.plan import LabError, LabPlan, MachinePlan, delayed_link_name, link_name, parse_plan, table_name
+from holdfast.lab.plan import LabError, LabPlan, MachinePlan, delayed_link_name, link_name, table_name
 from holdfast.model.fault import HYPERVISOR, Hypervisor, Injection
 from holdfast.model.probes import Output
 
@@ -208,7 +209,7 @@ def test_power_comes_back_without_a_cluster_file() -> None:
     (heal,) = HYPERVISOR_OF_LAB.power_off("a").heal
     assert heal[1:4] == ("-I", "-m", "holdfast.lab.power_on")
     assert heal[5] == "a"
-    plan = parse_plan(heal[4])
+    plan = records.parse(LabPlan, heal[4])
     assert (plan.machines, plan.network, plan.reserved) == (PLAN.machines, PLAN.network, PLAN.reserved)
     assert plan.packages == ()
 

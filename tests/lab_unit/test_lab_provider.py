@@ -10,10 +10,11 @@ import pytest
 
 from holdfast.cli.lab import lab_up
 from holdfast.drills.clients.endpoints import applications
+from holdfast.host import records
 from holdfast.lab import guest, owner, partitions, provider_rules, topology
 from holdfast.lab.api import digitalocean, generic, hetzner
 from holdfast.lab.api.cloud import MOVE_DURATION_S, REQUEST_QUOTA, Cloud, Move, Request, resource_id
-from holdfast.lab.plan import LabError, LabPlan, Topology, layout, parse_plan, refuse_change, serialize_plan
+from holdfast.lab.plan import LabError, LabPlan, Topology, layout, refuse_change, serialize_plan
 from holdfast.model.errors import UsageError
 from holdfast.runner.authority import new_authority
 from holdfast.workflows.lab import lab_of
@@ -26,7 +27,7 @@ def test_the_file_of_each_page_fits_its_network(kind: Topology, tmp_path: Path) 
     cluster = furnished(tmp_path, spec_on_page(kind))
     plan = lab_of(cluster.file, cluster.design, topology=kind).plan
     topology.check_topology(plan)
-    assert parse_plan(serialize_plan(plan)).topology is kind
+    assert records.parse(LabPlan, serialize_plan(plan)).topology is kind
     assert "cloud-init" in plan.packages
 
 

@@ -9,7 +9,6 @@ import select
 import socket
 import time
 from contextlib import suppress
-from dataclasses import dataclass, field
 
 # From linux/if_packet.h and linux/if_ether.h; Python has no names for them.
 SOL_PACKET = 263
@@ -46,20 +45,15 @@ def open_tap(link: str) -> socket.socket:
     return packet_socket
 
 
-@dataclass(slots=True)
 class DelayQueue:
-    """A queue of frames, ordered by due time. Times are seconds of the monotonic clock."""
+    """A queue of frames, ordered by due time on the monotonic clock. ``seed`` makes the jitter reproducible."""
 
-    delay_s: float
-    jitter_s: float
-    seed: str
-    _frames: list[tuple[float, int, bytes, socket.socket]] = field(default_factory=list)
-    _count: "itertools.count[int]" = field(default_factory=itertools.count)
-    _random: random.Random = field(init=False)
-
-    def __post_init__(self) -> None:
-        """Seed the random generator, so that the jitter is reproducible."""
-        self._random = random.Random(self.seed)  # noqa: S311
+    def __init__(self, delay_s: float, jitter_s: float, seed: str) -> None:
+        self.delay_s, self.jitter_s = delay_s, jitter_s
+        # A heap of (due time, sequence number, frame, target).
+        self._frames: list[tuple[float, int, bytes, socket.socket]] = []
+        self._count = itertools.count()
+        self._random = random.Random(seed)  # noqa: S311
 
     def push(self, frame: bytes, target: socket.socket, now_s: float) -> None:
         """Queue a frame until it is due, or drop it if the queue is full."""

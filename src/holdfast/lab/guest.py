@@ -1,7 +1,6 @@
 """The files that a provider's image adds to a machine: network configuration and cloud-init. Pure."""
 
 import json
-from collections.abc import Iterator
 
 from holdfast.lab.plan import LabPlan, MachinePlan, Topology
 from holdfast.lab.topology import NetworkInterface, machine_interfaces
@@ -58,18 +57,14 @@ def _wants_symlink(target: str, service: str) -> tuple[str, str]:
 
 def render_stanza(interface: NetworkInterface) -> str:
     """Render the ifupdown stanza of an interface."""
-    return f"auto {interface.name}\niface {interface.name} inet static\n" + "".join(
-        f"    {line}\n" for line in _stanza_options(interface)
-    )
-
-
-def _stanza_options(interface: NetworkInterface) -> Iterator[str]:
-    yield from (f"address {interface.addresses[0]}", f"mtu {interface.mtu}")
+    options = [f"address {interface.addresses[0]}", f"mtu {interface.mtu}"]
     if interface.gateway and interface.destination == "default":
-        yield f"gateway {interface.gateway}"
+        options.append(f"gateway {interface.gateway}")
     elif interface.gateway:
-        yield f"post-up ip route add {interface.gateway} dev {interface.name}"
-        yield f"post-up ip route add {interface.destination} via {interface.gateway} dev {interface.name}"
+        options.append(f"post-up ip route add {interface.gateway} dev {interface.name}")
+        options.append(f"post-up ip route add {interface.destination} via {interface.gateway} dev {interface.name}")
+    header = f"auto {interface.name}\niface {interface.name} inet static\n"
+    return header + "".join(f"    {option}\n" for option in options)
 
 
 def render_netplan(interfaces: tuple[NetworkInterface, ...]) -> str:

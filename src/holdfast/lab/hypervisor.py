@@ -33,7 +33,7 @@ class LabHypervisor:
 
     def power_off(self, *hosts: str) -> Injection:
         """Cut the power of machines simultaneously. Healing starts them and waits until they answer SSH."""
-        subject = f"{', '.join(hosts)} {'have' if hosts[1:] else 'has'}"
+        subject = f"{', '.join(hosts)} {'have' if len(hosts) > 1 else 'has'}"
         read_evidence = _expect_stdout("off", f"{subject} no process and no network link")
         evidence = Evidence(self._argv("power", "show", *hosts), read_evidence)
         heal = module_argv("power_on", serialize_plan(self.plan), *hosts)

@@ -1,7 +1,7 @@
 """Build and cache images: the Debian root directories that a lab's machines boot from.
 
 There is one base image. Every other image is an overlay layer on a parent image. The parent is the largest existing
-image that has no package which the new image does not need. Only the additional packages are then installed.
+image whose packages are all needed by the new image. Only the additional packages are then installed.
 """
 
 import hashlib
@@ -210,13 +210,13 @@ def ensure_image(plan: LabPlan, say: Say) -> str:
     return target.name
 
 
-def _built_images() -> list[ImageContents]:
-    metadata_by_name = {path.parent.name: json.loads(path.read_text()) for path in IMAGES.glob(f"*/{METADATA_FILE}")}
-    images = {
-        name: ImageContents(frozenset(metadata["packages"]), frozenset(metadata["commands"]))
-        for name, metadata in metadata_by_name.items()
-    }
-    return [image for name, image in images.items() if image.name == name and is_built(name)]
+def _built_images() -> Iterable[ImageContents]:
+    for metadata_file in IMAGES.glob(f"*/{METADATA_FILE}"):
+        metadata = json.loads(metadata_file.read_text())
+        image = ImageContents(frozenset(metadata["packages"]), frozenset(metadata["commands"]))
+        # The names differ if the image was built with other scripts; see `RECIPE_DIGEST`.
+        if image.name == metadata_file.parent.name and is_built(image.name):
+            yield image
 
 
 def clean_up_drafts(say: Say) -> None:

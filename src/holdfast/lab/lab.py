@@ -6,7 +6,6 @@ import shutil
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from pathlib import Path
 
 from holdfast.host import files
 from holdfast.host.waiting import polls
@@ -27,7 +26,16 @@ from holdfast.lab import (
     topology,
 )
 from holdfast.lab.computer import IMAGES, LABS, LOCKS, STATE, Say, lab_obstacle, locked, require_lab
-from holdfast.lab.plan import LabError, LabPlan, MachinePlan, MachineState, check_plan, layout, refuse_change
+from holdfast.lab.plan import (
+    LabError,
+    LabPlan,
+    MachinePlan,
+    MachineState,
+    check_plan,
+    find_machine,
+    layout,
+    refuse_change,
+)
 from holdfast.lab.processes import find_running_machines, machine_directory
 
 __all__ = ["Lab", "LabError", "LabPlan", "MachinePlan", "MachineState", "lab_obstacle", "remove_images"]
@@ -49,6 +57,7 @@ class Lab:
         check_plan(plan)
         self.plan = plan
         self._say = say
+        self._directory = LABS / plan.name
 
     def up(self, disk_gb: int = disk.DEFAULT_SIZE_GB) -> None:
         """Create and start any missing machines, and wait until every machine answers SSH.
@@ -83,8 +92,8 @@ class Lab:
             machine.remove_cgroups(name)
             provider.remove(name)
             network.remove(name, self._say)
-            if self._directory().exists():
-                shutil.rmtree(self._directory())
+            if self._directory.exists():
+                shutil.rmtree(self._directory)
                 self._say(f"lab {name} is gone; its image is kept for the next one")
         image.clean_up_drafts(self._say)
 
@@ -174,9 +183,6 @@ class Lab:
         if undone_faults:
             self._say(f"undid faults that were still active: {', '.join(undone_faults)}")
 
-    def _directory(self) -> Path:
-        return LABS / self.plan.name
-
     @contextmanager
     def _locked(self) -> Iterator[None]:
         """Hold the lab's lock, and convert an OSError, such as a full disk, to a LabError."""
@@ -192,7 +198,7 @@ class Lab:
 
         Raises LabError if they conflict with those of the existing lab.
         """
-        state_file = self._directory() / "lab.json"
+        state_file = self._directory / "lab.json"
         previous_layout: dict[str, str] = {}
         if state_file.exists() and (created_names := machine.machine_names(self.plan.name)):
             # In a plain lab, a stopped machine may get a new address. With a simulated provider, the address is fixed
@@ -246,12 +252,10 @@ class Lab:
         raise LabError(f"machine {name} {reason}; the last lines of its console output:\n{tail}")
 
     def _find_existing(self, name: str) -> MachinePlan:
-        plans_by_name = {machine_plan.name: machine_plan for machine_plan in self.plan.machines}
-        if name not in plans_by_name:
-            raise LabError(f"no machine {name} in this cluster; there are: {', '.join(plans_by_name)}")
+        machine_plan = find_machine(self.plan, name)
         if name not in machine.machine_names(self.plan.name):
             raise LabError(f"machine {name} does not exist yet: run `holdfast lab up`")
-        return plans_by_name[name]
+        return machine_plan
 
 
 def remove_images() -> None:

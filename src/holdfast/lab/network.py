@@ -1,4 +1,4 @@
-"""The lab's network: one bridge, and outbound access to the package registry."""
+"""The lab's network: one bridge, and outbound access for downloading packages."""
 
 import ipaddress
 import json
@@ -47,7 +47,7 @@ def remove(lab: str, say: Say) -> None:
         remove_link(bridge_name(lab))
         run_unchecked(["nft", "delete", "table", "ip", table_name(lab)])
         _close_forwarding(bridge_name(lab))
-        if not any(path.name != lab for path in LABS.glob("*")):
+        if all(path.name == lab for path in LABS.glob("*")):
             _restore_forwarding()
 
 
@@ -79,7 +79,8 @@ def remove_link(name: str) -> None:
 
 def refuse_overlap(plan: LabPlan) -> None:
     """Raise LabError if an interface of this computer already has an address in the lab's network."""
-    for name, address in find_overlaps(plan, json.loads(run(["ip", "-json", "-4", "address"]))):
+    if overlaps := find_overlaps(plan, json.loads(run(["ip", "-json", "-4", "address"]))):
+        name, address = overlaps[0]
         raise LabError(
             f"network {' or '.join(networks(plan))} of lab {plan.name} overlaps {address} "
             f"on {_describe_interface(name)}: give this cluster's hosts other addresses, or remove that network "
@@ -198,7 +199,7 @@ def _restore_forwarding() -> None:
 
 
 def resolv_conf() -> str:
-    """Return a resolv.conf for machines: this computer's, without the resolvers that they cannot reach."""
+    """Return this computer's resolv.conf, without the resolvers that the machines cannot reach."""
     candidates = [without_loopback_resolvers(path.read_text()) for path in RESOLVERS if path.exists()]
     usable_configs = [lines for lines in candidates if any(line.startswith("nameserver") for line in lines)]
     return "\n".join(usable_configs[0] if usable_configs else []) + "\n"

@@ -28,8 +28,8 @@ def lab_name(cluster: str, folder: Path, authorized_key: str) -> str:
 def uses_public_addresses(folder: Path) -> bool:
     """Return whether a folder's lab simulates a provider, so that its machines are reached at public addresses.
 
-    For such a lab, raises LabError unless this thread is in the *outside* (see `lab/namespaces.py`). Anywhere else,
-    those addresses would reach real hosts on the internet.
+    For such a lab, raises LabError unless this thread is in the lab's outside network (see `lab/namespaces.py`).
+    Anywhere else, those addresses would reach real hosts on the internet.
     """
     lab = lab_name(cluster="", folder=folder, authorized_key="")
     if read_topology(lab) is Topology.PLAIN:

@@ -171,9 +171,9 @@ def _router_drop_rules(plan: LabPlan, source: MachinePlan, target: MachinePlan) 
 def _provider_drop_rules(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
     """Drop the frames that pass through the provider's router from ``source`` to ``target``.
 
-    Each rule recognizes one machine by its bridge port, and the other machine by its fixed addresses. A rule thus
-    misses the frames for which that other machine uses a floating address. Two rules are therefore needed: one on the
-    way to the router, where the sender's port is known, and one on the way from it, where the receiver's is known.
+    The input rule matches the sender's bridge port and the receiver's fixed addresses, so it misses frames to a
+    floating address. The output rule matches the receiver's bridge port and the sender's fixed addresses, so it
+    misses frames from a floating address. Both rules are therefore needed.
     """
     return Rules(
         input=(f"{_match_from(plan, source)} ip daddr {_addresses(plan, target)} counter drop",),
@@ -184,16 +184,14 @@ def _provider_drop_rules(plan: LabPlan, source: MachinePlan, target: MachinePlan
 def _outbound_drop_rules(plan: LabPlan, *machines: MachinePlan, match: str = "") -> Rules:
     """Drop the frames that machines send to each other and to this computer, except for the operator's SSH."""
     drop = f"{_match_from(plan, *machines)} {match}counter drop"
-    return Rules(
-        forward=(drop,), input=(*(rule for machine in machines for rule in _ssh_input_rules(plan, machine)), drop)
-    )
+    ssh_rules = (rule for machine in machines for rule in _ssh_input_rules(plan, machine))
+    return Rules(forward=(drop,), input=(*ssh_rules, drop))
 
 
 def _inbound_drop_rules(plan: LabPlan, *machines: MachinePlan, match: str = "") -> Rules:
     drop = f"{_match_to(plan, *machines)} {match}counter drop"
-    return Rules(
-        forward=(drop,), output=(*(rule for machine in machines for rule in _ssh_output_rules(plan, machine)), drop)
-    )
+    ssh_rules = (rule for machine in machines for rule in _ssh_output_rules(plan, machine))
+    return Rules(forward=(drop,), output=(*ssh_rules, drop))
 
 
 def drop_all_frames(plan: LabPlan, host: str) -> DropTable:
@@ -266,6 +264,8 @@ def _match_to(plan: LabPlan, *machines: MachinePlan) -> str:
 
 def _link_set(plan: LabPlan, *machines: MachinePlan) -> str:
     """Return the nft set of all bridge ports that the machines may use, including those of `slow_link`."""
-    names = (link_name, delayed_link_name, *((public_link_name,) if plan.simulates_provider else ()))
-    links = (make_name(plan.name, machine.name) for machine in machines for make_name in names)
+    name_functions = [link_name, delayed_link_name]
+    if plan.simulates_provider:
+        name_functions.append(public_link_name)
+    links = (make_name(plan.name, machine.name) for machine in machines for make_name in name_functions)
     return "{ " + ", ".join(f'"{link}"' for link in links) + " }"

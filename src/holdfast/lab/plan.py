@@ -89,16 +89,8 @@ class MachineState:
 
 
 def serialize_plan(plan: LabPlan) -> str:
-    """Serialize a plan as JSON, omitting the packages, which existing machines do not need."""
+    """Serialize a plan as JSON. The packages are omitted, because only the creation of machines needs them."""
     return json.dumps(asdict(replace(plan, packages=())), separators=(",", ":"))
-
-
-def parse_plan(text: str) -> LabPlan:
-    """Parse the output of `serialize_plan`."""
-    fields = json.loads(text)
-    fields |= {name: tuple(fields[name]) for name in ("packages", "reserved", "other_networks")}
-    machines = tuple(MachinePlan(**machine) for machine in fields["machines"])
-    return LabPlan(**fields | {"machines": machines, "topology": Topology(fields["topology"])})
 
 
 def short_hash(text: str) -> str:
@@ -250,11 +242,11 @@ def check_plan(plan: LabPlan) -> None:
     for machine in plan.machines:
         if not HOST_NAME.fullmatch(machine.name):
             raise LabError(f"machine name {machine.name!r}: use a-z, 0-9 and '-', at most 63 characters")
-        find_network(plan, machine)
+        find_network(plan, machine)  # Raises LabError if the address is in no network.
     if "\n" in plan.authorized_key.strip():
         raise LabError("the lab's SSH key must be one line, as in a .pub file")
     for network in networks(plan):
-        gateway(plan, network)
+        gateway(plan, network)  # Raises LabError if no address is left.
 
 
 def parse_network(text: str) -> ipaddress.IPv4Network:

@@ -6,16 +6,14 @@ snapshot. "show" changes nothing. Each verb prints "off" if all the machines are
 The module has few imports, so that it starts quickly and the time of the cut is precise.
 """
 
-import os
-import signal
 import time
 from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 
 from holdfast.lab import disk, network
 from holdfast.lab.computer import run_main
 from holdfast.lab.plan import LabError
-from holdfast.lab.processes import find_running_machines, machine_directory
+from holdfast.lab.processes import find_running_machines, kill_process, machine_directory
 
 KILL_TIMEOUT_S = 20.0
 # How long nspawn may take to clean up after its PID 1 has died.
@@ -40,7 +38,7 @@ def cut_power(lab: str, hosts: Sequence[str]) -> None:
                 for machine_dir, processes in booted_machines.items()
                 if disk.has_image(machine_dir)
             }
-            # Cut the links first, so that no disk error and no closing of a connection reaches the other machines.
+            # Cut the links first, so that the other machines see neither disk errors nor closing connections.
             network.set_links_down(lab, hosts)
             for machine_dir, descriptor in disks.items():
                 if descriptor is not None:
@@ -61,15 +59,10 @@ def _kill_all(lab: str, hosts: Sequence[str]) -> None:
             if waited_s > KILL_TIMEOUT_S:
                 raise LabError(f"machine {host} does not stop: process {processes.supervisor} survived SIGKILL")
             if processes.init is not None:
-                _kill(processes.init)
+                kill_process(processes.init)
             elif waited_s > CLEANUP_TIMEOUT_S:
-                _kill(processes.supervisor)
+                kill_process(processes.supervisor)
         time.sleep(POLL_S)
-
-
-def _kill(pid: int) -> None:
-    with suppress(ProcessLookupError):
-        os.kill(pid, signal.SIGKILL)
 
 
 def main(arguments: Sequence[str]) -> str:

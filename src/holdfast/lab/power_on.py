@@ -7,16 +7,17 @@ skipped.
 
 from collections.abc import Sequence
 
+from holdfast.host import records
 from holdfast.lab import machine
 from holdfast.lab.computer import run_main
 from holdfast.lab.lab import Lab
-from holdfast.lab.plan import parse_plan
+from holdfast.lab.plan import LabPlan
 
 
 def main(arguments: Sequence[str]) -> None:
     """Power the machines on and wait until they answer SSH. Raises LabError."""
     plan_json, *hosts = arguments
-    plan = parse_plan(plan_json)
+    plan = records.parse(LabPlan, plan_json)
     if existing_hosts := [host for host in hosts if host in machine.machine_names(plan.name)]:
         Lab(plan, lambda message: None).power_on(*existing_hosts)
 

@@ -1,7 +1,10 @@
 """Find the running machines. The result is read from /proc every time and never cached."""
 
+import os
+import signal
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -15,7 +18,11 @@ POLL_S, TIMEOUT_S = 0.005, 1.0
 
 @dataclass(frozen=True, slots=True)
 class Processes:
-    """The PIDs of a running machine: its nspawn (or the launcher that will exec it), and its init once started."""
+    """The PIDs of a running machine.
+
+    ``supervisor`` is systemd-nspawn, or the launch script that is about to execute it. ``init`` is the machine's init
+    process, or None if that has not started yet.
+    """
 
     supervisor: int
     init: int | None
@@ -86,6 +93,12 @@ def read_process_table() -> dict[int, ProcessStatus]:
     pids = [int(path.name) for path in Path("/proc").iterdir() if path.name.isdigit()]
     statuses = {pid: parse_status(_read(f"/proc/{pid}/status").decode(errors="replace")) for pid in pids}
     return {pid: status for pid, status in statuses.items() if status is not None and not status.is_zombie}
+
+
+def kill_process(pid: int) -> None:
+    """Send SIGKILL to a process, unless it has exited already."""
+    with suppress(ProcessLookupError):
+        os.kill(pid, signal.SIGKILL)
 
 
 def _read(path: str) -> bytes:

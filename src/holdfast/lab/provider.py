@@ -9,16 +9,14 @@ which the operator and the customers are. Through the uplink, this computer give
 access that a machine of a plain lab has. This computer has no address in the simulated networks, and no route there.
 """
 
-import os
-import signal
 from collections.abc import Iterable
-from contextlib import suppress
 
 from holdfast.host import files
 from holdfast.lab import namespaces, network, provider_rules, topology
 from holdfast.lab.api import server
 from holdfast.lab.computer import LABS, Say, module_argv, run, run_unchecked, start_daemon
 from holdfast.lab.plan import LabPlan, bridge_mac, bridge_name, link_name, router_name, serialize_plan
+from holdfast.lab.processes import kill_process
 from holdfast.lab.provider_rules import OUTSIDE_LINK, UPLINK
 
 # New namespaces inherit some settings from this computer, so set them explicitly. proxy_arp is needed because a
@@ -61,11 +59,10 @@ def ensure(plan: LabPlan, say: Say) -> None:
 
 
 def remove(lab: str) -> None:
-    """Remove both namespaces, if they exist. Processes are killed in the provider's, but not in the outside."""
+    """Remove both namespaces, if they exist. Only the processes in the provider's namespace are killed."""
     if namespaces.exists(namespaces.provider_namespace(lab)):
         for pid in run(["ip", "netns", "pids", namespaces.provider_namespace(lab)]).split():
-            with suppress(ProcessLookupError):
-                os.kill(int(pid), signal.SIGKILL)
+            kill_process(int(pid))
         network.remove_link(_uplink_name(lab))
     for name in filter(namespaces.exists, (namespaces.provider_namespace(lab), namespaces.outside_namespace(lab))):
         run(["ip", "netns", "delete", name])

@@ -22,7 +22,7 @@ from holdfast.lab.topology import (
     OUTSIDE_ADDRESS,
     OUTSIDE_GATEWAY,
     PUBLIC_BRIDGE,
-    NetworkInterface,
+    all_interfaces,
     anchor_address,
     machine_interfaces,
     plan_uplink,
@@ -37,7 +37,7 @@ INTER_SITE_TABLE = 100
 
 def bridge_mtus(plan: LabPlan) -> dict[str, int]:
     """Return the MTU of each of the provider's bridges, by bridge name."""
-    return {interface.bridge: interface.mtu for interface in _all_interfaces(plan)}
+    return {interface.bridge: interface.mtu for interface in all_interfaces(plan)}
 
 
 def route_commands(plan: LabPlan) -> list[str]:
@@ -51,13 +51,11 @@ def route_commands(plan: LabPlan) -> list[str]:
         f"address replace {uplink_plan.machines[0].address}/30 dev {UPLINK}",
         f"route replace default via {gateway(uplink_plan)}",
     ]
-    for interface in _all_interfaces(plan):
+    for interface in all_interfaces(plan):
         lines += [f"address replace {router}/32 dev {interface.bridge}" for router in interface.routers]
-        lines += [
-            f"route replace {address} dev {interface.bridge} src {interface.routers[0]}"
-            for address in interface.ip_addresses
-            if interface.routers
-        ]
+        if interface.gateway:
+            for address in interface.ip_addresses:
+                lines.append(f"route replace {address} dev {interface.bridge} src {interface.gateway}")
     if plan.topology is Topology.LAYER2:
         router = machine_interfaces(plan, plan.machines[0])[0].gateway
         lines += [f"route replace {floating} dev {PUBLIC_BRIDGE} src {router}" for floating in plan.reserved]
@@ -115,14 +113,10 @@ def render_firewall(plan: LabPlan) -> str:
         ],
     }
     one_to_one = {machine.public: machine.address for machine in plan.machines if plan.topology is Topology.NAT}
-    return "".join(
-        (
-            _render_table("ip provider", chains),
-            _render_table(
-                "bridge provider", {"filter hook prerouting priority filter": list(_anti_spoofing_rules(plan))}
-            ),
-            _render_nat_table(plan, "ip one_to_one", one_to_one),
-        )
+    return (
+        _render_table("ip provider", chains)
+        + _render_table("bridge provider", {"filter hook prerouting priority filter": _anti_spoofing_rules(plan)})
+        + _render_nat_table(plan, "ip one_to_one", one_to_one)
     )
 
 
@@ -135,11 +129,8 @@ def _anti_spoofing_rules(plan: LabPlan) -> Iterator[str]:
         return
     for machine in plan.machines:
         for interface in machine_interfaces(plan, machine):
-            floating_addresses = (
-                plan.reserved
-                if machine.public in interface.ip_addresses and not anchor_address(plan, machine)
-                else ()
-            )
+            is_public = machine.public in interface.ip_addresses
+            floating_addresses = plan.reserved if is_public and not anchor_address(plan, machine) else ()
             allowed_set = _render_set((*interface.ip_addresses, *floating_addresses))
             yield f'iifname "{interface.link}" ip saddr != {allowed_set} drop'
             yield f'iifname "{interface.link}" arp saddr ip != {allowed_set} drop'
@@ -168,7 +159,7 @@ def _render_nat_table(plan: LabPlan, table: str, private_by_public: Mapping[str,
     return _render_table(table, chains)
 
 
-def _render_table(name: str, chains: Mapping[str, list[str]]) -> str:
+def _render_table(name: str, chains: Mapping[str, Iterable[str]]) -> str:
     lines = [f"table {name}", f"delete table {name}", f"table {name} {{"]
     for number, (chain_type, rules) in enumerate(chains.items()):
         lines += [f"  chain c{number} {{", f"    type {chain_type};", *(f"    {rule}" for rule in rules), "  }"]
@@ -177,7 +168,3 @@ def _render_table(name: str, chains: Mapping[str, list[str]]) -> str:
 
 def _render_set(members: Iterable[str]) -> str:
     return f"{{ {', '.join(members)} }}"
-
-
-def _all_interfaces(plan: LabPlan) -> list[NetworkInterface]:
-    return [interface for machine in plan.machines for interface in machine_interfaces(plan, machine)]

@@ -105,7 +105,7 @@ def _set_limits(devices: Sequence[str], writes_per_s: int, bytes_per_s: int) -> 
 
 def main(arguments: Sequence[str]) -> str:
     """Run the verb given on the command line and return its output. Raises LabError."""
-    verb, lab, host, *writes_per_s = arguments
+    verb, lab, host, *options = arguments
     if not machine_directory(lab, host).is_dir():
         return ""
     if verb == "show":
@@ -116,7 +116,7 @@ def main(arguments: Sequence[str]) -> str:
     if verb == "free":
         unthrottle_disk(lab, host)
     else:
-        throttle_disk(lab, host, 0 if verb == "hang" else int(*writes_per_s))
+        throttle_disk(lab, host, 0 if verb == "hang" else int(options[0]))
     return ""
 
 

@@ -20,8 +20,9 @@ from holdfast.lab import frames, namespaces
 from holdfast.lab.computer import INTERFACES_DIR, detach, module_argv, run, run_main, run_unchecked
 from holdfast.lab.network import remove_link
 from holdfast.lab.plan import LabError, bridge_name, delayed_link_name, link_name, relay_link_name
-from holdfast.lab.processes import read_cmdline, read_process_table
+from holdfast.lab.processes import kill_process, read_cmdline, read_process_table
 
+# The internal verb with which `start_delay` runs the relay.
 RELAY_VERB = "carry"
 TIMEOUT_S = 10.0
 POLL_S = 0.01
@@ -58,8 +59,7 @@ def stop_delay(lab: str, host: str) -> None:
         if time.monotonic() - started_s > TIMEOUT_S:
             raise LabError(f"the slow link of {host} does not stop: process {pids[0]} survived SIGKILL")
         for pid in pids:
-            with suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+            kill_process(pid)
         time.sleep(POLL_S)
     restore_link(lab, host)
 
@@ -150,13 +150,14 @@ def relay_pids(lab: str, host: str) -> list[int]:
 
 def main(arguments: Sequence[str]) -> None:
     """Run the verb given on the command line. Raises LabError."""
-    verb, lab, host, *numbers = arguments
+    verb, lab, host, *delay_and_jitter = arguments
     if verb == "show":
         print(count_frames(lab, host))
     elif verb == "stop":
         stop_delay(lab, host)
     else:
-        {"start": start_delay, RELAY_VERB: run_relay}[verb](lab, host, *map(int, numbers))
+        action = run_relay if verb == RELAY_VERB else start_delay
+        action(lab, host, *map(int, delay_and_jitter))
 
 
 if __name__ == "__main__":

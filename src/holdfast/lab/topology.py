@@ -5,6 +5,7 @@ an additional address of the machine that holds it. That additional address is c
 """
 
 from dataclasses import dataclass
+from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 
 from holdfast.lab.plan import (
@@ -42,17 +43,22 @@ class NetworkInterface:
     - ``link``, ``bridge``: the provider's end of the interface, and the bridge that this end is attached to.
     - ``addresses``: the addresses with their prefix lengths, the primary one first.
     - ``destination``: the network that is reached through ``gateway``.
-    - ``routers``: the provider's own addresses on this link.
+    - ``anchor_gateway``: the provider's address in the network of the anchor addresses, if this link has one.
     """
 
     name: str
     link: str
     bridge: str
-    mtu: int
     addresses: tuple[str, ...]
+    mtu: int = 1500
     gateway: str = ""
     destination: str = "default"
-    routers: tuple[str, ...] = ()
+    anchor_gateway: str = ""
+
+    @property
+    def routers(self) -> tuple[str, ...]:
+        """The provider's own addresses on this link."""
+        return tuple(address for address in (self.gateway, self.anchor_gateway) if address)
 
     @property
     def ip_addresses(self) -> tuple[str, ...]:
@@ -67,47 +73,41 @@ class NetworkInterface:
 
 def machine_interfaces(plan: LabPlan, machine: MachinePlan) -> tuple[NetworkInterface, ...]:
     """Return a machine's interfaces. The first has the default route; the last carries the traffic between hosts."""
-    main_link, network = (link_name(plan.name, machine.name), bridge_name(plan.name)), find_network(plan, machine)
-    public_link = (public_link_name(plan.name, machine.name), PUBLIC_BRIDGE)
-    private_cidr, public_address = f"{machine.address}/{prefix_length(network)}", machine.public
+    make_main = partial(NetworkInterface, link=link_name(plan.name, machine.name), bridge=bridge_name(plan.name))
+    make_public = partial(NetworkInterface, link=public_link_name(plan.name, machine.name), bridge=PUBLIC_BRIDGE)
+    network, anchor = find_network(plan, machine), anchor_address(plan, machine)
+    private_cidr, public_cidr = f"{machine.address}/{prefix_length(network)}", f"{machine.public}/32"
     match plan.topology:
         case Topology.ROUTED:
-            private_gateway = gateway(plan, network)
+            router, private_cidr = gateway(plan, network), f"{machine.address}/32"
             return (
-                NetworkInterface(
-                    "eth0", *public_link, 1500, (f"{public_address}/32",), ROUTED_GATEWAY, routers=(ROUTED_GATEWAY,)
-                ),
-                NetworkInterface(
-                    "enp7s0",
-                    *main_link,
-                    1450,
-                    (f"{machine.address}/32",),
-                    gateway=private_gateway,
-                    destination=network,
-                    routers=(private_gateway,),
-                ),
+                make_public("eth0", addresses=(public_cidr,), gateway=ROUTED_GATEWAY),
+                make_main("enp7s0", addresses=(private_cidr,), gateway=router, destination=network, mtu=1450),
             )
         case Topology.ANCHOR:
             # With a /32, traffic to neighbours passes through the router, which translates anchor addresses.
-            addresses = (f"{public_address}/32", f"{anchor_address(plan, machine)}/{ANCHOR_NETWORK.prefixlen}")
-            routers = (_router_address(plan, public_address), _to_anchor_network(gateway(plan, network)))
+            addresses = (public_cidr, f"{anchor}/{ANCHOR_NETWORK.prefixlen}")
+            router, anchor_gateway = _router_address(plan, machine.public), _to_anchor_network(gateway(plan, network))
             return (
-                NetworkInterface("eth0", *public_link, 1500, addresses, routers[0], routers=routers),
-                NetworkInterface("eth1", *main_link, 1500, (private_cidr,)),
+                make_public("eth0", addresses=addresses, gateway=router, anchor_gateway=anchor_gateway),
+                make_main("eth1", addresses=(private_cidr,)),
             )
         case Topology.NAT:
-            addresses = (f"{machine.address}/24", f"{anchor_address(plan, machine)}/24")
-            router = _router_address(plan, machine.address)
-            return (NetworkInterface("ens5", *main_link, 1500, addresses, router, routers=(router,)),)
+            addresses = (f"{machine.address}/24", f"{anchor}/24")
+            return (make_main("ens5", addresses=addresses, gateway=_router_address(plan, machine.address)),)
         case Topology.LAYER2:
-            router = _router_address(plan, public_address)
+            router = _router_address(plan, machine.public)
             return (
-                NetworkInterface("eth0", *public_link, 1400, (f"{public_address}/24",), router, routers=(router,)),
-                NetworkInterface("eth1", *main_link, 1400, (private_cidr,)),
+                make_public("eth0", addresses=(f"{machine.public}/24",), gateway=router, mtu=1400),
+                make_main("eth1", addresses=(private_cidr,), mtu=1400),
             )
         case _:
-            router = _router_address(plan, public_address)
-            return (NetworkInterface("eth0", *main_link, 1500, (f"{public_address}/32",), router, routers=(router,)),)
+            return (make_main("eth0", addresses=(public_cidr,), gateway=_router_address(plan, machine.public)),)
+
+
+def all_interfaces(plan: LabPlan) -> list[NetworkInterface]:
+    """Return the interfaces of all machines."""
+    return [interface for machine in plan.machines for interface in machine_interfaces(plan, machine)]
 
 
 def anchor_address(plan: LabPlan, machine: MachinePlan) -> str:
@@ -137,12 +137,7 @@ def simulated_addresses(plan: LabPlan) -> tuple[str, ...]:
 
     Real hosts on the internet may have the same addresses, so packets for them must never leave the lab.
     """
-    routers = (
-        router
-        for machine in plan.machines
-        for interface in machine_interfaces(plan, machine)
-        for router in interface.routers
-    )
+    routers = (router for interface in all_interfaces(plan) for router in interface.routers)
     return tuple(dict.fromkeys((*(machine.public for machine in plan.machines), *plan.reserved, *routers)))
 
 
@@ -152,6 +147,7 @@ def plan_uplink(plan: LabPlan) -> LabPlan:
     Setting up the network of that plan gives the router outbound access. The plan's addresses are link-local, so they
     conflict with no network of this computer.
     """
+    # The lab's name selects one of 8192 networks of four addresses each.
     network_address = IPv4Address("169.254.1.0") + 4 * (int(short_hash(plan.name), 16) % 8192)
     return LabPlan(
         plan.name,

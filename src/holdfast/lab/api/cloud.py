@@ -13,6 +13,7 @@ from holdfast.lab.topology import addresses_of
 # These values are assumptions; they were not measured at any provider.
 LATENCY_S = 0.2
 MOVE_DURATION_S = 3.0
+# One in this many attempts to move an address is refused.
 REFUSE_EVERY = 3
 # The number of requests that a client may send in a burst. It is far below a real hourly quota, as if other programs
 # had used the rest. The quota refills by one request every second, as at Hetzner.
@@ -98,7 +99,8 @@ class Cloud:
         if not request.token:
             return Refusal.UNAUTHORIZED
         now_s = self.clock()
-        self._quota_left, self._refilled_s = min(REQUEST_QUOTA, self._quota_left + now_s - self._refilled_s), now_s
+        self._quota_left = min(REQUEST_QUOTA, self._quota_left + now_s - self._refilled_s)
+        self._refilled_s = now_s
         if self._quota_left < 1:
             return Refusal.LIMITED
         self._quota_left -= 1
@@ -140,9 +142,9 @@ class Cloud:
         """Return the move with this number, if any."""
         return next((move for move in self._moves if str(move.number) == number), None)
 
-    def find_machine(self, number: object) -> MachinePlan | None:
+    def find_machine(self, machine_id: object) -> MachinePlan | None:
         """Return the machine with this ID, if any."""
-        return next((machine for machine in self.plan.machines if resource_id(machine.name) == number), None)
+        return next((machine for machine in self.plan.machines if resource_id(machine.name) == machine_id), None)
 
     def find_sender(self, request: Request) -> MachinePlan | None:
         """Return the machine that sent a request, if any."""

@@ -45,7 +45,9 @@ def _handle_metadata(cloud: Cloud, request: Request) -> Response:
         "interfaces/public/0/anchor_ipv4/address": anchor_address(cloud.plan, machine),
         "interfaces/private/0/ipv4/address": machine.address,
         "reserved_ip/ipv4/active": "true" if held_addresses else "false",
-    } | ({"reserved_ip/ipv4/ip_address": held_addresses[0]} if held_addresses else {})
+    }
+    if held_addresses:
+        metadata["reserved_ip/ipv4/ip_address"] = held_addresses[0]
     return Response(200, metadata[key]) if key in metadata else Response(404, "not found")
 
 

@@ -44,6 +44,7 @@ def _handle_metadata(cloud: Cloud, request: Request) -> Response:
         "instance-id": str(resource_id(machine.name)),
         "public-ipv4": machine.public,
     }
+    # A request without a key gets all values.
     metadata[""] = "".join(f"{name}: {value}\n" for name, value in metadata.items())
     return Response(200, metadata[key]) if key in metadata else Response(404, "not found")
 

@@ -15,11 +15,12 @@ from http.server import BaseHTTPRequestHandler
 from socketserver import TCPServer, ThreadingMixIn
 from urllib.parse import parse_qs, urlsplit
 
+from holdfast.host import records
 from holdfast.lab import provider_rules
 from holdfast.lab.api import digitalocean, generic, hetzner
 from holdfast.lab.api.cloud import LATENCY_S, Cloud, Move, Request, Response
 from holdfast.lab.computer import LABS, run
-from holdfast.lab.plan import LabPlan, Topology, parse_plan
+from holdfast.lab.plan import LabPlan, Topology
 from holdfast.lab.topology import METADATA_ADDRESS
 from holdfast.model.probes import parse_json_object
 
@@ -93,7 +94,7 @@ class ApiServer(ThreadingMixIn, TCPServer):
             self._cloud.finish_moves()
 
     def _read_plan(self) -> LabPlan:
-        return parse_plan((self._lab_dir / PLAN_FILE).read_text())
+        return records.parse(LabPlan, (self._lab_dir / PLAN_FILE).read_text())
 
     def _reroute(self, move: Move) -> None:
         run(*provider_rules.floating_move_command(self._cloud.plan, move.address, move.machine))
@@ -111,7 +112,8 @@ class Handler(BaseHTTPRequestHandler):
 
     def respond(self) -> None:
         """Read the request, and send its answer."""
-        url, (scheme, _, token) = urlsplit(self.path), self.headers.get("Authorization", "").partition(" ")
+        url = urlsplit(self.path)
+        scheme, _, token = self.headers.get("Authorization", "").partition(" ")
         body = parse_json_object(self.rfile.read(int(self.headers.get("Content-Length", 0))))
         token = token if scheme == "Bearer" else ""
         request = Request(self.command, url.path, self.client_address[0], token, parse_qs(url.query), body)
