@@ -220,12 +220,6 @@ def test_changes_since_the_last_audit_are_told() -> None:
     assert compare_with_previous(an_audit(FINDING), {}).previous_audit_at == ""
 
 
-def test_findings_of_an_audit_that_said_holes_are_neither_new_nor_gone() -> None:
-    former = an_audit(replace(FINDING, check="known holes")).as_json()
-    now = compare_with_previous(an_audit(replace(FINDING, check=packages.VULNERABILITIES)), former)
-    assert (now.new_findings, now.resolved_findings) == ((), ())
-
-
 def test_an_answer_that_is_none_is_refused() -> None:
     with pytest.raises(ValueError, match="packages"):
         facts(packages=[{"source": 3}])

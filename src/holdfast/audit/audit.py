@@ -47,7 +47,9 @@ async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, aut
         design, {host: host_facts.listeners for host, host_facts in facts.items()}, scan
     )
     coverage: list[Check | IncompleteCheck] = [
-        *_summarize_host_checks(facts, lists, now),
+        *packages.summarize_checks(facts, lists, now),
+        *access.summarize_checks(facts),
+        *_list_failed_queries(facts),
         *ports.summarize_checks(scan, scan_errors),
         *tls.summarize_checks(handshake_results),
     ]
@@ -79,16 +81,10 @@ async def _fetch_facts(design: Design, host: str, wire: Wire) -> AuditFacts:
         raise HelperError(f"{host} sent an invalid response: {error}") from error
 
 
-def _summarize_host_checks(
-    facts: Mapping[str, AuditFacts], lists: VulnerabilityLists, now: datetime
-) -> Iterable[Check | IncompleteCheck]:
-    yield from packages.summarize_checks(facts, lists, now)
-    yield from access.summarize_checks(facts)
+def _list_failed_queries(facts: Mapping[str, AuditFacts]) -> Iterable[IncompleteCheck]:
     for host, host_facts in facts.items():
-        yield from (
-            IncompleteCheck(CHECK_BY_QUERY.get(name, SERVERS), reason, (host,))
-            for name, reason in host_facts.query_errors.items()
-        )
+        for query, reason in host_facts.query_errors.items():
+            yield IncompleteCheck(CHECK_BY_QUERY.get(query, SERVERS), reason, (host,))
 
 
 def _judge_hosts(design: Design, facts: Mapping[str, AuditFacts], lists: VulnerabilityLists) -> Iterable[Finding]:

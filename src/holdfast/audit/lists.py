@@ -43,26 +43,21 @@ def read_lists(folder: Path, fetch_errors: Mapping[str, str]) -> VulnerabilityLi
     """Parse the lists in a folder. ``fetch_errors`` has the errors of failed downloads, by file name."""
     dates, errors = {}, dict(fetch_errors)
 
-    def read_list(name: str, parse: Callable[[bytes], T], default: T) -> T:
+    def read_list(name: str, parse: Callable[[bytes], T]) -> T | None:
         path = folder / name
         try:
             parsed = parse(path.read_bytes())
             dates[name] = datetime.fromtimestamp(path.stat().st_mtime, UTC)
+            return parsed
         except FileNotFoundError:
             errors.setdefault(name, f"{path} does not exist")
-            return default
         except (OSError, ValueError) as error:
             errors[name] = f"{path}: {error}"
-            return default
-        return parsed
+        return None
 
-    no_vulnerabilities: Mapping[str, tuple[Vulnerability, ...]] = {}
-    return VulnerabilityLists(
-        read_list(TRACKER_FILE, read_vulnerabilities, no_vulnerabilities),
-        read_list(EXPLOITED_FILE, read_exploited, frozenset()),
-        dates,
-        errors,
-    )
+    vulnerabilities = read_list(TRACKER_FILE, read_vulnerabilities) or {}
+    exploited_names = read_list(EXPLOITED_FILE, read_exploited) or frozenset()
+    return VulnerabilityLists(vulnerabilities, exploited_names, dates, errors)
 
 
 async def download_lists(folder: Path) -> dict[str, str]:

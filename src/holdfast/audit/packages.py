@@ -75,11 +75,9 @@ def _vulnerability_finding(
         urgent_entries, key=lambda entry: (entry not in exploited_entries, not entry.is_remote, entry.name)
     )
     evidence = f"version {version}: {join_limited(entry.name for entry in worst_first)}"
-    remedy = (
-        REMEDY
-        if any(entry.has_update for entry in urgent_entries)
-        else "Debian has no update yet: stop the affected service, or block access to it with the firewall"
-    )
+    remedy = REMEDY
+    if not any(entry.has_update for entry in urgent_entries):
+        remedy = "Debian has no update yet: stop the affected service, or block access to it with the firewall"
     return make_finding(VULNERABILITIES, source, severity, f"{source} {summary}", evidence, remedy, host)
 
 
@@ -118,12 +116,10 @@ def summarize_checks(
         and vulnerability.name not in lists.exploited_names
         and vulnerability.affects(version)
     }
-    unfixed_remark = (
-        f"; {len(unfixed_names)} known vulnerabilities have no update from Debian yet"
-        if lists.vulnerabilities
-        else ""
-    )
-    yield Check(VULNERABILITIES, f"{package_count} packages on {len(facts)} servers{unfixed_remark}")
+    scope = f"{package_count} packages on {len(facts)} servers"
+    if lists.vulnerabilities:
+        scope += f"; {len(unfixed_names)} known vulnerabilities have no update from Debian yet"
+    yield Check(VULNERABILITIES, scope)
     yield Check(UPDATES, f"{package_count} packages")
     yield Check(THIRD_PARTY, f"{package_count} packages")
     for name, label in _LIST_LABELS.items():

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
+from itertools import product
 
 from holdfast.audit.facts import Listener
 from holdfast.audit.result import Check, IncompleteCheck, make_finding
@@ -65,13 +66,10 @@ def expected_targets(design: Design, source: str, client_addresses: Collection[s
     """
     private_addresses = {host.name: host.address for host in design.spec.hosts}
     public_addresses = _public_addresses(design)
-    origins = (
-        [addresses[source] for addresses in (private_addresses, public_addresses) if source in addresses]
-        if source
-        else client_addresses
-    )
+    if source:
+        client_addresses = {private_addresses[source], design.spec.host(source).external_address}
     tcp_flows = (flow for flow in design.flows if flow.protocol == "tcp")
-    flows = [flow for flow in tcp_flows if flow.source in ("", source) and _admits_any(flow, origins)]
+    flows = [flow for flow in tcp_flows if flow.source in ("", source) and _admits_any(flow, client_addresses)]
     targets = {(private_addresses[flow.target], flow.port) for flow in flows if flow.target != source}
     targets |= {
         (public_addresses[flow.target], flow.port)
@@ -96,27 +94,17 @@ def scan_targets(design: Design, listening_ports: Mapping[str, Iterable[int]]) -
     host_addresses = (*private_addresses.items(), *public_addresses.items())
     # Skip the ports that are open only while one member transfers data to another. The program that listens there
     # would mistake the scan's connection for that of the other member.
-    transient_flows = [flow for flow in design.flows if flow.transient]
+    transient_ports = {(flow.target, flow.port) for flow in design.flows if flow.transient}
     excluded_targets = {
-        (host_address, flow.port)
-        for flow in transient_flows
-        for host, host_address in host_addresses
-        if host == flow.target
+        (address, port) for owner, port in transient_ports for host, address in host_addresses if host == owner
     }
     ports = {port for host_ports in listening_ports.values() for port in host_ports}
     ports |= {flow.port for flow in design.flows if flow.protocol == "tcp"}
     external_addresses = (*(private_addresses | public_addresses).values(), *vip)
-    targets = {
-        "": [
-            (host_address, port)
-            for host_address in external_addresses
-            for port in sorted({*WELL_KNOWN_PORTS, *ports})
-        ]
-    }
+    targets = {"": product(external_addresses, sorted({*WELL_KNOWN_PORTS, *ports}))}
     for source in listening_ports:
-        targets[source] = [
-            (host_address, port) for host, host_address in host_addresses if host != source for port in sorted(ports)
-        ]
+        peer_addresses = [address for host, address in host_addresses if host != source]
+        targets[source] = product(peer_addresses, sorted(ports))
     return {
         source: tuple(target for target in candidates if target not in excluded_targets)
         for source, candidates in targets.items()
@@ -193,9 +181,9 @@ def judge_ports(design: Design, listening: Mapping[str, Iterable[Listener]], sca
     # host. Such a key is dropped if the same port is reported for a host, because it is usually the same listener.
     host_ports = {port for host, _, port in sources_by_port if host in host_by_address.values()}
     unexpected_ports = {
-        key
-        for key in {*sources_by_port, *(programs.keys() - designed_ports)}
-        if key[0] in host_by_address.values() or key[2] not in host_ports
+        (host, protocol, port)
+        for host, protocol, port in {*sources_by_port, *(programs.keys() - designed_ports)}
+        if host in host_by_address.values() or port not in host_ports
     }
     allowed_networks = {
         (flow.target, str(flow.protocol), flow.port): flow.networks for flow in design.flows if flow.networks

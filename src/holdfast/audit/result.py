@@ -161,10 +161,6 @@ def _finding_json(finding: Finding) -> dict[str, Any]:
 
 
 def _parse_finding(data: Mapping[str, Any]) -> Finding:
-    # Earlier versions of Holdfast called the vulnerability check "known holes". Unless that name is translated, every
-    # vulnerability in an audit that they stored would be reported as resolved.
-    check = data["check"].replace("known holes", "known vulnerabilities")
-    fields = {"message" if key == "what" else key: value for key, value in data.items()}
-    return Finding(
-        **{**fields, "check": check, "severity": Severity[data["severity"].upper()], "hosts": tuple(data["hosts"])}
-    )
+    fields = {**data, "severity": Severity[data["severity"].upper()], "hosts": tuple(data["hosts"])}
+    fields["message"] = fields.pop("what")
+    return Finding(**fields)

@@ -55,6 +55,7 @@ class Handshake:
 
 def public_endpoints(design: Design) -> tuple[Endpoint, ...]:
     """Return an endpoint for each combination of public TLS port and domain name that visitors can request."""
+    # Without a domain, visitors use the floating address, or else the address of a host.
     names = requestable_names(design.spec.domains) or ((design.spec.edge.vip,) if design.spec.edge.vip else ())
     public_ports = {
         (member.host, offer.port)

@@ -5,6 +5,7 @@ import re
 import zlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from itertools import takewhile
 
 from holdfast.audit.facts import InstalledPackage
 from holdfast.audit.versions import version_sort_key
@@ -61,16 +62,16 @@ def read_vulnerabilities(data: bytes) -> Mapping[str, tuple[Vulnerability, ...]]
         lines = iter(zlib.decompress(data).decode().split("\n"))
         if next(lines) != FIRST_LINE:
             raise ValueError("it is not a debsecan list")
-        names = [line.partition(",")[0] for line in iter(lines.__next__, "")]
+        # The list has a section of names and then a section of packages. Each ends with an empty line.
+        names = [line.partition(",")[0] for line in takewhile(bool, lines)]
         by_package: dict[str, list[Vulnerability]] = {}
-        for line in iter(lines.__next__, ""):
+        for line in takewhile(bool, lines):
             package, number, flags, fixed_version, other_versions = line.split(",", 4)
             # The flag "B" marks an entry for a binary package. Such entries occur only in the list that covers all
             # Debian releases together.
             if flags[0] != "B":
-                entry = Vulnerability(
-                    names[int(number)], fixed_version, tuple(other_versions.split()), flags[2] == "R", flags[3] == "F"
-                )
+                name, is_remote, has_update = names[int(number)], flags[2] == "R", flags[3] == "F"
+                entry = Vulnerability(name, fixed_version, tuple(other_versions.split()), is_remote, has_update)
                 by_package.setdefault(package, []).append(entry)
     except (zlib.error, StopIteration, IndexError, UnicodeDecodeError) as error:
         raise ValueError(f"it cannot be read: {str(error) or 'it is truncated'}") from error

@@ -5,6 +5,7 @@ thousands of comparisons, and the operator's computer need not have it.
 """
 
 import re
+import sys
 from functools import cache
 
 VersionKey = tuple[int, tuple[object, ...], tuple[object, ...]]
@@ -31,12 +32,14 @@ def _part_sort_key(text: str) -> tuple[object, ...]:
         ((*map(_character_weight, letters), 0), int(digits or 0))
         for letters, digits in re.findall(r"([^0-9]*)([0-9]*)", text)
     ]
+    # Trailing empty pairs must not affect the order.
     while len(pieces) > 1 and pieces[-1] == _END:
         pieces.pop()
     return (*pieces, _END)
 
 
 def _character_weight(character: str) -> int:
+    """Return a number that sorts "~" first, then the letters, and then all other characters."""
     if character == "~":
         return -1
-    return ord(character) if character.isalpha() else ord(character) + 0x110000
+    return ord(character) if character.isalpha() else ord(character) + sys.maxunicode + 1
