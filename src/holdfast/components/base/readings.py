@@ -1,5 +1,7 @@
 """Interpret the answer of the host's probe."""
 
+from typing import NamedTuple
+
 from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from holdfast.model.warnings import KEYS_ONLY_REMEDY, PASSWORD_LOGIN, Code, by_code
@@ -16,16 +18,25 @@ PASSWORD_LOGIN_WARNING = f"{PASSWORD_LOGIN}: {KEYS_ONLY_REMEDY}"
 _CONTAINER_CLOCK = "the clock is managed by this container's host"
 
 
+class _Disk(NamedTuple):
+    """A disk with data. The percentages say how much is in use."""
+
+    mount: str
+    space_percent: int
+    inodes_percent: int
+    left_mb: int
+
+
 def read_host(facts: Answer) -> Reading:
     """Read the facts that `service/probe.py` collects."""
     if "error" in facts:
         return Reading(State.UNKNOWN, reason=f"the host could not be examined: {facts['error']}")
     if facts["system"] in ("initializing", "starting"):
         return Reading(State.STARTING, reason="the host is still starting its units", facts=facts)
-    nearly_full_disks = filter(_is_nearly_full, _parse_disks(facts))
-    disk_warnings = [(Code.DISK_NEARLY_FULL, _describe_disk(disk)) for disk in nearly_full_disks]
+    disks = sorted({_parse_disk(text) for text in facts.get("disk", "").split()})
+    disk_warnings = [(Code.DISK_NEARLY_FULL, _describe_disk(disk)) for disk in disks if _is_nearly_full(disk)]
     ssh_warnings = [(Code.SSH_PASSWORD_LOGIN, PASSWORD_LOGIN_WARNING)] if facts.get("ssh passwords") == "yes" else []
-    full_disks = [_describe_disk(disk) for disk in _parse_disks(facts) if _is_full(disk)]
+    full_disks = [_describe_disk(disk) for disk in disks if _is_full(disk)]
     failed_units = _describe_failed_units(facts)
     problems = [problem for problem in (failed_units, _describe_clock_problem(facts), *full_disks) if problem]
     if problems:
@@ -49,38 +60,27 @@ def _describe_failed_units(facts: Answer) -> str:
     return f"failed units: {', '.join(failed_units)}" if failed_units else ""
 
 
-def _parse_disks(facts: Answer) -> list[tuple[str, int, int, int]]:
-    """Return mount point, used space (%), used inodes (%) and the space left (MB) of each disk with data."""
-    entries = {tuple(entry.split(":")) for entry in facts.get("disk", "").split()}
-    return [
-        (
-            mount,
-            int(space_percent),
-            int(inodes_percent) if inodes_percent.isdigit() else 0,
-            int(free_space.removesuffix("MB")),
-        )
-        for mount, space_percent, inodes_percent, free_space in sorted(entries)
-    ]
+def _parse_disk(text: str) -> _Disk:
+    mount, space, inodes, left = text.split(":")
+    # df prints "-" for a file system that does not count its inodes.
+    return _Disk(mount, int(space), int(inodes) if inodes.isdigit() else 0, int(left.removesuffix("MB")))
 
 
-def _is_nearly_full(disk: tuple[str, int, int, int]) -> bool:
-    _, space_percent, inodes_percent, _ = disk
-    return max(space_percent, inodes_percent) >= DISK_NEARLY_FULL_PERCENT
+def _is_nearly_full(disk: _Disk) -> bool:
+    return max(disk.space_percent, disk.inodes_percent) >= DISK_NEARLY_FULL_PERCENT
 
 
-def _is_full(disk: tuple[str, int, int, int]) -> bool:
-    mount, space_percent, inodes_percent, left_mb = disk
-    is_full = inodes_percent >= 99 or (space_percent >= DISK_NEARLY_FULL_PERCENT and left_mb < DISK_FULL_MB)
+def _is_full(disk: _Disk) -> bool:
+    lacks_space = disk.space_percent >= DISK_NEARLY_FULL_PERCENT and disk.left_mb < DISK_FULL_MB
     # A full /boot does not count, because no engine writes there. Counting it would also block the cure: patching
     # frees /boot by removing old kernels, but runs only on a healthy host.
-    return is_full and mount != "/boot"
+    return (lacks_space or disk.inodes_percent >= 99) and disk.mount != "/boot"
 
 
-def _describe_disk(disk: tuple[str, int, int, int]) -> str:
-    mount, space_percent, inodes_percent, left_mb = disk
+def _describe_disk(disk: _Disk) -> str:
     level = "full" if _is_full(disk) else "nearly full"
-    usage = f"{space_percent} % of its space, {inodes_percent} % of its inodes used"
-    return f"the disk of {mount} is {level}: {left_mb} MB left ({usage})"
+    usage = f"{disk.space_percent} % of its space, {disk.inodes_percent} % of its inodes used"
+    return f"the disk of {disk.mount} is {level}: {disk.left_mb} MB left ({usage})"
 
 
 def _in_container(facts: Answer) -> bool:

@@ -23,6 +23,7 @@ REPAIR, REPAIR_UNIT = "/usr/local/lib/holdfast/firewall-repair", "holdfast-firew
 COMMENT_MAX_BYTES = 127
 # Packets up to this size may be sent twice. That covers a heartbeat, a vote or a log entry, but not a snapshot.
 SMALL_PACKET_BYTES = 1000
+# Matches double quotes, backslashes, and everything that is not printable ASCII.
 _UNPRINTABLE = re.compile(r"[^ !#-\[\]-~]+")
 
 
@@ -127,7 +128,7 @@ def render_outgoing_table(context: Context) -> str:
 
 
 def _trusted_addresses(spec: Spec) -> list[str]:
-    """Return the addresses that hosts trust as those of their peers, at both sites.
+    """Return the addresses of the cluster's hosts and the floating addresses, at both sites.
 
     If the cluster uses a WireGuard tunnel, the hosts' public addresses are not among them.
     """
@@ -155,9 +156,9 @@ def format_flow_rules(spec: Spec, flow: Flow) -> tuple[str, ...]:
     host_match = f"ip saddr {host.public if flow.outside else host.address} " if host else ""
     traffic = "ip protocol 112" if flow.protocol == "vrrp" else f"{flow.protocol} dport {flow.port}"
     rule = f'{host_match}{traffic} accept comment "{sanitize_comment(flow.reason)}"'
-    return tuple(f"{'ip6' if ':' in network else 'ip'} saddr {network} {rule}" for network in flow.networks) or (
-        rule,
-    )
+    if not flow.networks:
+        return (rule,)
+    return tuple(f"{'ip6' if ':' in network else 'ip'} saddr {network} {rule}" for network in flow.networks)
 
 
 def sanitize_comment(reason: str) -> str:

@@ -1,6 +1,6 @@
 """The parts that lock out a *lost* host, that is, a host which the operator has given up.
 
-Each host has a secret token. The token of a lost host is published as revoked, and a host that is shown its own
+Each host has a secret token. The token of a lost host is published as revoked, and a host that receives its own
 token takes itself out of service. The program is `service/lockout.py`.
 """
 
@@ -16,8 +16,8 @@ from holdfast.model.templates import render
 
 PORT, REASON = 7908, "which hosts were given up"
 NAME, PROGRAM = "holdfast-lockout", f"{LIBRARY}/lockout"
-# A server may be restored from a snapshot that was taken while it was the cluster's only server. By this token it
-# recognises that the cluster has grown since.
+# A server may be restored from a snapshot that was taken while it was the cluster's only server. When another
+# host sends this token, the restored server knows that the cluster has grown since.
 GROWN_TOKEN = "lockout-grown"  # noqa: S105 (its name in the vault)
 # A lost host is contacted only for this long, because its address will be reassigned. A host that returns later has
 # most likely rebooted, and then asks the other hosts itself.
@@ -57,7 +57,8 @@ def lockout_parts(context: Context) -> Iterator[Part]:
         "grown_token": value_mark(GROWN_TOKEN),
     }
     notifier = f"{NAME}-notify.service" if settings["notify_until"] else ""
-    text, effect = json.dumps(settings, indent=2) + "\n", Effect.RESTART if notifier else Effect.NONE
+    text = json.dumps(settings, indent=2) + "\n"
+    effect = Effect.RESTART if notifier else Effect.NONE
     yield Secret(token)
     yield Secret(GROWN_TOKEN, no_rotation_reason="old snapshots of a server must recognise it; it grants no access")
     yield File.private("/etc/holdfast/lockout.json", text, "root", notifier, effect)

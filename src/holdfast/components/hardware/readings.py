@@ -53,17 +53,13 @@ def _unavailable_reading(reason: str, facts: Mapping[str, str], warnings: Warnin
 
 def _judge_devices(devices: Sequence[Device], missing_disk_count: int) -> Reading:
     facts = {name: text for device in devices for name, text in _device_facts(device)}
-    failing_warnings = [
-        (Code.DEVICE_FAILING, _describe_device(device, symptoms))
-        for device in devices
-        if (symptoms := list(_find_symptoms(device)))
-    ]
-    missing_warnings = (
-        [(Code.DISK_MISSING, f"{missing_disk_count} of last week's disks can no longer be read")]
-        if missing_disk_count
-        else []
-    )
-    warnings = by_code([*failing_warnings, *missing_warnings])
+    coded_warnings = []
+    for device in devices:
+        if symptoms := list(_find_symptoms(device)):
+            coded_warnings.append((Code.DEVICE_FAILING, _describe_device(device, symptoms)))
+    if missing_disk_count:
+        coded_warnings.append((Code.DISK_MISSING, f"{missing_disk_count} of last week's disks can no longer be read"))
+    warnings = by_code(coded_warnings)
     if failures := [_describe_device(device, device["failures"]) for device in devices if device["failures"]]:
         return Reading(
             State.DEGRADED, reason="; ".join(failures), facts=facts, warnings=warnings, remedy=_REPLACE_REMEDY
@@ -71,15 +67,10 @@ def _judge_devices(devices: Sequence[Device], missing_disk_count: int) -> Readin
     readable_kinds = {device["kind"] for device in devices if not device["unreadable"]}
     if "disk" not in readable_kinds:
         return _unavailable_reading("no disk gives SMART data", facts, warnings)
-    unavailable_names = [kind for kind in EXPECTED_KINDS if kind not in readable_kinds] + [
-        _device_name(device) for device in devices if device["unreadable"]
-    ]
-    return Reading(
-        State.OK,
-        reason=f"not available here: {', '.join(unavailable_names)}" if unavailable_names else "",
-        facts=facts,
-        warnings=warnings,
-    )
+    unavailable_names = [kind for kind in EXPECTED_KINDS if kind not in readable_kinds]
+    unavailable_names += [_device_name(device) for device in devices if device["unreadable"]]
+    reason = f"not available here: {', '.join(unavailable_names)}" if unavailable_names else ""
+    return Reading(State.OK, reason=reason, facts=facts, warnings=warnings)
 
 
 def _find_symptoms(device: Device) -> Iterator[str]:

@@ -11,7 +11,7 @@ from holdfast.model.probes import Probe, own_collector
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe for the expiry of the host's certificates and of the CA."""
     # Other components hold copies of these certificates, which the probe does not check. An apply renews the copies
-    # only after a health gate that waits for this probe, so an expired copy would block its own renewal.
+    # only once this probe is healthy. If the probe checked them, an expired copy could never be renewed.
     own_file, *purpose_files = (
         f"{CERTIFICATES_DIR}/{host_certificate(context.host, purpose).name}.pem"
         for purpose in ("", *context.identities)

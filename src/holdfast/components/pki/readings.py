@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.thresholds import CERTIFICATE_WARN_DAYS
 
-# Warn when the CA has fewer days left than this. It is valid for ten years. Only an apply can renew it, and does so
+# Warn when the CA has fewer days left than this. The CA is valid for ten years. Only an apply renews it,
 # when two years are left.
 WARN_AUTHORITY_DAYS = 365
 

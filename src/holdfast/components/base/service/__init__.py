@@ -1,1 +1,1 @@
-"""Programs for servers: the reserve of a disk, the operators' keys, and moving damaged data aside."""
+"""Programs that run on servers to reserve disk space, authorize the operators' keys and quarantine damaged data."""

@@ -1,8 +1,8 @@
 """base-operators check|settle USER LIST: restrict SSH logins to the listed keys.
 
 LIST is a file of public keys. `settle` copies it to the authorized_keys of USER, and `check` tests whether the two
-agree. authorized_keys itself is not a file of the design, because an apply removes a file that has left the design,
-and then nobody could log in.
+agree. The design does not manage authorized_keys directly. If it did, removing `ssh.operators` from the cluster file
+would delete authorized_keys, and nobody could log in.
 """
 
 import os
@@ -55,13 +55,14 @@ def main(verb: str, user_name: str, list_file: str) -> None:
     allowed_keys, user = read_keys(Path(list_file)), pwd.getpwnam(user_name)
     if not allowed_keys:
         sys.exit(f"{list_file} has no key")
-    # Root must not follow a link in a user's home.
+    # Drop root privileges, because the user's home may contain links to other users' files.
     os.setgroups([])
     os.setgid(user.pw_gid)
     os.setuid(user.pw_uid)
     os.umask(0o077)
     folder = Path(user.pw_dir, ".ssh").resolve()
     if unlisted_keys := find_unlisted_keys(folder, allowed_keys):
+        # The last word of a key's line usually names its owner. It is untrusted, so it is shortened and escaped.
         print(f"removes the keys of {', '.join(ascii(line.split()[-1][-40:]) for line in unlisted_keys)}")
     if verb == "settle":
         authorize_only(folder, allowed_keys)

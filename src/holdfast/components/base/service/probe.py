@@ -13,8 +13,9 @@ from holdfast.host.collectors import read_json, read_mtimes, read_stdout, read_t
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER
 
-# Facts that rarely change and are expensive to find are cached for a minute, because a health gate polls each second.
+# Facts that rarely change and are expensive to find are cached for a minute, because an apply may probe each second.
 CACHE_FILE, CACHE_S = "/run/holdfast-base.json", 60
+# Matches a line of /proc/PID/maps for a program or library that has been deleted or replaced.
 _REPLACED_CODE = re.compile(rb" r-xp .* /usr/.* \(deleted\)$", re.MULTILINE)
 
 
@@ -74,7 +75,7 @@ def _read_cached_facts() -> dict[str, str]:
 
 
 def _find_outdated_services() -> set[str]:
-    """Return the services of ours that still run a program or library which an update has replaced."""
+    """Return Holdfast's services that still run a program or library which an update has replaced."""
     own_units, outdated = set((read_text("/var/lib/holdfast/units") or "").split()), set[str]()
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):

@@ -1,4 +1,4 @@
-"""base-reserve check|settle|usage: reserve space on every disk with data, in a file that nothing needs.
+"""base-reserve check|settle|usage: reserve space on every disk with data, in the form of a placeholder file.
 
 When a disk is full, the file is deleted, so that engines can start again and there is time to clean up. When there is
 enough free space again, the file is recreated.

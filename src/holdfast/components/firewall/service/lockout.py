@@ -67,7 +67,7 @@ def exchange_tokens(settings: LockoutSettings, connection: socket.socket) -> lis
 
 
 def check_revoked(settings: LockoutSettings, connection: socket.socket) -> bool:
-    """Exchange tokens with a peer; return whether this host's is revoked. Raises one of `peers.PEER_ERRORS`."""
+    """Exchange tokens with a peer; return whether this host's token is revoked. Raises `peers.PEER_ERRORS`."""
     tokens = exchange_tokens(settings, connection)
     # Compare digests, so that the timing reveals nothing about the secret.
     return sha256(settings.token.encode()).digest() in {sha256(token.encode()).digest() for token in tokens}

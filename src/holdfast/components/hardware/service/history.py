@@ -40,8 +40,8 @@ def build_report(devices: Sequence[Device], history: Sequence[Snapshot], now_s: 
     """Return the report: the values of each device, and their trends.
 
     For each device, "growth" is the increase of each counter in the last week, "days_left" is the time until it wears
-    out, and "new" says that it was first seen in the last week. "disks_gone" is the number by which the readable
-    disks have decreased in that week.
+    out, and "new" says that it was first seen in the last week. "disks_gone" says how many fewer disks are
+    readable now than earlier in that week.
     """
     snapshots = [*history, take_snapshot(devices, now_s)]
     recent_snapshots = [entry for entry in snapshots if now_s - entry["at_s"] <= RECENT_S]

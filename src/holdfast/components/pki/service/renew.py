@@ -1,6 +1,6 @@
 """pki-renew: renew this host's certificates without an operator.
 
-Beside each certificate lies an issuing CA that can sign only for the same names. A certificate that expires soon is
+Each certificate is stored with an issuing CA that can sign only for its names. A certificate that expires soon is
 renewed. The ledger, which is the host's record of what an apply has written, lists the files that contain a copy of
 the certificate. These files are rewritten, and the units that read them are reloaded, as after an apply.
 """
@@ -48,7 +48,9 @@ FilePart = dict[str, Any]
 
 def openssl(*arguments: str | Path) -> None:
     """Run openssl. Raises HostError."""
-    commands.run(("openssl", *arguments), TIMEOUT_S)._replace(program=f"openssl {arguments[0]}").stdout_or_raise()
+    result = commands.run(("openssl", *arguments), TIMEOUT_S)
+    # Name the subcommand in the error message.
+    result._replace(program=f"openssl {arguments[0]}").stdout_or_raise()
 
 
 def write_file(path: Path, text: str, owner: str = "root", group: str = "root", mode: int = 0o600) -> None:
@@ -87,7 +89,7 @@ def render_content(part: FilePart) -> str:
     """Return a file's content with the current certificates filled in. Raises HostError."""
     text = str(part["content"])
     for name in part["certificates"]:
-        text = text.replace(f"@@{name}@@", certificates.read_mark_value(name))
+        text = text.replace(f"@@{name}@@", certificates.read_placeholder_value(name))
     return text
 
 
