@@ -116,8 +116,8 @@ def run(
             on_start(process.pid)
         data = stdin_data.encode() if isinstance(stdin_data, str) else stdin_data
         if isinstance(timeout_s, Stall):
-            return _collect_until_stall(process, argv, timeout_s, data)
-        return _collect(process, argv, timeout_s, data, scale_timeout)
+            return _wait_unless_stalled(process, argv, timeout_s, data)
+        return _wait_with_timeout(process, argv, timeout_s, data, scale_timeout)
 
 
 def output(argv: Argv, timeout_s: Limit, *, stdin_data: str | bytes | None = None, **options: Unpack[Options]) -> str:
@@ -150,8 +150,8 @@ def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options])
 
     ``env`` and ``cwd`` apply to both. Raises TimedOutError, and OSError if the source cannot start.
     """
-    # The source's stderr goes to an in-memory file, which works on a full disk. It also avoids importing tempfile
-    # into this module, which every probe loads.
+    # The source's stderr goes to an in-memory file. Unlike tempfile, that works on a full disk and needs no import,
+    # which would slow down every probe.
     with os.fdopen(os.memfd_create("stderr"), "w+b") as stderr_file:
         with spawn(source, timeout_s, stderr=stderr_file, env=options.get("env"), cwd=options.get("cwd")) as producer:
             assert producer.stdout
@@ -169,9 +169,10 @@ def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options])
 
 
 def follow_output(process: "subprocess.Popen[bytes]", silence_s: float) -> Iterator[str]:
-    """Yield a command's non-empty output lines as they arrive, and "" after every ``silence_s`` without a line.
+    """Yield a command's non-empty output lines as they arrive.
 
-    A carriage return also ends a line, as in a progress bar.
+    Whenever ``silence_s`` passes without a line, "" is yielded. A carriage return also ends a line, as in a progress
+    bar.
     """
     assert process.stdout
     partial_line, has_ended, due_s = b"", False, time.monotonic() + silence_s
@@ -185,6 +186,12 @@ def follow_output(process: "subprocess.Popen[bytes]", silence_s: float) -> Itera
         if texts or time.monotonic() >= due_s:
             yield from texts or [""]
             due_s = time.monotonic() + silence_s
+
+
+def read_main_pid(unit: str, timeout_s: float) -> int:
+    """Return the ID of a unit's main process; 0 if it has none, or if systemd does not answer."""
+    pid = systemctl("show", "--property=MainPID", "--value", unit, timeout_s=timeout_s).stdout.strip()
+    return int(pid) if pid.isdigit() else 0
 
 
 def become_user(user: str) -> None:
@@ -212,9 +219,10 @@ def _spawn(argv: Argv, options: Options) -> "subprocess.Popen[bytes]":
     return subprocess.Popen(argv, **streams)
 
 
-def _collect(
+def _wait_with_timeout(
     process: "subprocess.Popen[bytes]", argv: Argv, timeout_s: float, stdin_data: bytes | None, scale_timeout: bool
 ) -> Result:
+    """Wait for a command and return its result. With ``scale_timeout``, an expired timeout may be extended."""
     program, started_s, waited_s, limit_s = Path(argv[0]).name, time.monotonic(), 0.0, timeout_s
     while waited_s < limit_s:
         try:
@@ -224,11 +232,11 @@ def _collect(
             limit_s = max(limit_s, timeout_s * measure_slowness()) if scale_timeout else limit_s
         else:
             return Result(program, process.returncode, _decode(stdout), _decode(stderr))
-    _kill(process)
+    kill_tree(process.pid)
     return Result(program, TIMED_OUT, stderr=f"timed out after {round(limit_s, 1):g} s")
 
 
-def _collect_until_stall(
+def _wait_unless_stalled(
     process: "subprocess.Popen[bytes]", argv: Argv, stall: Stall, stdin_data: bytes | None
 ) -> Result:
     program, watch = Path(argv[0]).name, StallWatch(process.pid, stall)
@@ -241,7 +249,7 @@ def _collect_until_stall(
             stdout, stderr = process.communicate(timeout=watch.interval_s)
         except subprocess.TimeoutExpired:
             if watch.has_stalled():
-                _kill(process)
+                kill_tree(process.pid)
                 return Result(program, TIMED_OUT, stderr=_describe_expiry(stall))
         else:
             return Result(program, process.returncode, _decode(stdout), _decode(stderr))
@@ -266,7 +274,7 @@ def _enforce_limit(process: "subprocess.Popen[bytes]", limit: Limit) -> Iterator
             ended.wait(limit)
         if not ended.is_set() and process.poll() is None:
             expired.set()
-            _kill(process)
+            kill_tree(process.pid)
 
     if limit != math.inf:
         threading.Thread(target=enforce, daemon=True).start()
@@ -290,7 +298,7 @@ def _reap_on_exit(process: "subprocess.Popen[bytes]") -> Iterator[None]:
         yield
     finally:
         if process.poll() is None:
-            _kill(process)
+            kill_tree(process.pid)
         for stream in filter(None, (process.stdin, process.stdout, process.stderr)):
             with suppress(OSError):
                 stream.close()
@@ -298,15 +306,9 @@ def _reap_on_exit(process: "subprocess.Popen[bytes]") -> Iterator[None]:
             process.wait(REAP_TIMEOUT_S)
 
 
-def _kill(process: "subprocess.Popen[bytes]") -> None:
-    kill_tree(process.pid)
-
-
 def kill_tree(pid: int) -> None:
-    """Kill a process, its descendants, and its process group if it leads one.
-
-    By default a command stays in the caller's process group, so that killing that group kills the command too.
-    """
+    """Kill a process and its descendants. If the process leads a process group, kill that group too."""
+    # A negative ID addresses a process group.
     for target in (*process_tree(pid), -pid):
         with suppress(ProcessLookupError, PermissionError):
             os.kill(target, signal.SIGKILL)

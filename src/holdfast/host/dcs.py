@@ -1,4 +1,4 @@
-"""A client for the JSON gateway of the dcs.
+"""A client for the JSON gateway of the dcs (the distributed configuration store).
 
 Each program that uses this client chooses its own timeout and number of attempts. The renewal of a lease, for
 example, must give up quickly, whereas a restore can afford to wait.
@@ -14,6 +14,11 @@ from typing import Any
 from holdfast.host.peers import PEER_ERRORS, connect, request_json
 
 JsonObject = dict[str, Any]
+# Sends a request to one member and returns the response. Its arguments are the member's URL, the path and the body.
+SendRequest = Callable[[str, str, JsonObject], Any]
+# The errors of a request to a member that is unreachable, or whose response lacks a field.
+REQUEST_ERRORS = (*PEER_ERRORS, KeyError)
+STATUS_PATH, TRANSFER_PATH = "/maintenance/status", "/maintenance/transfer-leadership"
 
 
 class DcsError(Exception):
@@ -24,6 +29,30 @@ def post_once(endpoint: str, path: str, body: JsonObject, context: ssl.SSLContex
     """Send one request to one member over a new connection. Raises one of `PEER_ERRORS`."""
     with closing(connect(endpoint, context, timeout_s)) as connection:
         return request_json(connection, "POST", path, body)
+
+
+def read_id_if_leader(send_request: SendRequest, url: str) -> str:
+    """Return the ID of the member at ``url`` if it is the leader, otherwise "". Raises one of `REQUEST_ERRORS`."""
+    status = send_request(url, STATUS_PATH, {})
+    return str(status["leader"]) if status["leader"] == status["header"]["member_id"] else ""
+
+
+def move_leader(send_request: SendRequest, leader_url: str, leader_id: str, other_urls: Iterable[str]) -> str:
+    """Transfer the leadership to the first voting follower among ``other_urls``.
+
+    Returns the new leader's URL, or "" if there is no such follower. Raises one of `REQUEST_ERRORS`.
+    """
+    for url in other_urls:
+        try:
+            status = send_request(url, STATUS_PATH, {})
+            is_voting_follower = status["leader"] == leader_id and not status.get("isLearner")
+            member_id = status["header"]["member_id"]
+        except REQUEST_ERRORS:
+            continue
+        if is_voting_follower:
+            send_request(leader_url, TRANSFER_PATH, {"targetID": member_id})
+            return url
+    return ""
 
 
 class DcsGateway:

@@ -4,7 +4,8 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.etcd.service.stop import STATUS_PATH, TRANSFER_PATH, transfer_leadership
+from holdfast.components.etcd.service.stop import transfer_leadership
+from holdfast.host.dcs import STATUS_PATH, TRANSFER_PATH
 
 OWN, B, C = "https://a:2379", "https://b:2379", "https://c:2379"
 

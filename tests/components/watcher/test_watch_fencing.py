@@ -40,9 +40,7 @@ class Voter(Dcs):
         self.snapshot, self.written, self.silent = DOUBTED, list[str](), set[str]()
         self.rules, self.failing = "", dict[str, int]()
         heartbeats, local = Heartbeats(settings), LocalDatabase(settings, {}, print)
-        self.watcher = watcher.Watcher(
-            settings, self, heartbeats, local, SelfFencing(settings, heartbeats, local, print)
-        )
+        self.watcher = watcher.Watcher(self, heartbeats, local, SelfFencing(settings, heartbeats, local, print))
 
     def read_snapshot(self) -> Snapshot:
         if "look" in self.silent:

@@ -1,6 +1,5 @@
 """The database's manager is turned back to its own host's dcs member: when, by what, and when not."""
 
-import sys
 import time
 from pathlib import Path
 from types import SimpleNamespace
@@ -11,41 +10,24 @@ import pytest
 from holdfast.components.watcher.service import local_dcs
 from holdfast.components.watcher.service.local import LocalDatabase
 from holdfast.components.watcher.service.local_dcs import (
-    find_connected_members,
     force_manager_local,
     parse_recent_destinations,
     reject_rules,
 )
 from holdfast.components.watcher.service.settings import DcsSettings
 from holdfast.components.watcher.service.values import DatabaseRole
+from holdfast.host import commands
 from holdfast.host.errors import HostError
 from tests.support.watcher import settings_of
 
 B, C = ("10.78.3.12", 2379), ("10.78.3.13", 2379)
-HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode"
-# As the kernel of a machine with the lower byte first writes them.
-TO_B = "   0: 0B034E0A:C1B2 0C034E0A:094B {state} 00000000:00000000 00:00000000 00000000  {uid}        0 4711 1"
-OTHER_PORT = "   1: 0B034E0A:C1B4 0C034E0A:1538 01 00000000:00000000 00:00000000 00000000   105        0 4712 1"
-LISTENS = "   2: 00000000:094B 00000000:0000 0A 00000000:00000000 00:00000000 00000000   105        0 4713 1"
 
 
-def listed(folder: Path, *lines: str) -> Path:
-    (folder / "tcp").write_text("\n".join((HEAD, *lines)) + "\n")
-    return folder / "tcp"
-
-
-@pytest.mark.skipif(sys.byteorder != "little", reason="the kernel writes addresses the other way round")
-def test_a_manager_has_strayed_when_its_own_user_is_connected_to_a_member_far_away(tmp_path: Path) -> None:
-    far = frozenset({B, C})
-    away = listed(tmp_path, TO_B.format(state="01", uid="105"), OTHER_PORT, LISTENS)
-    assert find_connected_members(away, 105, far) == {B}
-    # Connections of others, and of this service, are nobody's business; one that is being opened or closed is none.
-    assert find_connected_members(away, 0, far) == frozenset()
-    assert (
-        find_connected_members(listed(tmp_path, TO_B.format(state="06", uid="105"), OTHER_PORT), 105, far)
-        == frozenset()
-    )
-    assert find_connected_members(tmp_path / "none", 105, far) == frozenset()
+def test_only_connections_of_the_manager_to_remote_members_count(monkeypatch: pytest.MonkeyPatch) -> None:
+    sockets = "".join(f"0 0 10.78.3.11:51674 10.78.3.12:{port} uid:105 lastsnd:10\n" for port in (2379, 5432))
+    monkeypatch.setattr(commands, "run", lambda *_: commands.Result("ss", 0, sockets))
+    assert local_dcs.find_members_in_use(105, frozenset({B, C})) == {B}
+    assert local_dcs.find_members_in_use(0, frozenset({B, C})) == frozenset()
 
 
 def test_a_connection_that_was_left_open_and_is_not_used_does_not_count() -> None:

@@ -2,7 +2,7 @@
 
 from holdfast.components.etcd.build import build, data_folder, declare, expel, survive
 from holdfast.components.etcd.faults import faults
-from holdfast.components.etcd.probes import irreplaceable, probes, violations
+from holdfast.components.etcd.probes import probes, reason_not_to_replace, violations
 from holdfast.components.etcd.spec import check, outage, place, weaknesses
 from holdfast.components.etcd.symptoms import SYMPTOMS
 from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Rules
@@ -26,7 +26,7 @@ component = Component(
     ),
     rules=Rules(check=check, weaknesses=weaknesses, outage=outage),
     # Each restart of a leader causes an election. So the leader is restarted last, which causes only one election.
-    leading=Leading(roles=("leader",), violations=violations, irreplaceable_reason=irreplaceable),
+    leading=Leading(roles=("leader",), violations=violations, irreplaceable_reason=reason_not_to_replace),
     drills=Drills(faults=faults),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),
 )

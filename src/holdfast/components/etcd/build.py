@@ -83,14 +83,15 @@ def data_folder(context: Context) -> str:
 
 def expel(context: Context, host: Host) -> tuple[str, ...]:
     """Return the command that removes a host from the member list."""
-    return (MEMBERS_PROGRAM, "remove", _client_url(context.host), _peer_url(host))
+    return (MEMBERS_PROGRAM, "remove", client_url(context.host), _peer_url(host))
 
 
 def _peer_url(host: Host) -> str:
     return f"https://{host.address}:{PEER_PORT}"
 
 
-def _client_url(host: Host) -> str:
+def client_url(host: Host) -> str:
+    """Return the URL at which a host's member serves clients."""
     return f"https://{host.address}:{CLIENT_PORT}"
 
 
@@ -104,13 +105,13 @@ def _render_drop_in(context: Context) -> str:
         data=data_folder(context),
         name=context.host.name,
         peer_url=_peer_url(context.host),
-        client_url=_client_url(context.host),
-        others=[_client_url(peer) for peer in context.peers if peer != context.host],
+        client_url=client_url(context.host),
+        others=[client_url(peer) for peer in context.peers if peer != context.host],
     )
 
 
 def survive(context: Context) -> Survival:
-    """Return the command that renames the store of the only surviving member to FOLDER.abandoned.
+    """Return the command that lets the only surviving member start over, by moving its data directory aside.
 
     The member then starts with an empty store, a new cluster ID and no leases of lost hosts. etcd's clients write
     their keys again.

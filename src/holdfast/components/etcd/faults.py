@@ -2,7 +2,7 @@
 
 import json
 
-from holdfast.components.etcd.build import CLIENT_PORT, TLS, UNIT, data_folder
+from holdfast.components.etcd.build import CLIENT_PORT, TLS, UNIT, client_url, data_folder
 from holdfast.components.injections import expect_output, expire_certificate, on_each_member, recent_journal_command
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection
@@ -92,7 +92,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 
 def _inject_nospace(context: Context) -> Injection:
-    url = f"https://{context.host.address}:{CLIENT_PORT}"
+    url = client_url(context.host)
     alarm_argv = ("etcdctl", "--endpoints", url, *TLS_OPTIONS, "alarm")
     evidence = Evidence(
         (*alarm_argv, "list"), expect_output("NOSPACE", "the alarm NOSPACE is raised: the store refuses writes")
@@ -102,7 +102,7 @@ def _inject_nospace(context: Context) -> Injection:
 
 
 def _inject_leadership(context: Context) -> Injection:
-    url = f"https://{context.host.address}:{CLIENT_PORT}"
+    url = client_url(context.host)
     status_argv = ("curl", "-sS", *TLS_OPTIONS, "--max-time", "2", "-d", "{}", f"{url}/v3/maintenance/status")
     inject = python_argv(_CLIENT_SCRIPT + _TAKE_LEADERSHIP_SCRIPT, url, TLS)
     return Injection(
@@ -119,12 +119,8 @@ def read_leadership_evidence(output: Output) -> str:
 
 def _inject_damage(context: Context) -> Injection:
     evidence = Evidence(recent_journal_command(UNIT), read_damage_evidence)
-    return Injection(
-        context.host.name,
-        (shell_argv(_DAMAGE_STORE_SCRIPT, UNIT, data_folder(context)),),
-        heal=(),
-        evidence=(evidence,),
-    )
+    inject = shell_argv(_DAMAGE_STORE_SCRIPT, UNIT, data_folder(context))
+    return Injection(context.host.name, (inject,), heal=(), evidence=(evidence,))
 
 
 def read_damage_evidence(output: Output) -> str:

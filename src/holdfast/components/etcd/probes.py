@@ -1,9 +1,9 @@
-"""Health of a member: a linearizable read, its role, its alarms."""
+"""The health probes of an etcd member, and the checks that compare the readings of all members."""
 
 from collections.abc import Mapping
 
 from holdfast.components.etcd import broker
-from holdfast.components.etcd.build import CLIENT_PORT, TLS, UNIT
+from holdfast.components.etcd.build import TLS, UNIT, client_url
 from holdfast.components.etcd.readings import read_broker, read_etcd
 from holdfast.model.component import Context
 from holdfast.model.member import Member
@@ -12,7 +12,7 @@ from holdfast.model.probes import Probe, Reading, State, command, own_collector
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probes of the member and of its lock broker."""
-    collector = own_collector(__package__, url=f"https://{context.host.address}:{CLIENT_PORT}", tls_folder=TLS)
+    collector = own_collector(__package__, url=client_url(context.host), tls_folder=TLS)
     member_probe = Probe("etcd", collector, read_etcd, units=(UNIT,))
     broker_probe = Probe("locks", command("systemctl", "is-active", broker.UNIT), read_broker, units=(broker.UNIT,))
     return (member_probe, broker_probe) if broker.client_layers(context.spec) else (member_probe,)
@@ -29,10 +29,11 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     )
 
 
-def irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
+def reason_not_to_replace(other_readings: Mapping[Member, Reading]) -> str:
     """Return why a member cannot be replaced, or "". A majority of all members must be healthy to admit a new one."""
     healthy_hosts = [member.host for member, reading in other_readings.items() if reading.state is State.OK]
-    quorum = (len(other_readings) + 1) // 2 + 1
+    member_count = len(other_readings) + 1
+    quorum = member_count // 2 + 1
     if len(healthy_hosts) >= quorum:
         return ""
     return (

@@ -20,8 +20,8 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     if len(client_hosts) == 2:
         # A third member breaks ties.
         return spec.spread_over_zones(client_hosts, (host.name for host in spec.hosts), _SMALL_CLUSTER_SIZE)
-    # Of four hosts, use three, because the number of members must be odd.
-    member_count = _SMALL_CLUSTER_SIZE if len(client_hosts) == _SMALL_CLUSTER_SIZE + 1 else _LARGE_CLUSTER_SIZE
+    # The number of members must be odd, so four hosts get only three members.
+    member_count = _SMALL_CLUSTER_SIZE if len(client_hosts) == 4 else _LARGE_CLUSTER_SIZE
     return _spread_over_zones(spec, client_hosts, member_count)
 
 
@@ -34,6 +34,7 @@ def _client_layers(spec: Spec) -> tuple[Layer, ...]:
 def _spread_over_zones(spec: Spec, hosts: Iterable[str], count: int) -> tuple[str, ...]:
     """Return ``count`` hosts, sorted, taking one from every zone before a second from any."""
     zones = group_by_key((spec.host(name).zone, name) for name in hosts)
+    # A host's rank is its position within its zone.
     ranked_hosts = sorted(ranked_host for zone_hosts in zones.values() for ranked_host in enumerate(zone_hosts))
     return tuple(sorted(name for _, name in ranked_hosts[:count]))
 

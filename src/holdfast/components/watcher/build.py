@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from holdfast.host import records
 from holdfast.model.component import Context, Declaration, Need, Peer
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value_mark
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value_mark
 from holdfast.model.programs import NODE, code_digest_file
 from holdfast.model.spec import Durability, Host, Layer, Spec
 from holdfast.model.sql import FailoverTerms
@@ -62,14 +62,14 @@ def names_of(layer: Layer) -> WatcherNames:
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the hosts of the database if it has early failover, that is, before the leader's lease expires."""
+    """Return the hosts that get a watcher: all hosts of the database if early failover is on, otherwise none."""
     return layer.hosts if layer.options.fails_over_early(spec, layer.hosts) else ()
 
 
 def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """Declare the watcher's ports, and its needs: the dcs, and the database's `FailoverTerms`.
+    """Declare the watcher's ports, and that it needs the dcs and the database.
 
-    The need for the database opens no port, because its API is already open to the database's other hosts.
+    No firewall rule is requested for the database's API, which is already open to all hosts of the database.
     """
     port = names_of(layer).port
     return Declaration(
@@ -98,7 +98,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(names.tls, mode=0o700),
         *_certificates(names, context.host.name),
         _restarting_file(names, names.settings, settings_json),
-        _restarting_file(names, f"/etc/systemd/system/{names.unit}", unit),
+        systemd_unit(names.unit, unit),
         Unit(names.unit, verify=("python3", "-I", "-m", "json.tool", names.settings, "/dev/null")),
     )
 

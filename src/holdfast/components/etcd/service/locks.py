@@ -129,8 +129,8 @@ class Lock(NamedTuple):
 class RateLimit:
     """A token bucket for each host, stored in a file so that a client gains no writes by crashing the broker.
 
-    Emptying all buckets at each start would prevent that too, but would refuse legitimate bursts: a host that takes
-    over a lock writes a note for each of its jobs at once.
+    Starting with empty buckets would also stop such a client. But it would refuse legitimate bursts, such as that of
+    a host that has taken over a lock and writes a note for each of its jobs.
     """
 
     def __init__(self, file: Path) -> None:

@@ -5,41 +5,35 @@ etcd-members remove OWN_URL PEER_URL      remove the member with that peer URL
 """
 
 import sys
-from collections.abc import Callable
-from functools import partial
 from itertools import cycle
-from typing import Any
 
-from holdfast.host import peers
-from holdfast.host.dcs import post_once
+from holdfast.host.dcs import REQUEST_ERRORS, STATUS_PATH, SendRequest
 from holdfast.host.waiting import retry_call
 
-TLS = "/etc/etcd/tls"
-REQUEST_TIMEOUT_S = 3.0
+from .client import create_client
+
 # etcd refuses changes until all members have been connected for 5 s, and does not promote a learner that is behind.
 CHANGE_TIMEOUT_S, RETRY_S = 60.0, 0.5
-REQUEST_ERRORS = (*peers.PEER_ERRORS, KeyError)
-SendRequest = Callable[[str, str, dict[str, Any]], Any]
 
 
 def promote(send_request: SendRequest, local_url: str, voter_url: str) -> None:
     """Have a voting member promote the local member if it is a learner. Raises one of `REQUEST_ERRORS`."""
-    status = send_request(local_url, "/v3/maintenance/status", {})
+    status = send_request(local_url, STATUS_PATH, {})
     if status.get("isLearner"):
-        send_request(voter_url, "/v3/cluster/member/promote", {"ID": status["header"]["member_id"]})
+        send_request(voter_url, "/cluster/member/promote", {"ID": status["header"]["member_id"]})
         print("this member has caught up, and votes from now on")
 
 
 def remove(send_request: SendRequest, local_url: str, peer_url: str) -> None:
     """Remove the member with this peer URL, if there is one. Raises one of `REQUEST_ERRORS`."""
-    for member in send_request(local_url, "/v3/cluster/member/list", {"linearizable": True})["members"]:
+    for member in send_request(local_url, "/cluster/member/list", {"linearizable": True})["members"]:
         if peer_url in member["peerURLs"]:
-            send_request(local_url, "/v3/cluster/member/remove", {"ID": member["ID"]})
+            send_request(local_url, "/cluster/member/remove", {"ID": member["ID"]})
 
 
 def main(verb: str, local_url: str, *urls: str) -> None:
     """Retry the change with each URL in turn until it succeeds or times out."""
-    send_request = partial(post_once, context=peers.client_tls_context(TLS), timeout_s=REQUEST_TIMEOUT_S)
+    send_request = create_client()
     change, url_cycle = {"promote": promote, "remove": remove}[verb], cycle(urls)
     try:
         if urls:

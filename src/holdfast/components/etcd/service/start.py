@@ -7,29 +7,29 @@ A member with data just starts. A member without data asks the other members (CL
 - If this member is not in the list, it joins as a new member.
 - If the other members have no quorum yet, this is the cluster's first start.
 
-A member may have just crashed because its store is damaged, or is older than the other members expect. It then
-quarantines the store and joins like a member without data. It does so only while the other members have a quorum, so
-this never happens on all members at once.
+If the member has just crashed because its store is damaged or outdated, the store is quarantined, and the member
+joins as if it had no data. This requires that the other members have a quorum, so it cannot happen on all members at
+once.
 """
 
 import re
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from holdfast.host import crashes, peers, quarantine
-from holdfast.host.dcs import post_once
+from holdfast.host import crashes, quarantine
+from holdfast.host.dcs import REQUEST_ERRORS
 from holdfast.host.waiting import retry_call
 
-TLS = "/etc/etcd/tls"
+from .client import create_client
+
 ENVIRONMENT = Path("/run/etcd/environment")
-REQUEST_TIMEOUT_S = 3.0
 # How long to retry adding this member. etcd refuses that until all members have been connected for 5 s, and another
 # member may just have joined.
 ADD_TIMEOUT_S = 15.0
-# Raised by a request to a member that is unreachable or unhealthy.
-REQUEST_ERRORS = (*peers.PEER_ERRORS, KeyError)
 # etcd's fatal messages about damaged data. It also panics on a full disk, but recovers once there is free space.
 DAMAGE_PATTERN = re.compile(
     r"panic|crc mismatch|cannot be repaired|corrupt|unexpected fault|invalid database|failed to find database"
@@ -43,20 +43,13 @@ class Cluster:
     """A client for the other members."""
 
     def __init__(self, urls: Sequence[str]) -> None:
-        self.urls, self.context = urls, peers.client_tls_context(TLS)
-
-    def request(self, url: str, path: str, body: MemberEntry) -> MemberEntry:
-        """Call the membership API of one member and return its response. Raises one of `REQUEST_ERRORS`."""
-        response: MemberEntry = post_once(url, f"/v3/cluster/member/{path}", body, self.context, REQUEST_TIMEOUT_S)
-        return response
+        self.urls, self.send_request = urls, create_client()
 
     def list_members(self) -> tuple[str, list[MemberEntry]] | None:
         """Return the first URL that answers and the quorum's member list, or None if there is no quorum."""
         for url in self.urls:
-            try:
-                return url, self.request(url, "list", {"linearizable": True})["members"]
-            except REQUEST_ERRORS:
-                continue
+            with suppress(*REQUEST_ERRORS):
+                return url, self.send_request(url, "/cluster/member/list", {"linearizable": True})["members"]
         return None
 
 
@@ -109,13 +102,6 @@ def quarantine_if_damaged(cluster: Cluster, data_dir: Path) -> None:
     print(f"{data_dir} is damaged: put aside as {quarantine_path}")
 
 
-def add_member(cluster: Cluster, url: str, entry: MemberEntry) -> list[MemberEntry]:
-    """Add a member and return the new member list. Raises one of `REQUEST_ERRORS`."""
-    return retry_call(
-        lambda: list(cluster.request(url, "add", entry)["members"]), REQUEST_ERRORS, ADD_TIMEOUT_S, interval_s=0.5
-    )
-
-
 def join_cluster(cluster: Cluster, name: str, peer_url: str) -> None:
     """Register this member as a new one with the others, if they already form a cluster."""
     listing = cluster.list_members()
@@ -127,11 +113,13 @@ def join_cluster(cluster: Cluster, name: str, peer_url: str) -> None:
         return
     print(f"this member has no data, but {url} is in a cluster: {action} {name}")
     if action == "replace":
-        cluster.request(url, "remove", {"ID": local_entry["ID"]})
+        cluster.send_request(url, "/cluster/member/remove", {"ID": local_entry["ID"]})
     if action in ("join", "replace"):
         # A member that enlarges the cluster joins as a learner, which has no vote. So the cluster keeps its quorum
         # even if this member then fails to start.
-        members = add_member(cluster, url, {"peerURLs": [peer_url], "isLearner": action == "join"})
+        new_entry = {"peerURLs": [peer_url], "isLearner": action == "join"}
+        add_member = partial(cluster.send_request, url, "/cluster/member/add", new_entry)
+        members = retry_call(add_member, REQUEST_ERRORS, ADD_TIMEOUT_S, interval_s=0.5)["members"]
     cluster_list = format_initial_cluster(members, name, peer_url)
     ENVIRONMENT.write_text(f"ETCD_INITIAL_CLUSTER_STATE=existing\nETCD_INITIAL_CLUSTER={cluster_list}\n")
 

@@ -31,7 +31,7 @@ def main(path: str, verb: str = "run") -> None:
     dcs = Dcs(settings, contexts["store"])
     database = LocalDatabase(settings, contexts, lambda text: print(text, flush=True))
     self_fencing = SelfFencing(settings, heartbeats, database, database.log)
-    watcher = Watcher(settings, dcs, heartbeats, database, self_fencing)
+    watcher = Watcher(dcs, heartbeats, database, self_fencing)
     watcher.restore_fence()
     # Remove rules that an earlier process may have left.
     load_rules(removal_rules(SELF_FENCE_TABLE) + removal_rules(LOCAL_DCS_TABLE))
@@ -50,19 +50,13 @@ def main(path: str, verb: str = "run") -> None:
     signal.signal(signal.SIGTERM, on_sigterm)
     signal.signal(signal.SIGHUP, on_sighup)
     threading.excepthook = exit_on_thread_failure
-    for thread_function, *arguments in (
-        (exchange_heartbeats, heartbeats),
-        (check_silent_peers, heartbeats),
-        (check_silent_databases, heartbeats, settings, contexts["database"]),
-        (watch_changes, dcs, watcher.wake_event),
-        (watch_for_crashes, database),
-        (watch_greetings, database),
-        (watch_logins, database),
-        (keep_dcs_leader_away, database),
-        (keep_manager_local, database),
-        (watch_self_fencing, self_fencing),
-    ):
-        peers.run_in_background(thread_function, *arguments)
+    peers.run_in_background(exchange_heartbeats, heartbeats)
+    peers.run_in_background(check_silent_peers, heartbeats)
+    peers.run_in_background(check_silent_databases, heartbeats, settings, contexts["database"])
+    peers.run_in_background(watch_changes, dcs, watcher.wake_event)
+    for task in (watch_for_crashes, watch_greetings, watch_logins, keep_dcs_leader_away, keep_manager_local):
+        peers.run_in_background(task, database)
+    peers.run_in_background(watch_self_fencing, self_fencing)
     watcher.report()
     watcher.run()
 

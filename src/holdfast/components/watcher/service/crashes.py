@@ -26,7 +26,7 @@ def watch_for_crashes(local: LocalDatabase) -> None:
     """Wake the manager whenever the database's process dies. Runs forever in its own thread."""
     pid_file = Path(local.settings.database.pid_file)
     known_pid = 0
-    # Both init, which reaps the dead process, and this service, which reports its death, must run promptly.
+    # Two processes must run promptly after a crash: init (PID 1) reaps the database, and this one wakes the manager.
     boost_priority(1)
     boost_priority(os.getpid())
     for _ in polls(FOREVER, PID_POLL_S):
@@ -95,13 +95,8 @@ def _connect_to_manager(local: LocalDatabase) -> ApiConnection | None:
     except OSError:
         connection.close()
         return None
-    boost_priority(_manager_pid(local.settings.database.unit))
+    boost_priority(commands.read_main_pid(local.settings.database.unit, API_TIMEOUT_S))
     return connection
-
-
-def _manager_pid(unit: str) -> int:
-    pid = commands.systemctl("show", "--property=MainPID", "--value", unit, timeout_s=API_TIMEOUT_S).stdout.strip()
-    return int(pid) if pid.isdigit() else 0
 
 
 def _exits_during_wait(pidfd: int, connection: ApiConnection | None) -> bool:

@@ -1,4 +1,4 @@
-"""Convert between the types of `values.py` and the dcs gateway's JSON, and format metrics. No input or output."""
+"""Convert between the types of `values.py` and the dcs gateway's JSON, and format metrics."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -21,8 +21,9 @@ def snapshot_request(prefix: str, watcher_prefix: str) -> Json:
     return {"compare": [], "success": [{"request_range": key_range} for key_range in ranges]}
 
 
-def _prefix_range(path: str) -> Json:
-    return {"key": encode_base64(path), "range_end": encode_base64(path[:-1] + chr(ord(path[-1]) + 1))}
+def _prefix_range(folder: str) -> Json:
+    # A folder ends with "/", and "0" is the next character, so this range covers all keys in the folder.
+    return {"key": encode_base64(folder), "range_end": encode_base64(folder.removesuffix("/") + "0")}
 
 
 def watch_request(watcher_prefix: str, prefix: str) -> tuple[Json, ...]:
@@ -39,8 +40,8 @@ def parse_snapshot(txn_response: Json, watcher_prefix: str) -> Snapshot:
     leader, sync, config, members, watcher_pairs = ranges
     pairs_by_name = {decode_base64(pair["key"]).removeprefix(watcher_prefix): pair for pair in watcher_pairs}
     return Snapshot(
-        leader=next((LeaderKey(decode_base64(pair["value"]), int(pair["mod_revision"])) for pair in leader), None),
-        sync=next((_parse_sync(pair) for pair in sync), None),
+        leader=LeaderKey(decode_base64(leader[0]["value"]), int(leader[0]["mod_revision"])) if leader else None,
+        sync=_parse_sync(sync[0]) if sync else None,
         members={decode_base64(pair["key"]).rsplit("/", 1)[1]: _parse_member(pair) for pair in members},
         doubts=_parse_watcher_keys(pairs_by_name, DOUBTS),
         answers=_parse_watcher_keys(pairs_by_name, ANSWERS),

@@ -3,10 +3,12 @@
 A fence consists of kernel rules and of a state file that survives a reboot. Raising it also stops the replication
 from the fenced host.
 
-This host's replica acknowledges an old leader's commits only through connections that *this* host opens to the old
-leader's database port, so the fence cuts those connections. It also cuts the connections to the old leader's API,
-where a timeout would delay an election. The fenced host can still open connections to this host. It needs them to
-return as a replica: for its dcs member, its API calls, its rewind and its streaming.
+The fence cuts the connections that this host opens to two ports of the old leader:
+
+- the database's port, so that this host's replica cannot acknowledge the old leader's commits;
+- the API's port, so that an election does not wait for a request to time out.
+
+The fenced host can still open connections to this host, which it needs in order to return as a replica.
 """
 
 import os

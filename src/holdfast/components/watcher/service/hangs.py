@@ -1,10 +1,12 @@
-"""Detect a hung database: its process exists but serves no new sessions. Its manager does not notice that.
+"""Detect a hung database: its process exists but serves no new sessions, which Patroni does not notice.
 
-There are two checks. The *greeting* opens a connection and sends the protocol's first message. A server that
-accepts connections and starts sessions replies before it looks at accounts, locks, limits or disks, so a timeout
-can only mean that the process itself is stuck. The *login* is a full login with a tiny write.
+There are two checks:
 
-A hung database is killed with all its processes. Its manager treats that as a crash and fails over. No
+- The *greeting* opens a connection and sends the protocol's first message. The server replies to that message before
+  it looks at accounts, locks, limits or disks, so a timeout means that the process itself is stuck.
+- The *login* is a full login with a tiny write.
+
+A hung database is killed with all its processes. Its manager (Patroni) treats that as a crash and fails over. No
 acknowledged commit is lost, because each is already on the disks of the leader and of a replica.
 """
 
@@ -26,8 +28,8 @@ from .values import DatabaseRole
 # the stall of 2 s that an overloaded host may have. A second greeting, on a new connection, then confirms the hang if
 # it gets no answer within GREETING_RETRY_S.
 GREETING_EVERY_S, HUNG_S, GREETING_RETRY_S = 1.0, 5.0, 1.0
-# A greeting's timeout is counted in waits of this length, not by the clock. If the machine is paused, the pause then
-# uses up only one such wait, however long it lasts.
+# A greeting waits in slices of this length, and counts the slices instead of reading the clock. So a pause of the
+# whole machine counts as only one slice, however long it lasts.
 SLICE_S = 0.25
 # A login that is slow or refused is not a failure. Only one that times out is.
 LOGIN_EVERY_S, LOGIN_RETRY_S, LOGIN_TIMEOUT_S, MAX_LOGIN_FAILURES = 10.0, 0.5, 5.0, 3
@@ -94,7 +96,7 @@ def watch_greetings(local: LocalDatabase) -> None:
 
 
 def answers_greeting(local: LocalDatabase, pid: int, timeout_s: float) -> bool:
-    """Return False only if the greeting times out and ``pid`` is still the database's process."""
+    """Return whether the database replies in time. If it has stopped, it does not hang, so the result is True."""
     database, remaining_s = local.settings.database, timeout_s
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         connection.settimeout(SLICE_S)
@@ -129,7 +131,8 @@ def watch_logins(local: LocalDatabase) -> None:
         time.sleep(LOGIN_RETRY_S if failures else LOGIN_EVERY_S)
         pid = local.pid
         # The count of failures starts over if the database was restarted in the meantime.
-        should_check = local.role.is_leader and pid and (pid == known_pid or not failures)
+        was_restarted = failures > 0 and pid != known_pid
+        should_check = local.role.is_leader and pid and not was_restarted
         failures = failures + 1 if should_check and not completes_login(local) else 0
         known_pid = pid
         if failures == 0:
@@ -165,9 +168,10 @@ def kill_database(local: LocalDatabase, pid: int, check: str, symptom: str) -> b
     )
     if reason:
         failing_since, previous_message = local.failing_checks.get(check, (time.time(), ""))
-        local.failing_checks[check] = (failing_since, f"the database {symptom}, but is left alone: {reason}")
-        if previous_message != local.failing_checks[check][1]:
-            local.log(local.failing_checks[check][1])
+        message = f"the database {symptom}, but is left alone: {reason}"
+        local.failing_checks[check] = (failing_since, message)
+        if message != previous_message:
+            local.log(message)
         return False
     outcome = "a replica takes over" if local.role.is_leader else "it is restarted"
     reason = f"the database (process {pid}) {symptom}: killing it, so that {outcome}"

@@ -16,14 +16,13 @@ from .settings import WatcherSettings
 HEARTBEAT_S = 0.1
 # After SUSPECT_S of silence, a peer is checked over TCP. After DOUBT_S, a silent leader is *doubted*, that is, its
 # silence is reported in the dcs. After GONE_S, it may be fenced (see `protocol.py`).
-# A pause of 0.8 s (a stalled disk, a snapshot) must not cause fencing. The peers of a paused host see a longer
-# silence (measured: 1.05 to 1.15 s), because it includes one heartbeat interval and the time until the resumed host
-# sends again.
+# GONE_S is chosen so that a pause of 0.8 s (a stalled disk, a snapshot) causes no fencing. Peers see such a pause as
+# a silence of 1.05 to 1.15 s, which includes the gaps between heartbeats before and after the pause.
 SUSPECT_S, DOUBT_S, GONE_S = 0.3, 0.6, 1.2
 # If the heartbeat loop is late by more than this, this host was paused, and the peers' silence proves nothing.
 PAUSE_THRESHOLD_S = 0.3
 CHECK_TIMEOUT_S = 0.3
-# A datagram lists the peers from which its sender has received one within this time, a little over two heartbeats.
+# Each datagram lists the peers that its sender has heard within this time, which is a little over two heartbeats.
 LISTED_WITHIN_S = 0.25
 DATAGRAM_PREFIX = "holdfast-watch"
 # The two states that a datagram can report about its sender.

@@ -2,22 +2,21 @@
 
 `keep_dcs_leader_away` moves the dcs leader away from the host of the database's leader.
 
-`keep_manager_local` keeps the database's manager connected to the local dcs member. When that member times out, as
-during a dcs election, the manager switches to a remote member and stays there. If the remote member's host dies, the
-manager waits nearly 2 s for a reply. Meanwhile this host's replica does not follow the new leader, and commits wait
-for that replica. The manager's API has no request that makes it switch back. But when its connection is refused, it
-tries the members again, starting with the local one.
+`keep_manager_local` keeps the database's manager (Patroni) connected to the local dcs member. When that member times
+out, as during a dcs election, the manager switches to a remote member and stays there. If the remote member's host
+dies later, the manager waits nearly 2 s for a reply, which delays the failover. The manager's API cannot make it
+switch back. So its remote connection is briefly refused, which makes it try the local member again.
 """
 
-import socket
-import sys
 import time
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 from holdfast.host import commands
-from holdfast.host.dcs import JsonObject, encode_base64, post_once
+from holdfast.host.dcs import REQUEST_ERRORS, JsonObject, encode_base64, move_leader, post_once, read_id_if_leader
 from holdfast.host.errors import HostError
 from holdfast.host.peers import PEER_ERRORS
 
@@ -27,11 +26,9 @@ from .local import API_TIMEOUT_S, LocalDatabase
 from .settings import COMMAND_TIMEOUT_S, WatcherSettings, table_name
 
 TABLE = table_name("local_dcs")
-CONNECTIONS = Path("/proc/net/tcp")
-ESTABLISHED = "01"
-STATUS_PATH = "/maintenance/status"
-SS_COMMAND = ("ss", "-HtnieO", "state", "established")
-# A connection is in use if it has sent data within this time. The manager sends a request once a second.
+# Lists the established TCP connections, one per line, each with its user and the time since it last sent data.
+SS_COMMAND = ("ss", "-4HtnieO", "state", "established")
+# The manager sends a request once a second. A connection that has sent nothing for this long is no longer in use.
 RECENT_MS = 1800
 # The manager is redirected only if it uses a remote member in several consecutive checks, because a brief switch may
 # correct itself. A check costs 20 ms, as the kernel scans its whole connection table. So checks are rare, unless the
@@ -85,22 +82,7 @@ def _has_leader(local: LocalDatabase) -> bool:
 
 def find_members_in_use(uid: int, remote_members: frozenset[tuple[str, int]]) -> frozenset[tuple[str, int]]:
     """Return the remote dcs members to which a process of the user ``uid`` has just sent data."""
-    if not find_connected_members(CONNECTIONS, uid, remote_members):
-        return frozenset()
-    # Abandoned connections stay open for a while. Only the detailed list from ss shows when data was last sent.
     return remote_members & parse_recent_destinations(commands.run(SS_COMMAND, COMMAND_TIMEOUT_S).stdout, uid)
-
-
-def find_connected_members(
-    connections: Path, uid: int, remote_members: frozenset[tuple[str, int]]
-) -> frozenset[tuple[str, int]]:
-    """Return the remote members to which a user is connected, according to a file like /proc/net/tcp."""
-    try:
-        lines = connections.read_text().splitlines()[1:]
-    except OSError:
-        return frozenset()
-    rows = (line.split() for line in lines)
-    return remote_members & {_parse_address(row[2]) for row in rows if row[3] == ESTABLISHED and int(row[7]) == uid}
 
 
 def parse_recent_destinations(sockets: str, uid: int) -> frozenset[tuple[str, int]]:
@@ -113,12 +95,6 @@ def parse_recent_destinations(sockets: str, uid: int) -> frozenset[tuple[str, in
             address, _, port = fields[3].rpartition(":")
             destinations.add((address, int(port)))
     return frozenset(destinations)
-
-
-def _parse_address(text: str) -> tuple[str, int]:
-    """Parse a hexadecimal address and port. The address is in host byte order (0C034E0A is 10.78.3.12)."""
-    address, port = text.split(":")
-    return socket.inet_ntoa(int(address, 16).to_bytes(4, sys.byteorder)), int(port, 16)
 
 
 def _is_member_healthy(local: LocalDatabase, local_endpoint: str) -> bool:
@@ -161,44 +137,21 @@ def keep_dcs_leader_away(local: LocalDatabase) -> None:
 
     If one host had both leaders and failed, the dcs would have to elect its own leader before the database could.
     """
+    dcs, send_request = local.settings.dcs, partial(ask_dcs, local)
     consecutive_count = 0
-    while True:
+    while dcs.local_endpoint:
         time.sleep(LEADER_CHECK_EVERY_S)
-        try:
-            leader_id = _local_dcs_leader_id(local) if local.role.is_leader else ""
+        # The main loop already reports dcs failures, and the next attempt follows soon.
+        with suppress(*REQUEST_ERRORS):
+            leader_id = read_id_if_leader(send_request, dcs.local_endpoint) if local.role.is_leader else ""
             consecutive_count = consecutive_count + 1 if leader_id else 0
-            has_moved = consecutive_count >= CONSECUTIVE_CHECKS and _move_dcs_leader(local, leader_id)
-        except (*PEER_ERRORS, KeyError):
-            # The main loop already reports dcs failures, and the next attempt follows soon.
-            has_moved = False
-        if has_moved:
-            consecutive_count = 0
-            time.sleep(PAUSE_AFTER_MOVE_S)
-
-
-def _local_dcs_leader_id(local: LocalDatabase) -> str:
-    """Return the member id of the dcs leader if it is this host's member, else ""."""
-    local_endpoint = local.settings.dcs.local_endpoint
-    if not local_endpoint:
-        return ""
-    status = ask_dcs(local, local_endpoint, STATUS_PATH, {})
-    return str(status["leader"]) if status["leader"] == status["header"]["member_id"] else ""
-
-
-def _move_dcs_leader(local: LocalDatabase, leader_id: str) -> bool:
-    dcs_settings = local.settings.dcs
-    for endpoint in dcs_settings.remote_endpoints:
-        try:
-            status = ask_dcs(local, endpoint, STATUS_PATH, {})
-        except PEER_ERRORS:
-            continue
-        if status["leader"] == leader_id and not status.get("isLearner"):
-            target = status["header"]["member_id"]
-            ask_dcs(local, dcs_settings.local_endpoint, "/maintenance/transfer-leadership", {"targetID": target})
-            local.dcs_leader_moves += 1
-            local.log(f"moved the dcs leader to {endpoint}, because this host leads the database")
-            return True
-    return False
+            if consecutive_count < CONSECUTIVE_CHECKS:
+                continue
+            if endpoint := move_leader(send_request, dcs.local_endpoint, leader_id, dcs.remote_endpoints):
+                local.dcs_leader_moves += 1
+                local.log(f"moved the dcs leader to {endpoint}, because this host leads the database")
+                consecutive_count = 0
+                time.sleep(PAUSE_AFTER_MOVE_S)
 
 
 def ask_dcs(

@@ -6,7 +6,7 @@ functions. docs/explanation/early-failover.md explains why the protocol is safe.
 - A host that no longer hears the leader records a *doubt* in the dcs. A leader that is alive writes an *answer*.
 - A *voter* is a synchronous replica. If a majority of the hosts doubts the leader and it does not answer, each voter
   first cuts its own database off from the leader's host (*fence*), and then records a *promise* in the dcs.
-- The manager keeps two keys in the dcs: the *leader key* names the leader, and the *sync key* names the voters.
+- Patroni keeps two keys in the dcs: the *leader key* names the leader, and the *sync key* names the voters.
 - The leader is deposed only when so many voters have promised that the others are too few to acknowledge a commit.
 - Deposing is one transaction, which deletes the leader key. It is guarded by the revisions of the leader key, of the
   sync key and of every promise that it counts. It also removes the voters without such a promise from the sync key.
@@ -46,9 +46,8 @@ def decide(this_host: HostIdentity, snapshot: Snapshot, fence: Fence | None, obs
         if target not in this_host.hosts:
             return _retract_or_unfence(this_host, Fence(target, revision), promise, f"{target} has left the database")
         # A promise without a fence means that the fence's state file was lost. The promise must still be kept.
-        return Decision(
-            "fence", f"this host has promised to fence {target}, but has no fence", None, target, revision
-        )
+        reason = f"this host has promised to fence {target}, but has no fence"
+        return Decision("fence", reason, None, target, revision)
     if snapshot.leader is None:
         return Decision("rest", "there is no leader: the database runs its own election")
     if snapshot.leader.name == this_host.name:
@@ -107,7 +106,7 @@ def _decide_as_replica(this_host: HostIdentity, snapshot: Snapshot, observations
     leader = snapshot.leader
     assert leader is not None
     doubt = snapshot.doubts.get(this_host.name, MISSING_KEY)
-    has_doubted = doubt.leader_name == leader.name and doubt.leader_revision == leader.revision
+    has_doubted = doubt.refers_to(leader)
     if leader.name not in observations.silent_hosts:
         if doubt.leader_name:
             txn = _delete_key(f"our:{DOUBTS}{this_host.name}", doubt.revision)
@@ -158,22 +157,16 @@ def _reason_to_wait(this_host: HostIdentity, snapshot: Snapshot, observations: O
         return f"{leader.name} is doubted: it may still answer"
     if len(doubts) <= len(this_host.hosts) // 2:
         return f"only {_join_names(doubts)} cannot reach {leader.name}: no majority of {len(this_host.hosts)} hosts"
-    if answer.leader_revision == leader.revision and answer.revision > min(
-        doubt.revision for doubt in doubts.values()
-    ):
+    first_doubt_revision = min(doubt.revision for doubt in doubts.values())
+    if answer.leader_revision == leader.revision and answer.revision > first_doubt_revision:
         return f"{leader.name} answers through the dcs: it is alive, only cut off from here"
     return ""
 
 
 def _current_doubts(this_host: HostIdentity, snapshot: Snapshot) -> dict[str, WatcherKey]:
     """Return the doubts about the current leader at the current revision of its key, by host."""
-    leader = snapshot.leader
-    host_doubts = {name: doubt for name, doubt in sorted(snapshot.doubts.items()) if name in this_host.hosts}
-    return {
-        name: doubt
-        for name, doubt in host_doubts.items()
-        if leader and (doubt.leader_name, doubt.leader_revision) == (leader.name, leader.revision)
-    }
+    doubts = sorted(snapshot.doubts.items())
+    return {name: doubt for name, doubt in doubts if name in this_host.hosts and doubt.refers_to(snapshot.leader)}
 
 
 def _voters(snapshot: Snapshot) -> tuple[str, ...]:
@@ -229,7 +222,7 @@ def _depose(snapshot: Snapshot) -> Decision:
     promises = {
         name: promise
         for name, promise in sorted(snapshot.promises.items())
-        if name in sync.voters and (promise.leader_name, promise.leader_revision) == (leader.name, leader.revision)
+        if name in sync.voters and promise.refers_to(leader)
     }
     if len(promises) < fences_needed(sync):
         return Decision("rest", f"{len(promises)} of {fences_needed(sync)} needed voters have fenced {leader.name}")
@@ -301,8 +294,8 @@ def _retract_or_unfence(
     Retracting rewrites the promise key, which also makes any in-flight request to write a promise fail.
     """
     # ``fence.promise_revision`` is the revision that the key had when this host sent its request to write a promise.
-    # If the key still has that revision, the request may yet arrive. The test is for equality: revisions only grow,
-    # so a lower one means that the dcs has since lost its data.
+    # If the key still has that revision, the request may yet succeed. With any other revision it cannot, even with
+    # a lower one, which occurs after the dcs has lost its data.
     if promise.leader_name or promise.revision == fence.promise_revision:
         key = f"our:{PROMISES}{this_host.name}"
         txn = Txn((*guards, Compare(key, promise.revision)), ((key, _encode_watcher_key("", 0)),))
@@ -326,9 +319,8 @@ def determine_role(this_host: HostIdentity, snapshot: Snapshot, observed_at: flo
     voters = _voters(snapshot)
     # A commit waits for all voters except ``quorum`` of them. So with a quorum of 0, every voter is needed for
     # commits.
-    is_dispensable = (
-        bool(voters) if is_leader else this_host.name not in voters or (sync is not None and sync.quorum > 0)
-    )
+    has_spare_voters = sync is not None and sync.quorum > 0
+    is_dispensable = bool(voters) if is_leader else (this_host.name not in voters or has_spare_voters)
     return DatabaseRole(leader.name if leader else "", is_leader, is_dispensable, snapshot.is_paused, observed_at)
 
 

@@ -2,7 +2,7 @@
 
 Its peers may have deposed it. Its clients could then read outdated rows, or rows that are rolled back later. Packets
 are dropped and not refused, so clients wait, and continue if the host remains the leader. Only the database's port
-is blocked. That does not affect the manager, which runs on the same host and uses a Unix socket.
+is blocked. That does not affect the database's manager (Patroni), which uses a Unix socket.
 """
 
 import time
@@ -25,9 +25,9 @@ NO_MAJORITY_S = 0.8
 STEP_S, ROLE_POLL_S = 0.05, 0.5
 # How often `SelfFencing.step` runs while all peers are reachable.
 IDLE_STEP_S = 0.2
-# After this host has lost the leader key, its manager gets this long to stop the database. A working manager needs
-# less time, and an election needs more. There is no such grace if another host became the leader while this one was
-# paused: this host's database must then stop at once.
+# After this host has lost the leader key, its manager gets this long to stop the database. That is enough for a
+# working manager, and shorter than an election. But if another host became the leader while this one was paused, the
+# database is stopped at once.
 DEPOSED_GRACE_S = 1.0
 # The database is stopped once clients have been blocked for this long, because the peers are presumably electing a
 # new leader. It is not stopped if a peer was reached in that time, or if this host was paused.
@@ -110,8 +110,8 @@ class SelfFencing:
     def _stop_delay_s(self) -> float:
         """Return how long after blocking the clients the database is stopped.
 
-        A host that receives heartbeats but cannot send any notices its isolation late, because its peers' heartbeats
-        list it as heard for another `LISTED_WITHIN_S`. Its delay is shortened by that time.
+        The delay is shorter for a host that can receive but not send. Such a host notices its isolation late,
+        because its peers keep reporting for another `LISTED_WITHIN_S` that they hear it.
         """
         receive_times = self.heartbeats.received_at.values()
         can_only_receive = any(received_at > self.blocked_since for received_at in receive_times)

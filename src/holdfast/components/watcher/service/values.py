@@ -60,6 +60,10 @@ class WatcherKey:
     leader_revision: int
     revision: int
 
+    def refers_to(self, leader: LeaderKey | None) -> bool:
+        """Return whether this key was written about ``leader``, at the same revision of the leader key."""
+        return leader == LeaderKey(self.leader_name, self.leader_revision)
+
 
 MISSING_KEY = WatcherKey("", 0, 0)
 
@@ -84,9 +88,9 @@ class Snapshot:
 class Fence:
     """A fence that this host holds against ``target``, which led at revision ``leader_revision`` of the leader key.
 
-    ``promise_revision`` is the revision that this host's promise key had when the host last sent a request to write a
-    promise; -1 if it has sent none. That request may still be in flight, and can succeed as long as the key keeps
-    this revision.
+    A request to write a promise succeeds only if the promise key still has the revision that the request expects.
+    ``promise_revision`` is the revision that this host's last request expected, or -1 if it has sent none. It is
+    recorded because that request may still be in flight.
     """
 
     target: str

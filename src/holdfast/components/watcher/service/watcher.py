@@ -23,7 +23,7 @@ from .heartbeats import DOUBT_S, GONE_S, SUSPECT_S, Heartbeats
 from .local import LocalDatabase
 from .protocol import decide, determine_role
 from .self_fencing import SelfFencing
-from .settings import RUNTIME_DIR, WatcherSettings
+from .settings import RUNTIME_DIR
 from .values import Decision, Fence, HostIdentity, Observations, Snapshot
 
 # The dcs is normally read every 2 s, and almost continuously while a decision is pending. When idle, the loop wakes
@@ -31,7 +31,7 @@ from .values import Decision, Fence, HostIdentity, Observations, Snapshot
 IDLE_POLL_S, BUSY_POLL_S, TICK_S = 2.0, 0.03, 0.2
 # A doubted leader has this long to answer through the dcs after the doubt was written.
 ANSWER_TIMEOUT_S = 0.3
-# A fence that deposed no leader is lifted after FENCE_TIMEOUT_S. This host then sets no fence for BACKOFF_S.
+# If the leader is not deposed within FENCE_TIMEOUT_S, the fence is lifted. No new fence is then set for BACKOFF_S.
 FENCE_TIMEOUT_S, BACKOFF_S = 10.0, 20.0
 # How often the dcs is read while a fence stands, and how often the fence's rules are verified.
 FENCED_POLL_S, RECHECK_S = 1.0, 5.0
@@ -46,16 +46,9 @@ SHUTDOWN_TIMEOUT_S = 2.0
 class Watcher:
     """The watcher of one host. Only the thread that calls `run` makes decisions, and sets or lifts fences."""
 
-    def __init__(
-        self,
-        settings: WatcherSettings,
-        dcs: Dcs,
-        heartbeats: Heartbeats,
-        local: LocalDatabase,
-        self_fencing: SelfFencing,
-    ) -> None:
-        self.settings, self.dcs, self.heartbeats, self.local = settings, dcs, heartbeats, local
-        self.self_fencing = self_fencing
+    def __init__(self, dcs: Dcs, heartbeats: Heartbeats, local: LocalDatabase, self_fencing: SelfFencing) -> None:
+        self.dcs, self.heartbeats, self.local, self.self_fencing = dcs, heartbeats, local, self_fencing
+        self.settings = settings = local.settings
         self.this_host = HostIdentity(settings.name, tuple(sorted(settings.hosts)), settings.is_synchronous)
         self.snapshot = Snapshot()
         self.wake_event = threading.Event()
@@ -88,19 +81,19 @@ class Watcher:
             self.log(f"the fence against {saved_fence[0].target} is lifted: it is no longer a host of the database")
 
     def run(self) -> None:
-        """Run the loop until ``is_stopping`` is set, then lift a fence that deposed no leader."""
+        """Run the loop until ``is_stopping`` is set, then lift the fence unless its target has been deposed."""
         while not self.is_stopping:
-            self.wake_event.wait(BUSY_POLL_S if self._is_busy() else TICK_S)
+            self.wake_event.wait(BUSY_POLL_S if self._is_decision_pending() else TICK_S)
             self._run_once()
         deadline = time.monotonic() + SHUTDOWN_TIMEOUT_S
-        # Empty observations list no host as silent, so the protocol lifts a fence that deposed nobody.
+        # With empty observations every host seems reachable, so the protocol lifts the fence if that is safe.
         while self.fence and time.monotonic() < deadline:
             if self._step(Observations()).action not in ("retract", "unfence"):
                 break
         if self.fence:
             self.log(f"this service stops; the fence against {self.fence.target} stays, because it deposed a leader")
 
-    def _is_busy(self) -> bool:
+    def _is_decision_pending(self) -> bool:
         leader = self.snapshot.leader
         silent_hosts = self.heartbeats.silent_peers(SUSPECT_S)
         has_recent_fence = self.fence is not None and time.time() - self.fenced_since < FENCE_TIMEOUT_S + BACKOFF_S
@@ -110,9 +103,9 @@ class Watcher:
         return has_recent_fence or leads_without_majority or (is_leader_silent and not self.dcs_silent_since)
 
     def _run_once(self) -> None:
-        interval_s = IDLE_POLL_S if not self.fence else FENCED_POLL_S
+        interval_s = FENCED_POLL_S if self.fence else IDLE_POLL_S
         now = time.monotonic()
-        if self.wake_event.is_set() or self._is_busy() or now - self.dcs_read_at >= interval_s:
+        if self.wake_event.is_set() or self._is_decision_pending() or now - self.dcs_read_at >= interval_s:
             self.wake_event.clear()
             if self.heartbeats.was_paused_since(self.dcs_read_at):
                 self.dcs.leave_nearest()
