@@ -11,7 +11,7 @@ from holdfast.model.thresholds import connection_limit
 
 
 def list_accounts(context: Context) -> tuple[str, ...]:
-    """Return the roles that own a database of the same name."""
+    """Return the names of the applications' accounts. Each is a role that owns a database of the same name."""
     return tuple(sorted({ACCOUNT, *context.accounts}))
 
 
@@ -22,9 +22,9 @@ def list_roles(context: Context) -> list[dict[str, object]]:
     """
     secret_prefix, owners = own_names(context).secret_prefix, list_accounts(context)
     has_several_applications = len(set(context.accounts)) > 1
-    session_limit = (
-        connection_limit(max_connections(PostgresOptions.of(context.layer))) if has_several_applications else -1
-    )
+    total_sessions = max_connections(PostgresOptions.of(context.layer))
+    # In PostgreSQL, -1 means no limit.
+    session_limit = connection_limit(total_sessions) if has_several_applications else -1
     fields_by_role: dict[str, dict[str, object]] = {
         "replicator": {"attributes": "LOGIN REPLICATION"},
         "rewinder": {"attributes": "LOGIN"},

@@ -4,7 +4,7 @@ import json
 import re
 from collections import Counter
 
-from holdfast.components.postgres.names import AS_POSTGRES, own_names
+from holdfast.components.postgres.names import own_names
 from holdfast.model.activity import Activity, ActivityProbe, redact_statement
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
@@ -21,21 +21,15 @@ _WAIT_DESCRIPTIONS = {
     "Lock": "another session's lock",
     "Timeout": "a sleep that it requested",
 }
+# Matches the strings and numbers in a statement. They are redacted, because they may be personal data.
 _LITERAL = re.compile(r"'(?:[^']|'')*'|(?<![\w$])\d+(?:\.\d+)?")
 
 
 def activity(context: Context, seconds: float) -> ActivityProbe:
     """Return a probe that samples all client sessions ten times a second, for ``seconds``."""
-    names, sample_count = own_names(context), max(1, round(seconds / SAMPLE_INTERVAL_S))
+    sample_count = max(1, round(seconds / SAMPLE_INTERVAL_S))
     sample_arguments = ("-c", _SAMPLE_QUERY, "-c", f"select pg_sleep({SAMPLE_INTERVAL_S})")
-    argv = (
-        *AS_POSTGRES,
-        f"{names.bin_dir}/psql",
-        "-XqAt",
-        "-d",
-        names.conninfo(),
-        *(sample_arguments * sample_count),
-    )
+    argv = own_names(context).psql_argv + sample_arguments * sample_count
     return ActivityProbe(argv, lambda output: read_activity(output, sample_count))
 
 

@@ -77,7 +77,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
     names = own_names(context)
     return (
-        # Otherwise Debian would create its own cluster, outside Patroni, during installation.
+        # This file keeps Debian's package from creating a cluster of its own, outside Patroni.
         *_once_per_host(
             context, _rendered_file("/etc/postgresql-common/createcluster.conf", "createcluster.conf.j2", early=True)
         ),
@@ -114,7 +114,7 @@ def _once_per_host(context: Context, *parts: Part) -> tuple[Part, ...]:
     local_layers = (
         layer for layer in layers if layer.engine == context.layer.engine and context.host.name in layer.hosts
     )
-    # The layer that is named after its kind comes first, and the others follow in the order of their names.
+    # The layer named "database" comes first, and the others follow in the order of their names.
     first_layer = min(local_layers, key=lambda layer: (layer.name != layer.kind, layer.name))
     return parts if context.layer.name == first_layer.name else ()
 
@@ -198,10 +198,10 @@ def _guard_parts(context: Context) -> tuple[Part, ...]:
     """Return the service that runs `service/guard.py`, if another member could take over."""
     names = own_names(context)
     service = render(__package__, "guard.service.j2", layer=context.layer.name, command=names.program("guard"))
-    # A change of this digest restarts the guard. It covers only the guard's code, because the guard rereads the facts
-    # by itself. A restart for each change of the facts would force `apply` to change one member at a time.
+    # The guard restarts when its code changes, but not when the facts change, because it rereads them. Needless
+    # restarts would force `apply` to change one member at a time.
     digest_file = code_digest_file(names.guard_unit, "postgres guard")
-    return (digest_file, *running_unit(names.guard_unit, service)) if context.peers[1:] else ()
+    return (digest_file, *running_unit(names.guard_unit, service)) if len(context.peers) > 1 else ()
 
 
 def _maintenance_parts(context: Context) -> tuple[Part, ...]:
@@ -300,7 +300,7 @@ def _render_patroni_config(context: Context, shared_config: dict[str, Any]) -> s
         bootstrap_config=shared_config | {"synchronous_mode": bool(shared_config["synchronous_mode"])},
         # During a password rotation each role has a stand-in: a second role that accepts the new password. In the
         # phase in which the roles' own passwords change, the members log in as these stand-ins.
-        user=stand_in_role if context.spec.rotation is Phase.SWITCH else str,
+        user=stand_in_role if context.spec.rotation is Phase.SWITCH else lambda role: role,
         stand_in=stand_in_role,
         replicator=value_mark(f"{names.secret_prefix}/replicator"),
         rewinder=value_mark(f"{names.secret_prefix}/rewinder"),

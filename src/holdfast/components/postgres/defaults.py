@@ -20,8 +20,8 @@ from holdfast.model.terms import ArchiveTerms
 # = 19 s at the earliest, and only then can another member lead.
 TTL_S, LOOP_WAIT_S, RETRY_TIMEOUT_S = 20, 1, 5
 
-# A new leader starts a new WAL segment (see templates/promoted.sh.j2), and its first commit waits until the rest of
-# the old segment has reached a replica. With the usual segments of 16 MB that took a second.
+# Small WAL segments shorten a failover. A new leader starts a new segment (see templates/promoted.sh.j2), and its
+# first commit waits until a replica has the rest of the old one. With the usual 16 MB, that took a second.
 SEGMENT_MB = 2
 # The on-disk format of a new database.
 INITDB_FORMAT = (
@@ -172,7 +172,7 @@ def list_measured_parameters(options: PostgresOptions) -> list[str]:
 
 def max_connections(options: PostgresOptions) -> int:
     """Return the effective value of `max_connections`."""
-    return int(_merge_parameters(options, 0, "", None)["max_connections"])
+    return int(_merge_parameters(options, host_count=0, tls_dir="", archive=None)["max_connections"])
 
 
 def list_staging_settings(options: PostgresOptions) -> list[str]:
@@ -181,7 +181,7 @@ def list_staging_settings(options: PostgresOptions) -> list[str]:
     These are the settings that loading a dump needs, or that change the meaning of a query.
     """
     names = ("timezone", "datestyle", "search_path", "default_text_search_config", "max_locks_per_transaction")
-    parameters = _merge_parameters(options, 0, "", None)
+    parameters = _merge_parameters(options, host_count=0, tls_dir="", archive=None)
     libraries = ",".join(library for library in parameters.get(PRELOAD, "").split(",") if library.strip() != CRON)
     return [f"{PRELOAD}={libraries}", *(f"{name}={parameters[name]}" for name in names if name in parameters)]
 

@@ -5,8 +5,8 @@
 is no better: a C program would parse an untrusted file beside production. The dump would also cross the network three
 times: to the host, back as text, and to the host again.
 
-PostgreSQL's pg_backup_archiver.c defines the layout of an archive: a table of contents, and then the tables' rows in
-the order of that table of contents.
+PostgreSQL's pg_backup_archiver.c defines the layout of an archive: a table of contents, followed by the rows of each
+table in the same order.
 """
 
 import zlib
@@ -69,11 +69,15 @@ class _ArchiveReader:
         size = self.read_int()
         return self.read_bytes(size) if size >= 0 else None
 
+    def skip_strings(self, count: int) -> None:
+        for _ in range(count):
+            self.read_string()
+
     def read_header(self) -> tuple[tuple[int, int], int]:
         """Read the header; return the archive's version and compression method."""
         self.read_bytes(len(MAGIC))
         version = self.read_byte(), self.read_byte()
-        self.read_byte()
+        self.read_byte()  # the revision of the format
         self._int_bytes, self._offset_bytes, archive_format = self.read_byte(), self.read_byte(), self.read_byte()
         if not _OLDEST_VERSION <= version <= _NEWEST_VERSION or archive_format != _CUSTOM_FORMAT:
             raise DumpError("this archive has an unknown format: make the dump with pg_dump --format=plain")
@@ -82,34 +86,31 @@ class _ArchiveReader:
             raise DumpError(
                 "the archive is compressed by lz4 or zstd: make the dump with pg_dump -Fc --compress=gzip"
             )
-        # Skip the creation time and the description of the source.
-        for _ in range(7):
+        for _ in range(7):  # the fields of the creation time
             self.read_int()
-        for _ in range(3):
-            self.read_string()
+        self.skip_strings(3)  # the database's name, and the versions of the server and of pg_dump
         return version, compression
 
     def read_entry(self, version: tuple[int, int]) -> TocEntry:
         """Read one entry of the table of contents, and skip the fields that a plain dump does not need."""
         dump_id, has_rows = self.read_int(), bool(self.read_int())
-        for _ in range(3):
-            self.read_string()
+        self.skip_strings(3)  # the catalogue's OID, the object's OID and its name
         kind = (self.read_string() or b"").decode(errors="replace")
         if version >= (1, 11):
-            self.read_int()
-        definition, _, copy_statement, schema, _ = (self.read_string() or b"" for _ in range(5))
+            self.read_int()  # the section
+        definition, _drop, copy_statement, schema, _tablespace = (self.read_string() or b"" for _ in range(5))
         if version >= (1, 14):
-            self.read_string()
+            self.read_string()  # the table access method
         if version >= (1, 16):
-            self.read_int()
-        for _ in range(2):
-            self.read_string()
-        while self.read_string() is not None:
+            self.read_int()  # relkind
+        self.skip_strings(2)  # the owner, and the flag WITH OIDS
+        while self.read_string() is not None:  # the dependencies
             pass
-        self.read_bytes(1 + self._offset_bytes)
+        self.read_bytes(1 + self._offset_bytes)  # the position of the rows in the file
         return TocEntry(dump_id, has_rows, kind, definition, copy_statement, schema)
 
     def read_rows(self, compression: int) -> Iterator[bytes]:
+        # Each block is preceded by its length, and a length of 0 ends the rows.
         blocks = map(self.read_bytes, iter(self.read_int, 0))
         return _inflate(blocks) if compression == _GZIP else blocks
 

@@ -18,8 +18,8 @@ CRON_OBJECTS = {"pg_cron", "cron.job", "cron.jobid_seq", "cron.job_run_details",
 EXTENSION_SCHEMAS_QUERY = """
 SELECT extname, nspname FROM pg_extension JOIN pg_namespace ON pg_namespace.oid = extnamespace
 """
-# The application's own extensions. An extension is left out if one that a superuser owns depends on it, because
-# dropping it would drop the superuser's extension too.
+# The extensions that the application owns and may drop. That excludes any that a superuser's extension depends on,
+# because the drop would cascade to it.
 REPLACEABLE_EXTENSIONS_QUERY = """
 SELECT extname FROM pg_extension AS candidate WHERE pg_has_role(extowner, 'USAGE') AND extname <> 'plpgsql'
 AND NOT EXISTS (

@@ -17,8 +17,8 @@ from holdfast.components.postgres.dump_extensions import (
     parse_filled_relation,
 )
 from holdfast.components.postgres.dump_rules import DumpTranslator, is_optional_statement, leading_keywords
-from holdfast.components.postgres.names import AS_POSTGRES, PostgresNames
-from holdfast.components.postgres.service.pinned import SAFE_SESSION
+from holdfast.components.postgres.names import PostgresNames
+from holdfast.components.postgres.service.pinned import AS_POSTGRES, SAFE_SESSION
 from holdfast.model.dump import (
     TRIAL_SUFFIX,
     DumpContents,
@@ -150,7 +150,7 @@ def load_dump(chunks: Iterable[bytes], database: str, replace: bool) -> SqlScrip
 
 
 def _confine_to_transaction(statement: Statement, may_fail: bool = False) -> Query:
-    """Return a dump's statement in a form that cannot end the transaction, however the server splits its text."""
+    """Wrap a dump's statement so that it cannot end the transaction, even if a COMMIT is hidden in its text."""
     if statement.rows is not None:
         if b";" in statement.text and not _PLAIN_COPY.fullmatch(statement.text):
             raise DumpError(f"line {statement.line} has a COPY that pg_dump does not write. Check the file's origin")

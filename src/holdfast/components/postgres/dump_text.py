@@ -10,7 +10,7 @@ from holdfast.model.dump import DumpBuffer, DumpError, Statement
 
 # The patterns avoid possessive groups, such as (…)*+, because Debian 12's Python 3.11.2 matches them incorrectly.
 STRING = rb"[eE]'[^'\\]*+(?:\\.[^'\\]*+)*'|'[^']*+'"
-# Text that can be skipped in one step: up to the end of a statement, a comment, or a dollar-quoted string.
+# Matches ordinary text, strings and quoted names. It stops at a semicolon, a comment or a dollar quote.
 _PLAIN = re.compile(
     rb"(?:[^'\"$/;eE-]++|" + STRING + rb'|"[^"]*+"'
     rb"|[eE](?=[^'])|-(?=[^-])|/(?=[^*])|\$(?=[^$A-Za-z_])){0,9999}",

@@ -14,10 +14,10 @@ from holdfast.model.templates import read_table
 PRELOAD = "shared_preload_libraries"
 # These extensions work only if the server loads their library at startup. Their control files do not record that.
 _PRELOADED = {
-    *("credcheck", "pg_cron", "pg_hint_plan", "pg_qualstats", "pg_show_plans", "pg_squeeze"),
-    *("pg_stat_kcache", "pg_stat_statements", "pg_wait_sampling", "pgaudit", "pgauditlogtofile", "pgnodemx"),
-    *("plprofiler", "powa", "set_user", "timescaledb"),
-}
+    "credcheck", "pg_cron", "pg_hint_plan", "pg_qualstats", "pg_show_plans", "pg_squeeze",
+    "pg_stat_kcache", "pg_stat_statements", "pg_wait_sampling", "pgaudit", "pgauditlogtofile", "pgnodemx",
+    "plprofiler", "powa", "set_user", "timescaledb",
+}  # fmt: skip
 # pg_cron can exist in only one database, which this parameter names.
 CRON, CRON_DATABASE = "pg_cron", "cron.database_name"
 
@@ -42,8 +42,8 @@ def catalogue() -> Mapping[str, Extension]:
     """Return every extension by the name that CREATE EXTENSION takes."""
     rows = [line.split() for line in read_table(__package__, "extension_catalogue")]
     superuser_extensions = {name for name, _, creator, *_ in rows if creator != "owner"}
-    # If an extension requires one that only the superuser can create, the superuser creates both. The script of the
-    # dependent extension may run statements that only the owner of the required extension's types is allowed to run.
+    # An extension also needs the superuser if one of its dependencies does. Its script may alter the dependency's
+    # types, which only their owner may do.
     return {
         name: Extension(name, package, superuser_extensions.isdisjoint((name, *dependencies)), tuple(dependencies))
         for name, package, _, *dependencies in rows

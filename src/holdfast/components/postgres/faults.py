@@ -11,8 +11,8 @@ from holdfast.components.injections import (
     run_transient_unit,
     swap_file,
 )
-from holdfast.components.postgres.names import AS_POSTGRES, api_url, own_names
-from holdfast.components.postgres.service.pinned import SAFE_SESSION
+from holdfast.components.postgres.names import api_url, own_names
+from holdfast.components.postgres.service.pinned import AS_POSTGRES, SAFE_SESSION
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection, Milestone
 from holdfast.model.probes import Output
@@ -213,9 +213,8 @@ def _fails_over_early(by_host: dict[str, Context]) -> bool:
 def _postmaster_kill(context: Context) -> Injection:
     inject = shell_argv(_SIGNAL_POSTMASTER, "KILL", own_names(context).data, "1")
     # The postmaster's children notice its death, and Patroni logs it.
-    return Injection(
-        context.host.name, (inject,), (), (Evidence(recent_journal_command(own_names(context).unit), read_crash),)
-    )
+    evidence = Evidence(recent_journal_command(own_names(context).unit), read_crash)
+    return Injection(context.host.name, (inject,), heal=(), evidence=(evidence,))
 
 
 def _psql_command(context: Context, text: str) -> tuple[str, ...]:
@@ -233,7 +232,7 @@ def _backend_kill(context: Context) -> Injection:
     inject = shell_argv(_KILL_BACKEND, *_psql_command(context, _OLDEST_BACKEND))
     read_kill = expect_output("was terminated by signal 9", "a session was terminated by signal 9")
     evidence = Evidence(recent_journal_command(own_names(context).unit), read_kill)
-    return Injection(context.host.name, (inject,), (), (evidence,))
+    return Injection(context.host.name, (inject,), heal=(), evidence=(evidence,))
 
 
 def _postmaster_hang(context: Context) -> Injection:

@@ -11,13 +11,10 @@ UNSUPPORTED_FEATURES = {
 
 
 def guarantees(spec: Spec, layer: Layer) -> Guarantees:
-    """Return a layer's guarantees: its copies, its failover time, and how to shorten that time."""
-    options, duration_s = PostgresOptions.of(layer), failover_s(spec, layer)
-    unmet_requirement = early_failover_requirement(spec, layer.hosts)
-    if unmet_requirement:
+    """Return a layer's guarantees: the hosts with its data, its failover time, and how to shorten that time."""
+    speedup_hint = ""
+    if unmet_requirement := early_failover_requirement(spec, layer.hosts):
         speedup_hint = f"; early failover is faster, but needs {unmet_requirement}"
-    else:
-        speedup_hint = (
-            "" if options.early_failover else f", or remove `early_failover: false` from layer {layer.name}"
-        )
-    return Guarantees("PostgreSQL", layer.hosts, duration_s, UNSUPPORTED_FEATURES, speedup_hint)
+    elif not PostgresOptions.of(layer).early_failover:
+        speedup_hint = f", or remove `early_failover: false` from layer {layer.name}"
+    return Guarantees("PostgreSQL", layer.hosts, failover_s(spec, layer), UNSUPPORTED_FEATURES, speedup_hint)

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from holdfast.components.postgres.service.pinned import AS_POSTGRES
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.component import Context
 from holdfast.model.programs import LIBRARY
@@ -22,8 +23,6 @@ PATCHES_DIR = f"{LIBRARY}/patroni"
 # A layer with a custom name uses one of PORT_PAIRS pairs of ports, which begin at FIRST_PORT. A hash of the name
 # selects the pair. The first port of the pair is PostgreSQL's, and the second is that of Patroni's API.
 FIRST_PORT, PORT_PAIRS = 5500, 200
-# A command prefix that runs the command as the server's user.
-AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups")
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +97,11 @@ class PostgresNames:
         """The patronictl command for this cluster, to be run as root on one of its hosts."""
         return f"patronictl -c {self.patroni_file}"
 
+    @property
+    def psql_argv(self) -> tuple[str, ...]:
+        """The command that opens a local superuser session. It bypasses Debian's wrapper, which starts slowly."""
+        return (*AS_POSTGRES, f"{self.bin_dir}/psql", "-XqAt", "-d", self.conninfo())
+
     def conninfo(self, database: str = "postgres") -> str:
         """Return the argument of ``psql -d`` for a local connection."""
         return database if self.port == 5432 else f"port={self.port} dbname={database}"
@@ -153,9 +157,10 @@ class PostgresNames:
 
 def names_of(spec: Spec, layer: Layer) -> PostgresNames:
     """Return the names of a layer's database cluster."""
+    # The layer named "database" gets the standard names and ports.
     name, is_default = layer.name, layer.name == layer.kind
-    # The layer that is named after its kind gets the standard names and ports.
-    suffix, port = ("", 5432) if is_default else (f"-{name}", FIRST_PORT + 2 * layer.name_hash(PORT_PAIRS))
+    suffix = "" if is_default else f"-{name}"
+    port = 5432 if is_default else FIRST_PORT + 2 * layer.name_hash(PORT_PAIRS)
     return PostgresNames(
         scope=f"{spec.name}{suffix}",
         version=PostgresOptions.of(layer).version,

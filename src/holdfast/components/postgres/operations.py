@@ -1,4 +1,4 @@
-"""Build the tasks of a switchover and of a point-in-time recovery, each with the condition under which it is done.
+"""Build the tasks of a switchover and of a point-in-time recovery.
 
 A restore's ``record`` is a `RestoreRecord` (`service/restore_note.py`) as a dict. These keys are used here:
 
@@ -18,8 +18,9 @@ from datetime import datetime
 from typing import Any
 
 from holdfast.components.databases import choose_first_restore_host
-from holdfast.components.postgres.names import AS_POSTGRES, own_names
+from holdfast.components.postgres.names import own_names
 from holdfast.components.postgres.service.limits import STANDBY_LIMITS
+from holdfast.components.postgres.service.pinned import AS_POSTGRES
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context
 from holdfast.model.member import Member
@@ -142,9 +143,8 @@ def _has_restored_leader(readings: Mapping[Member, Reading], old_timeline: int) 
 
 def _hold_task(context: Context, record: Mapping[str, Any], is_resumed: bool) -> Task:
     member, is_last = context.member, context.host.name == record["former"]
-    # A member's reading has the fact "held" once the member has stopped, and "archived" once it has also tried to
-    # archive its last WAL. The former leader's task waits for "archived", because a power cut may have left WAL
-    # unarchived. If there was no leader, any member may have such WAL, so every task waits for "archived".
+    # A member reports "held" once it has stopped, and "archived" once it has also tried to archive its last WAL. Only
+    # a leader archives WAL, so only the former leader must reach "archived". If it is unknown, all members must.
     done_fact = "archived" if is_last or not record["former"] else "held"
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:

@@ -102,6 +102,7 @@ def parameter_risks(
         if name.lower() in catalogue()
     }
     yield from find_risky_parameters(layer, values, RISKS)
+    # pg_stat_statements is added because it comes in the server's own package, which is always installed.
     installed_extensions = extensions.resolve_dependencies(("pg_stat_statements", *extension_names))
     packages = {extension.package for extension in installed_extensions}
     installed_libraries = _BUNDLED_LIBRARIES | {
@@ -109,6 +110,7 @@ def parameter_risks(
     }
     for name in (key for key in values if key.endswith("_preload_libraries")):
         for entry in values[name].replace(",", " ").split():
+            # Reduce an entry such as "$libdir/postgis-3.so" to "postgis".
             library = entry.strip('"').removeprefix("$libdir/").removesuffix(".so").partition("-")[0]
             if library not in installed_libraries:
                 remedy = "list it under `extensions` instead" if library in extensions.catalogue() else "remove it"

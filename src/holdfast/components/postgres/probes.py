@@ -4,17 +4,13 @@ from collections.abc import Mapping
 from functools import partial
 
 from holdfast.components.postgres.accounts import render_drift_query
-from holdfast.components.postgres.names import AS_POSTGRES, api_url, own_names
+from holdfast.components.postgres.names import api_url, own_names
 from holdfast.components.postgres.readings import read_postgres
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.probes import Probe, Reading, Watch, WatchSample, own_collector
 from holdfast.model.templates import render
 
-# During a drill, a watch (see `watches`) keeps one psql session open over the local socket. The session ends when its
-# server stops or, because of ON_ERROR_STOP, when a query fails.
-_AS_SUPERUSER = (*AS_POSTGRES, "env", "PGAPPNAME=holdfast-watch")
-_PSQL_OPTIONS = ("-XqAt", "-v", "ON_ERROR_STOP=1", "-d")
 # On a leader, the query writes a message to the WAL and commits it. Like a client's write, that commit waits for the
 # replicas. A deposed leader has no replicas left, so it does not answer. The timeline is read from the first eight
 # digits of the name of the WAL file that receives the message.
@@ -34,9 +30,8 @@ def probes(context: Context) -> tuple[Probe, ...]:
         "corrupt_marker": names.corrupt_marker,
         "maintenance": f"/run/{names.maintenance_name}",
     }
-    psql_argv = (*AS_POSTGRES, f"{names.bin_dir}/psql", "-XqAt", "-d", names.conninfo())
     query = render(__package__, "probe.sql.j2", names=names, drift=render_drift_query(context))
-    collector = own_collector(__package__, url=api_url(context), paths=paths, psql_argv=psql_argv, query=query)
+    collector = own_collector(__package__, url=api_url(context), paths=paths, psql_argv=names.psql_argv, query=query)
     rebuild_command = f"holdfast host replace {context.host.name} --layer {context.layer.name}"
     reader = partial(
         read_postgres,
@@ -44,7 +39,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
         rebuild_command=rebuild_command,
         is_only_member=len(context.peers) == 1,
     )
-    units = (names.unit, names.guard_unit) if context.peers[1:] else (names.unit,)
+    units = (names.unit, names.guard_unit) if len(context.peers) > 1 else (names.unit,)
     return (Probe("postgres", collector, reader, units),)
 
 
@@ -55,10 +50,8 @@ def watches(context: Context) -> tuple[Watch, ...]:
     leads.
     """
     query = " ".join(_LEADER_QUERY.split())
-    # psql is called directly, because Debian's Perl wrapper starts slowly. While a server is down, psql is started
-    # again and again, and the wrapper would take CPU time from the servers that are starting.
-    names = own_names(context)
-    argv = (*_AS_SUPERUSER, f"{names.bin_dir}/psql", *_PSQL_OPTIONS, names.conninfo())
+    # The watch keeps one psql session open during a drill. The session ends when the server stops or a query fails.
+    argv = ("env", "PGAPPNAME=holdfast-watch", *own_names(context).psql_argv, "-v", "ON_ERROR_STOP=1")
     layer = context.layer.name
     return (Watch(f"{layer} leader", f"leads the {layer}", argv, query, read_leader_sample),)
 

@@ -95,8 +95,8 @@ def _held_reading(answer: Mapping[str, Any]) -> Reading:
         f"{restore['leads']} leads" if restore["leads"] else f"the database is restored on {restore['host']}"
     )
     remedy = "if the restore was interrupted, holdfast restore resumes it (--to may differ), and --undo cancels it"
-    # The restore waits for the fact "archived". That fact is set even if archiving the member's last WAL has failed:
-    # damaged data may be the cause of the failure, and also the reason for the restore.
+    # The restore waits for the fact "archived", so that fact is set even if archiving has failed. Otherwise damaged
+    # data could block the restore that is meant to repair it.
     facts = {"held": restore["host"]}
     if answer.get("archived"):
         facts["archived"] = "not all WAL" if archive_error else "all WAL"

@@ -30,7 +30,7 @@ def site_command(context: Context) -> str:
 
 
 def site_parts(context: Context, facts_json: str, archive: ArchiveTerms | None) -> tuple[Part, ...]:
-    """Return the service that makes this member's site a primary or a standby, as the current term requires.
+    """Return the service that makes this member's site the primary or a standby, whichever it should be.
 
     The service restarts when ``facts_json`` changes, because it reads the member's facts only once.
     """
@@ -70,8 +70,7 @@ def forget_sites(context: Context) -> tuple[str, ...]:
     """Return the command that drops the function which served archived WAL to the other site.
 
     Patroni drops the replication slot itself. The table of heartbeats stays, because it records which host wrote each
-    timeline. Besides, if that table were dropped, `holdfast restore --before-drop` would take this for the user's
-    last DROP.
+    timeline. Dropping it would also mislead `holdfast restore --before-drop`, which looks for the last dropped table.
     """
     drop_sql = "IF NOT pg_is_in_recovery() THEN DROP FUNCTION IF EXISTS public.holdfast_segment; END IF;"
     psql = ("runuser", "-u", "postgres", "--", "psql", "-X", "-d", own_names(context).conninfo())

@@ -235,22 +235,17 @@ def outage(context: Context, loss: Loss) -> Outage:
     return _outage(failover_s(spec, context.layer), "the database fails over", lost_data)
 
 
-def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Return findings for a risky durability and for harmful parameters."""
+def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
+    """Report a durability that can lose commits or stops writes when one host dies, and harmful parameters."""
     options = PostgresOptions.of(layer)
-    return (*_durability_weaknesses(spec, layer), *parameter_risks(layer, options.parameters, options.extensions))
-
-
-def _durability_weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Return a finding if the durability can lose commits, or stops writes when one host dies."""
     promises = spec.promises
     if promises.durability is Durability.PERFORMANCE and len(layer.hosts) > 1:
         message = "`durability: performance` acknowledges commits before a replica has them: a failover may lose some"
         if math.isfinite(promises.rpo_s):
             message += f", and nothing keeps that loss within the `rpo` of {promises.rpo_s:g} s"
-        return (Finding(message, "promises", "set `durability: availability`"),)
-    spare_replicas = len(layer.hosts) - 1 - PostgresOptions.of(layer).sync_replicas
+        yield Finding(message, "promises", "set `durability: availability`")
+    spare_replicas = len(layer.hosts) - 1 - options.sync_replicas
     if promises.durability is Durability.PROTECTION and spare_replicas < 1:
         message = "with `durability: protection` and no spare replica, losing any one database host stops all writes"
-        return (Finding(message, ", ".join(layer.hosts), "add a database host, or set `durability: availability`"),)
-    return ()
+        yield Finding(message, ", ".join(layer.hosts), "add a database host, or set `durability: availability`")
+    yield from parameter_risks(layer, options.parameters, options.extensions)

@@ -1,7 +1,7 @@
 """Bootstrap a cluster that has backups: postgres-tool bootstrap FACTS OPTION…, with the options of `initdb`.
 
-Patroni runs this on one member when there is no database yet. If a backup of this cluster exists nevertheless, the
-cluster has lost all its servers, so this program restores the latest state. It creates an empty database only if
+Patroni runs this on one member when there is no database yet. If backups of this cluster exist, the cluster must
+have lost all its servers, so this program restores the latest state. It creates an empty database only if
 every repository reports that it has no backup. Until all repositories have answered, it waits and reports why it is
 waiting, because a guess could put an empty or outdated database online.
 """
@@ -20,8 +20,7 @@ from .recovery import Recovery
 from .sessions import run
 
 RETRY_S = 10.0
-# The timeout for initdb, and for asking whether a backup exists. That question goes to the archive program, which
-# restores backups and has its own, shorter timeouts.
+# The timeout for initdb, and for the query whether a backup exists. The backup program has its own, shorter timeouts.
 TIMEOUT_S = 3600.0
 
 
@@ -60,6 +59,7 @@ def bootstrap(facts: MemberFacts, options: Sequence[str]) -> None:
     data.mkdir(mode=0o700, exist_ok=True)
     if has_backup:
         print("this database has backups: restoring its latest state", flush=True)
+        # An empty time tells the probe that the restore is in progress.
         write_progress(facts, restored_to="")
         # Accept a gap in the WAL: nothing after it can be recovered anyway, and no operator may be present to decide.
         recovery = Recovery(facts.bin_dir, data, Path(facts.runtime_dir), facts.archive_program)

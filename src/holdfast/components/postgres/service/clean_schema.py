@@ -1,4 +1,4 @@
-"""Run an extension's script as the superuser, out of the application's reach.
+"""Run an extension's script as the superuser, so that the application cannot inject code into it.
 
 When a script calls a function, PostgreSQL picks the best match in the extension's schema, usually public. But a
 database's owner may create any function there, which would then run as the superuser. So these steps run in one

@@ -35,6 +35,7 @@ def quote_value(value: str) -> str:
 
 def isolation_options(folder: Path) -> str:
     """Return the options that isolate the throw-away server from the real one."""
+    # In mode 2, the kernel never overcommits memory.
     no_overcommit = Path("/proc/sys/vm/overcommit_memory").read_text().strip() == "2"
     return f"{ISOLATION_OPTIONS} {NO_HUGE_PAGES} -k {folder} {LITTLE_MEMORY if no_overcommit else ''}"
 

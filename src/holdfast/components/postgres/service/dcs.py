@@ -34,6 +34,10 @@ class Dcs:
         ranges = [response["response_range"].get("kvs", []) for response in result["responses"]]
         return {name: decode_base64(kvs[0].get("value", "")) for name, kvs in zip(names, ranges, strict=True) if kvs}
 
+    def read(self, name: str) -> str:
+        """Return the value of one key; "" if it does not exist. Raises DcsError."""
+        return self.read_keys(name).get(name, "")
+
     def change(self, put: Mapping[str, str], delete: Iterable[str] = ()) -> None:
         """Write and delete keys in one transaction. Raises DcsError."""
         deletes = [{"request_delete_range": {"key": self._key(name)}} for name in delete]
@@ -48,24 +52,16 @@ class Dcs:
 
         Returns whether the key was set. Raises DcsError.
         """
-        key = self._key(name)
-        comparison = (
-            {"target": "VALUE", "value": encode_base64(old_value)}
-            if old_value
-            else {"target": "CREATE", "create_revision": "0"}
-        )
-        put = {"request_put": {"key": key, "value": encode_base64(new_value)}}
-        return bool(self._txn([put], compare=[{"key": key, "result": "EQUAL", **comparison}]).get("succeeded"))
+        put = {"request_put": {"key": self._key(name), "value": encode_base64(new_value)}}
+        return bool(self._txn([put], compare=[self._build_comparison(name, old_value)]).get("succeeded"))
 
     def remove_if(self, name: str, value: str) -> None:
         """Delete a key if it still holds ``value``. Raises DcsError."""
-        key = self._key(name)
-        comparison = {"key": key, "result": "EQUAL", "target": "VALUE", "value": encode_base64(value)}
-        self._txn([{"request_delete_range": {"key": key}}], compare=[comparison])
+        self._txn([{"request_delete_range": {"key": self._key(name)}}], compare=[self._build_comparison(name, value)])
 
     def pending_restore(self) -> RestoreRecord | None:
         """Return the restore in progress, if there is one. Raises DcsError, MalformedError."""
-        text = self.read_keys(RESTORE).get(RESTORE)
+        text = self.read(RESTORE)
         return records.parse(RestoreRecord, text) if text else None
 
     def past_restores(self) -> list[RestoreRecord]:
@@ -78,12 +74,18 @@ class Dcs:
     def leader(self) -> str:
         """Return the leader; "" while there is none, or while it is still being promoted. Raises DcsError.
 
-        A replica must not start before the promotion has ended. It would not be rewound, and might wait forever for
-        WAL of an abandoned timeline.
+        Replicas wait for this result before they start. A replica that started during the promotion would not be
+        rewound, and might wait forever for WAL of an abandoned timeline.
         """
-        name = self.read_keys(LEADER).get(LEADER, "")
-        member_status = json.loads(self.read_keys(f"members/{name}").get(f"members/{name}", "{}")) if name else {}
+        name = self.read(LEADER)
+        member_status = json.loads(self.read(f"members/{name}") or "{}") if name else {}
         return name if (member_status.get("role"), member_status.get("state")) == ("primary", "running") else ""
+
+    def _build_comparison(self, name: str, value: str) -> dict[str, str]:
+        """Return the condition that a key holds ``value`` or, if that is "", that the key is absent."""
+        if value:
+            return {"key": self._key(name), "result": "EQUAL", "target": "VALUE", "value": encode_base64(value)}
+        return {"key": self._key(name), "result": "EQUAL", "target": "CREATE", "create_revision": "0"}
 
     def _key(self, name: str) -> str:
         return encode_base64(self.facts.dcs_prefix + name)

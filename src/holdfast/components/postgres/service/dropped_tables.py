@@ -29,8 +29,7 @@ PG_DATABASE_OID, PG_CLASS_OID, PG_TYPE_OID = 1262, 1259, 1247
 PAGE_BYTES, PD_LOWER_OFFSET, LINE_POINTERS_OFFSET, LP_NORMAL = 8192, 12, 24, 1
 # The offset of t_hoff in a row's header, and the offset of pg_class.relkind in the row's column data.
 T_HOFF_OFFSET, RELKIND_OFFSET = 22, 115
-# The values of relkind for relations that hold data. A catalogue row that cannot be recovered yields b"", which is
-# included because that row may have described such a relation.
+# The values of relkind for relations that hold data. b"" is included because a relation of unknown kind may be one.
 TABLE_KINDS = (b"r", b"m", b"p", b"")
 # The name of a database while a partial restore loads it. Dropping it is not a loss.
 LOADING_DATABASE = "holdfast_loading"
@@ -187,7 +186,10 @@ class RowLocation:
     def catalogue(self, data: Path) -> int:
         """Return the OID of the row's catalogue; 0 if the database no longer exists."""
         path = self.folder(data) / "pg_filenode.map"
-        content = path.read_bytes() if path.exists() else b"\0" * 8
+        if not path.exists():
+            return 0
+        # The file consists of 4-byte integers: a magic number, a count, and that many pairs of OID and file number.
+        content = path.read_bytes()
         (count,) = struct.unpack_from("=i", content, 4)
         mappings = struct.iter_unpack("=II", content[8 : 8 + 8 * count])
         oid_by_file: dict[int, int] = {file: oid for oid, file in mappings}
@@ -207,6 +209,7 @@ class RowLocation:
         if pointer >= struct.unpack_from("=H", page, PD_LOWER_OFFSET)[0]:
             return b""
         (item,) = struct.unpack_from("=I", page, pointer)
+        # A line pointer has 15 bits for the row's offset, 2 bits of flags, and 15 bits for the row's length.
         start, flags, length = item & 0x7FFF, item >> 15 & 3, item >> 17
         return page[start + page[start + T_HOFF_OFFSET] : start + length] if flags == LP_NORMAL else b""
 

@@ -21,12 +21,11 @@ from .facts import MemberFacts, read_facts
 from .patroni_api import PatroniApi, describe_error, is_running, is_up, list_members
 from .postmaster import extract_fatal_errors
 
-# The configuration in the dcs has keys that are not in the files. PAUSE_KEY is set when an operator pauses failover.
-# FORMER_KEY holds the previous configuration for a rollback; Patroni ignores it.
-PAUSE_KEY, FORMER_KEY = "pause", "former"
-# A third such key names the server that a standby site follows. `site.py` sets it. If it were removed, Patroni would
-# promote the standby site.
-STANDBY_KEY = "standby_cluster"
+# The configuration in the dcs has three keys that are not in the files:
+# - PAUSE_KEY is set when an operator pauses failover.
+# - FORMER_KEY holds the previous configuration for a rollback. Patroni ignores it.
+# - STANDBY_KEY names the server that a standby site follows (see `site.py`). Removing it promotes that site.
+PAUSE_KEY, FORMER_KEY, STANDBY_KEY = "pause", "former", "standby_cluster"
 # The total time for `configure`.
 CONFIGURE_TIMEOUT_S = 170.0
 # If a member is still being cloned or restored after this time, this program exits with EX_TEMPFAIL. `apply` then
@@ -68,8 +67,7 @@ def omit_keys(config: Config, *keys: str) -> Config:
 def configure(facts: MemberFacts, api: PatroniApi, *paths: str) -> None:
     """Store the configuration in the dcs, and wait until this member runs with it.
 
-    The configuration is stored without waiting for PostgreSQL to run, because the configuration that it replaces may
-    be keeping every server from starting.
+    The configuration is stored even if PostgreSQL is down, because the old one may be the reason why it is down.
     """
     config, started_at = read_config_files(paths), time.time()
     deadline = time.monotonic() + CONFIGURE_TIMEOUT_S
@@ -123,7 +121,7 @@ def try_store_config(api: PatroniApi, new_config: Config) -> bool:
         stored_config = omit_keys(current_config, PAUSE_KEY, STANDBY_KEY, FORMER_KEY)
         if new_config != stored_config:
             # Only a configuration that a server runs with is a safe rollback target.
-            is_in_use = is_running(api) and has_no_pending_restart(api)
+            is_in_use = is_running(api) and not has_pending_restart(api)
             former_config = stored_config if is_in_use else current_config.get(FORMER_KEY)
             rollback_keys = {FORMER_KEY: former_config} if former_config else {}
             api.request("/config", "PUT", add_runtime_keys(new_config, current_config) | rollback_keys)
@@ -139,9 +137,9 @@ def add_runtime_keys(config: Config, current_config: Config) -> Config:
     return config | {key: current_config[key] for key in (PAUSE_KEY, STANDBY_KEY) if key in current_config}
 
 
-def has_no_pending_restart(api: PatroniApi) -> bool:
-    """Return whether no parameter change is waiting for a restart."""
-    return not api.request("/patroni").get("pending_restart")
+def has_pending_restart(api: PatroniApi) -> bool:
+    """Return whether a parameter change is waiting for a restart."""
+    return bool(api.request("/patroni").get("pending_restart"))
 
 
 def restart(facts: MemberFacts, api: PatroniApi, path: str) -> None:
@@ -180,19 +178,19 @@ def list_changed_parameters(new_config: Config, former_config: Config) -> list[s
 def restart_in_order(api: PatroniApi) -> None:
     """Restart this member, and the leader before it if necessary. Raises HostError, OSError."""
     restart_member(api)
-    if not has_no_pending_restart(api):
+    if has_pending_restart(api):
         # A replica cannot run with a lower limit (such as max_connections) than its leader. So if the restart is
         # still pending, a limit was lowered, and the leader has to restart first.
         if STANDBY_KEY in api.request("/config"):
             print("this step continues when the leader at the other site has restarted")
             sys.exit(os.EX_TEMPFAIL)
         leader = find_leader_api(api)
-        if leader and not has_no_pending_restart(leader):
+        if leader and has_pending_restart(leader):
             restart_member(leader)
             wait_until("the leader's change to arrive here", lambda: is_up(api), 30)
             time.sleep(2)
         restart_member(api)
-    wait_until("the new parameters to take effect", lambda: is_up(api) and has_no_pending_restart(api), 30)
+    wait_until("the new parameters to take effect", lambda: is_up(api) and not has_pending_restart(api), 30)
 
 
 def restart_member(api: PatroniApi) -> None:

@@ -1,12 +1,10 @@
-"""The settings of a member that the service programs need."""
+"""A member's *facts*: the settings that the programs in this folder read. `build.py` generates their file."""
 
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from holdfast.host import records
 from holdfast.model.stored_keys import stored_keys
-
-AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups")
 
 
 @stored_keys(

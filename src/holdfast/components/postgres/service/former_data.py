@@ -1,7 +1,7 @@
-"""When a restore runs on the leader's host, keep the old data until the cluster has accepted the restored data.
+"""Keep the leader's old data during a restore on its host, until the cluster has accepted the restored data.
 
-The name of the folder with the old data identifies the restore, and the dcs records which restores were accepted. So
-after any crash the member can determine which data to start with.
+The old data is moved to a folder that is named after the restore. The dcs records which restores were accepted, so
+after a crash the member can tell whether to start with the old data or with the restored data.
 """
 
 from pathlib import Path

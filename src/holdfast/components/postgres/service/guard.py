@@ -2,8 +2,8 @@
 
 Patroni renews the leader key as long as the postmaster runs, whether or not anything commits. So this program, the
 guard, stops Patroni, which releases the key. systemd then starts Patroni again, and `start.py` delays that start
-until the disk has free space. A replica is never stopped, because commits wait for a stuck replica only if fewer than
-`sync_replicas` others are healthy.
+until the disk has free space. A replica is never stopped, because commits do not wait for it as long as enough other
+replicas are healthy.
 
 Before temporary files fill the disk, the guard terminates the session that uses the most space for them.
 """
@@ -30,7 +30,7 @@ from holdfast.host.waiting import FOREVER, holds_within, polls
 from .dcs import LEADER, Dcs
 from .facts import MemberFacts, read_facts
 from .patroni_api import Json, PatroniApi, find_leader_name
-from .postmaster import PID_LINE, open_pidfd, read_pid_file_number
+from .postmaster import PID_LINE, read_pid_file_number, send_signal
 
 POLL_S, RETRY_S = 0.5, 1.0
 # The time that the server gets for a clean shutdown, which avoids a rewind later. A server that takes longer is
@@ -96,7 +96,7 @@ def try_record_step_down(dcs: Dcs) -> str:
     The write also serves as a test: it succeeds only if a majority of the dcs members have working disks, which shows
     that the stall is not cluster-wide. Raises DcsError.
     """
-    last_step_down = dcs.read_keys(STEPPED_DOWN_KEY).get(STEPPED_DOWN_KEY, "")
+    last_step_down = dcs.read(STEPPED_DOWN_KEY)
     if abs(time.time() - float(last_step_down or 0)) < STEP_DOWN_INTERVAL_S:
         return f"a leader has already stepped down because of a stall within the last {STEP_DOWN_INTERVAL_S:g} s"
     dcs.change({STEPPED_DOWN_KEY: str(time.time())})
@@ -106,10 +106,9 @@ def try_record_step_down(dcs: Dcs) -> str:
 def step_down(facts: MemberFacts, dcs: Dcs) -> None:
     """Stop Patroni, kill the server if it lingers, and release the leader key. Raises DcsError, OSError."""
     data = Path(facts.data)
-    patroni_pid = commands.systemctl("show", "--property=MainPID", "--value", facts.unit, timeout_s=SHUTDOWN_S).stdout
-    if patroni_pid.strip().isdigit() and int(patroni_pid):
+    if patroni_pid := commands.read_main_pid(facts.unit, SHUTDOWN_S):
         with suppress(ProcessLookupError):
-            os.kill(int(patroni_pid), signal.SIGTERM)
+            os.kill(patroni_pid, signal.SIGTERM)
     if not holds_within(lambda: not (data / "postmaster.pid").exists(), SHUTDOWN_S, 0.1):
         with suppress(FileNotFoundError, ValueError, IndexError):
             # There is no need to wait for the killed processes to exit. They acknowledge no more commits, even
@@ -157,9 +156,7 @@ def end_largest_temp_file_session(data: Path) -> None:
             bytes_by_pid[int(owner[1])] += path.stat().st_size
     for pid, size_bytes in bytes_by_pid.most_common(1):
         if size_bytes > FULL_MIB * MIB:
-            backend = open_pidfd(pid, data)
-            signal.pidfd_send_signal(backend, signal.SIGTERM)
-            os.close(backend)
+            send_signal(pid, data, signal.SIGTERM)
             print(
                 f"ended process {pid}: its {size_bytes // MIB} MB of temporary files would fill the disk", flush=True
             )
@@ -206,7 +203,8 @@ def main(facts_path: str) -> None:
         disk.tick(time.monotonic())
         with suppress(OSError, HostError):
             end_largest_temp_file_session(data)
-        if not (fault := disk.describe_fault() or ("its postmaster hangs" if hang_event.is_set() else "")):
+        fault = disk.describe_fault() or ("its postmaster hangs" if hang_event.is_set() else "")
+        if not fault:
             last_message = ""
         elif time.monotonic() >= retry_at_s:
             try:
@@ -214,7 +212,8 @@ def main(facts_path: str) -> None:
             except (DcsError, OSError) as error:
                 message = f"this member's disk or postmaster is faulty, but the guard cannot act: {error}"
             if message not in ("", last_message):
-                print(last_message := message, flush=True)
+                print(message, flush=True)
+                last_message = message
             retry_at_s = time.monotonic() + RETRY_S
 
 

@@ -1,4 +1,8 @@
-"""Write the heartbeat from which a standby site computes its lag, and build a member's report to the other site."""
+"""Write the leader's heartbeat, and build the report that a member sends to the other site.
+
+The *heartbeat* is a table row in which the leader regularly records its timeline, its host and the time. A standby
+site computes its lag from that row.
+"""
 
 import json
 from contextlib import suppress

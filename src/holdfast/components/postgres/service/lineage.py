@@ -61,11 +61,11 @@ def check_lineage(lineage_json: str, query: Callable[[str], str]) -> None:
     """
     if not lineage_json:
         return
-    lineage, restored_beats = records.parse(Lineage, lineage_json), parse_heartbeats(query(HEARTBEATS_SQL))
+    lineage, heartbeats = records.parse(Lineage, lineage_json), parse_heartbeats(query(HEARTBEATS_SQL))
     last_timeline = lineage.last_heartbeat[0]
-    later_timelines = ((timeline, host) for timeline, host, _ in restored_beats if timeline > last_timeline)
+    later_timelines = ((timeline, host) for timeline, host, _ in heartbeats if timeline > last_timeline)
     successor = next(later_timelines, lineage.successor)
-    if lineage.last_heartbeat not in restored_beats or successor != lineage.successor:
+    if lineage.last_heartbeat not in heartbeats or successor != lineage.successor:
         raise HostError(
             f"these backups lead to an abandoned timeline, not to what host {lineage.successor[1]} wrote at the "
             "target time: use the other site's backups (see --from), or a time after this site's next full backup"

@@ -26,8 +26,8 @@ from .sessions import member_sql, run
 from .sizing import memory_parameters_mb, slot_limit_mb, temp_limit_mb, wal_size_mb
 from .switchover import choose_candidate
 
-# Before it rebuilds itself, each member waits this much longer than the member with the previous index. That is long
-# enough to notice that the previous member is already being rebuilt, so only one member is rebuilt at a time.
+# A member delays its rebuild by its index times TURN_S. That gives it time to notice that another member is already
+# being rebuilt, so only one member is rebuilt at a time.
 TURN_S = 4.0
 TIMEOUT_S = 30.0
 # A restore that is still running switches strict mode off by itself within this time.

@@ -140,7 +140,8 @@ class Session:
             assert psql.stdin
             assert psql.stdout
             self.pipes = psql.stdin, psql.stdout
-        (statements, output), line = self.pipes, b""
+        statements, output = self.pipes
+        line = b""
         with suppress(BrokenPipeError):
             statements.write(text.encode())
             statements.flush()
@@ -162,7 +163,7 @@ def watch(session: Session, started_at: str, longest_lock_s: float) -> int:
     - `BLOCKED_TOO_LONG`: clients waited ``longest_lock_s`` for a lock that the migration held, so the migration's
       statement was cancelled.
 
-    Setting `lock_timeout` is no alternative. It would cover only the first case, and only if the migration's driver
+    `lock_timeout` cannot replace this. It would cover only the first case, and only if the migration's driver
     takes settings from its environment. It would also cancel harmless waits, such as that of CREATE INDEX
     CONCURRENTLY, which then leaves an invalid index.
     """
@@ -172,15 +173,13 @@ def watch(session: Session, started_at: str, longest_lock_s: float) -> int:
         locks = json.loads(session.ask(locks_sql) or "{}")
         for lock in locks.get("waits") or ():
             if lock["seconds"] >= LOCK_WAIT_S and cancel_statement(session, lock):
-                print_flushed(
-                    f"the migration waited for table {lock['table']} behind {describe_blockers(lock['behind'] or [])}"
-                )
+                blockers = " and ".join(map(describe_session, lock["behind"] or ())) or "a session that has ended"
+                print(f"the migration waited for table {lock['table']} behind {blockers}", flush=True)
                 outcome = max(outcome, CANCELLED_FOR_LOCK)
         for lock in locks.get("holds") or ():
             if lock["seconds"] >= longest_lock_s and cancel_statement(session, lock):
-                print_flushed(
-                    f"{lock['client_count']} sessions waited for table {lock['table']}, locked by the migration"
-                )
+                message = f"{lock['client_count']} sessions waited for table {lock['table']}, locked by the migration"
+                print(message, flush=True)
                 outcome = BLOCKED_TOO_LONG
     return outcome
 
@@ -190,11 +189,6 @@ def cancel_statement(session: Session, lock: JsonObject) -> bool:
     return session.ask(f"SELECT pg_cancel_backend({int(lock['pid'])});\n") == "t"
 
 
-def describe_blockers(sessions: list[JsonObject]) -> str:
-    """Describe the sessions that block the migration."""
-    return " and ".join(map(describe_session, sessions)) or "a session that has just ended"
-
-
 def describe_session(session: JsonObject) -> str:
     """Describe a session: its process, client, start time, state and statement."""
     name = session["application"] or session["user"] or "a prepared transaction"
@@ -202,11 +196,6 @@ def describe_session(session: JsonObject) -> str:
     state = f", {session['state']}" if session["state"] not in (None, "active") else ""
     start_text = f" since {session['since']} UTC" if session["since"] else ""
     return f"process {session['pid']} ({name}{start_text}{state}): {statement}".rstrip(": ")
-
-
-def print_flushed(text: str) -> None:
-    """Print a message for the operator who follows the migration."""
-    print(text, flush=True)
 
 
 if __name__ == "__main__":

@@ -1,9 +1,12 @@
-"""The settings that Holdfast's sessions start with, as PGOPTIONS. They override ALTER DATABASE and ALTER ROLE … SET.
+"""The system user and the settings (PGOPTIONS) with which Holdfast opens its sessions.
 
-A database's owner can preset any user-settable parameter for all sessions in that database. Overriding those values
-with SET would be too late, because some of them affect how a session starts and how its statements are parsed.
+With ALTER DATABASE or ALTER ROLE, a database's owner can preset parameters for all sessions in that database.
+PGOPTIONS overrides those values. A SET statement would come too late, because some parameters affect how a session
+starts and how its statements are parsed.
 """
 
+# A command prefix that runs the command as the server's system user.
+AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups")
 _COMMON_SETTINGS = (
     # These determine where a quoted string ends, for psql and for the server.
     "client_encoding=UTF8",

@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 from pathlib import Path
 
 from holdfast.host.errors import HostError
@@ -48,6 +49,18 @@ def open_pidfd(pid: int, data: Path) -> int:
     return descriptor
 
 
+def send_signal(pid: int, data: Path, signal_number: signal.Signals) -> None:
+    """Send a signal to one of the server's processes. Raises the errors of `open_pidfd`."""
+    descriptor = open_pidfd(pid, data)
+    signal.pidfd_send_signal(descriptor, signal_number)
+    os.close(descriptor)
+
+
+def list_children(pid: int) -> list[int]:
+    """Return the PIDs of a process's children. Raises FileNotFoundError if the process has exited."""
+    return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+
+
 def remove_stale_pid_file(data: Path) -> None:
     """Remove postmaster.pid if its postmaster is gone."""
     path = data / "postmaster.pid"
@@ -58,6 +71,7 @@ def remove_stale_pid_file(data: Path) -> None:
         return
     except ValueError:
         pid = 0
+    # A server in single-user mode writes its PID as a negative number.
     if not is_postmaster(abs(pid), data):
         print(f"removing stale {path}: process {pid} is not its postmaster")
         path.unlink()

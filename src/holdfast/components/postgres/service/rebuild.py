@@ -1,11 +1,10 @@
 """Give a member a new copy of the data: postgres-tool rebuild FACTS requested | after-rewind CONNINFO
 
 The old data directory is moved into quarantine, which makes Patroni clone the leader. `maintenance.py` does the same
-automatically for a member that can no longer follow the leader. Whether a member can follow is never judged from
-the journal, because clients can make PostgreSQL log any text.
+automatically for a member that can no longer follow the leader. That decision never relies on the journal, because
+clients can make PostgreSQL log any text.
 """
 
-import os
 import signal
 import sys
 from contextlib import suppress
@@ -20,7 +19,7 @@ from . import wal
 from .dynamic_config import STANDBY_KEY
 from .facts import MemberFacts, read_facts
 from .patroni_api import Json, PatroniApi, describe_error, is_corrupt, is_leading_or_streaming, is_running_leader
-from .postmaster import PID_LINE, open_pidfd, read_pid_file_number
+from .postmaster import PID_LINE, read_pid_file_number, send_signal
 from .roles import build_login
 from .sessions import psql
 
@@ -80,8 +79,8 @@ def is_rebuild_candidate(facts: MemberFacts, status: Json) -> bool:
 def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, turn_s: float) -> str:
     """Observe this member, and return why it can never follow the donor; "" if it still might.
 
-    ``turn_s`` prolongs the observation. It differs between members, so that the caller can afterwards notice that
-    another member has begun its rebuild first. Raises HostError, OSError.
+    ``turn_s`` is added to the observation time. Each member has a different value, so that two members never begin
+    a rebuild at the same moment. Raises HostError, OSError.
     """
     control = wal.read_control(facts)
     replayed_lsns, segments = set(), []
@@ -97,7 +96,8 @@ def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, turn_
         return ""
     if not control:
         return "its control file is damaged, or was moved away to keep it from starting"
-    position = max(control.timeline, status.get("timeline") or 0), max(replayed_lsns, default=control.checkpoint_lsn)
+    timeline = max(control.timeline, status.get("timeline") or 0)
+    position = (timeline, max(replayed_lsns, default=control.checkpoint_lsn))
     if control.system_id != donor.system_id or position >= donor.position:
         raise HostError("this member does not follow the leader, but is not rebuilt: the leader's data is not newer")
     if is_stalled(segments):
@@ -120,7 +120,7 @@ def rebuild_if_stuck(facts: MemberFacts, api: PatroniApi, turn_s: float) -> None
     """Rebuild this member if it is beyond repair. Raises HostError or OSError if that is not known to be safe."""
     donor = find_donor(facts, api)
     reason = find_rebuild_reason(facts, api, donor, turn_s)
-    # If a failover has happened in the meantime, the member gets another chance to follow.
+    # If the leader's timeline has changed meanwhile, there was a failover, and the member gets another chance.
     if reason and find_donor(facts, api).position[0] == donor.position[0]:
         quarantine_data(facts, reason)
 
@@ -142,9 +142,7 @@ def quarantine_data(facts: MemberFacts, reason: str, *, may_delete: bool = False
         files.move(data, old_data)
     # Stop the server only after the move, or Patroni would start it again.
     with suppress(FileNotFoundError, ProcessLookupError, PermissionError, ValueError, IndexError, HostError):
-        postmaster = open_pidfd(read_pid_file_number(old_data, PID_LINE), old_data)
-        signal.pidfd_send_signal(postmaster, signal.SIGQUIT)
-        os.close(postmaster)
+        send_signal(read_pid_file_number(old_data, PID_LINE), old_data, signal.SIGQUIT)
     # The reason is only shown by `status`, so errors are ignored. The folder of the file does not exist until
     # `maintenance.py` has run once.
     with suppress(OSError):

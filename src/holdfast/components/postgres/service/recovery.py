@@ -24,11 +24,12 @@ from .replay import (
     describe_missing_wal,
     describe_replay_failure,
     increase_prepared_limit,
-    stop_at_last_record,
+    replay_to_target,
     take_archive_end,
 )
 from .restore_note import RestoreRecord
 from .sessions import CONNECTABLE, SUPERUSER, as_postgres, psql, run, session_env
+from .wal import SEGMENT
 
 # The outcome of a replay is parsed from the server's log, so these settings override the backup's logging parameters.
 PLAIN_LOG = {
@@ -56,7 +57,7 @@ PORT = "1"
 
 def read_newest_timeline(data: Path) -> int:
     """Return the timeline of the newest WAL in a data directory. Raises OSError."""
-    return max(int(path.name[:8], 16) for path in (data / "pg_wal").iterdir() if len(path.name) == 24)
+    return max(int(path.name[:8], 16) for path in (data / "pg_wal").iterdir() if SEGMENT.fullmatch(path.name))
 
 
 def refuse_used_timeline(new_timeline: int, last_segment: str) -> None:
@@ -115,17 +116,9 @@ class Recovery:
         archive_end = take_archive_end(self.data)
         if record and record.timeline:
             self._reserve_timeline_numbers(record)
-        is_recovered, log = self._replay(archive_end.lineage), self._read_log()
-        if not is_recovered and ENDED_TOO_EARLY not in log:
-            raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(log)}")
-        if (gap_message := describe_missing_wal(log, archive_end)) and not up_to_gap:
-            raise HostError(gap_message)
-        if not is_recovered:
-            # PostgreSQL has exited, because it reached the end of the WAL without finding a commit after the target.
-            # Replay again, with the last WAL record as the target.
-            print("nothing was written after the recovery target: replaying all WAL")
-            if not self._replay(archive_end.lineage, **stop_at_last_record(log)):
-                raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(self._read_log())}")
+        log = replay_to_target(partial(self._replay, archive_end.lineage), self._read_log, archive_end, up_to_gap)
+        if ENDED_TOO_EARLY in log:
+            print("nothing was written after the recovery target, so it was reached by replaying all WAL")
         if record and not record.timeline:
             refuse_used_timeline(read_newest_timeline(self.data), archive_end.segment)
         self._fetch_histories()
@@ -135,7 +128,7 @@ class Recovery:
             # The data is good, and the server will retry the archiving.
             print(error)
         end_description = "; ".join(RECOVERY_END.findall(log)) or "the end of the newest backup"
-        return end_description + (", where the archive has a gap" if gap_message else "")
+        return end_description + (", where the archive has a gap" if describe_missing_wal(log, archive_end) else "")
 
     def promote(self, timelines: tuple[str, ...]) -> None:
         """Replay WAL along the first of ``timelines`` that the data can follow, and begin a new timeline.

@@ -32,8 +32,8 @@ from .recovery import read_fork_line
 from .restore_note import RestoreRecord
 from .sessions import SUPERUSER, psql, run, session_env
 
-# After a failover, the last segment of a timeline is archived only as the first segment of the next timeline. So the
-# WAL of this many seconds at the end of a timeline may be missing from the archive under that timeline's number.
+# After a failover, the old timeline's last segment is archived under the new timeline's number. So a recovery along
+# the old timeline may be unable to reach its last LAST_SEGMENT_S seconds.
 LAST_SEGMENT_S = 60.0
 
 
@@ -93,12 +93,12 @@ def plan_restore(
     record = RestoreRecord(target, planned_at=datetime.now(UTC).isoformat())
     if "@" in target:
         return with_other_site_target(facts, record, hosts)
-    live_beats = query_heartbeats(facts) if hosts else []
-    known_beats = live_beats or read_saved_heartbeats(facts)
-    lineage_options_at = partial(lineage_options, known_beats)
+    live_heartbeats = query_heartbeats(facts) if hosts else []
+    known_heartbeats = live_heartbeats or read_saved_heartbeats(facts)
+    lineage_options_at = partial(lineage_options, known_heartbeats)
     if target == "latest":
         return replace(record, target_args=("latest", *lineage_options_at(math.inf)))
-    if not known_beats and have_sites_switched():
+    if not known_heartbeats and have_sites_switched():
         raise HostError(
             "this site's data is gone, so Holdfast cannot tell which backups belong to a timeline that a site switch "
             "has abandoned. Put the other site in charge; if that site is lost, run holdfast restore --latest first"
@@ -131,7 +131,7 @@ def plan_restore(
     if hosts and not timeline:
         # The timeline must be named. PostgreSQL's search for the latest timeline ends at the first number that is
         # missing from this site's archive, and every number that the other site has used is missing there.
-        local_ends_s = {number: until_s for number, host, until_s in live_beats if host in hosts}
+        local_ends_s = {number: until_s for number, host, until_s in live_heartbeats if host in hosts}
         timeline = find_timeline_at(target_time.timestamp(), local_ends_s)
     record = with_time_target(record, target_time)
     is_discarded = any(has_discarded(restore, target_time) for restore in past_restores)
@@ -147,7 +147,7 @@ def have_sites_switched() -> bool:
 def has_discarded(restore: RestoreRecord, target_time: datetime) -> bool:
     """Return whether a past restore may have discarded the data that existed at ``target_time``.
 
-    Such a time is a valid target, as --undo shows, although its data is not an ancestor of the current data.
+    Such a time is still a valid recovery target (--undo uses one), but the current data does not descend from it.
     """
     is_before_end = bool(restore.accepted_at and target_time <= datetime.fromisoformat(restore.accepted_at))
     return is_before_end and (not restore.target_time or datetime.fromisoformat(restore.target_time) < target_time)
@@ -169,8 +169,8 @@ def with_other_site_target(facts: MemberFacts, record: RestoreRecord, hosts: Seq
     target, _, folder = record.requested_target.partition("@")
     timelines_argv = (facts.archive_program, "timelines", facts.data, "--from", folder)
     archived_timelines = commands.output(timelines_argv, FOREVER).split()
-    timeline_beats = query_heartbeats(facts)
-    remote_ends_s = find_other_site_timelines(timeline_beats, hosts, set(map(int, archived_timelines)))
+    timeline_heartbeats = query_heartbeats(facts)
+    remote_ends_s = find_other_site_timelines(timeline_heartbeats, hosts, set(map(int, archived_timelines)))
     if not remote_ends_s:
         remedy = "if the database is down, bring it back first: holdfast restore --latest"
         raise HostError(f"the database has no record that the site of {folder} was ever in charge; {remedy}")
@@ -179,13 +179,13 @@ def with_other_site_target(facts: MemberFacts, record: RestoreRecord, hosts: Seq
     target_s = target_time.timestamp() if target_time else math.inf
     timeline = find_timeline_at(target_s, remote_ends_s) or max(remote_ends_s)
     fork_line = read_fork_line(Path(facts.data, "pg_wal", f"{timeline:08X}.history"))
-    lineage = lineage_options(timeline_beats, min(target_s, remote_ends_s[timeline]))
+    lineage = lineage_options(timeline_heartbeats, min(target_s, remote_ends_s[timeline]))
     target_args = (*record.target_args, "--from", folder, *lineage)
     return replace(record, target_args=target_args, timeline=timeline, fork_line=fork_line)
 
 
 def find_other_site_timelines(
-    timeline_beats: Iterable[tuple[int, str, float]], hosts: Sequence[str], archived_timelines: set[int]
+    timeline_heartbeats: Iterable[tuple[int, str, float]], hosts: Sequence[str], archived_timelines: set[int]
 ) -> dict[int, float]:
     """Return the Unix time of the last heartbeat on each timeline that the other site wrote.
 
@@ -195,7 +195,7 @@ def find_other_site_timelines(
     """
     return {
         number: until_s
-        for number, host, until_s in timeline_beats
+        for number, host, until_s in timeline_heartbeats
         if host not in hosts and number in archived_timelines
     }
 
@@ -215,10 +215,10 @@ def read_saved_heartbeats(facts: MemberFacts) -> list[Heartbeat]:
 
 
 def find_timeline_at(target_s: float, ends_s: Mapping[int, float]) -> int:
-    """Return the first timeline whose archived WAL reaches a Unix time; 0 if all timelines ended before it.
+    """Return the timeline along which a recovery reaches the Unix time ``target_s``; 0 if all ended before it.
 
-    ``ends_s`` maps each timeline to the Unix time of its last heartbeat. If every timeline that reaches the time ends
-    less than `LAST_SEGMENT_S` after it, the newest of them is returned.
+    ``ends_s`` maps each timeline to the Unix time of its last heartbeat. The result is the first timeline that ends
+    at least `LAST_SEGMENT_S` after the target. If there is none, it is the newest one that reaches the target.
     """
     candidates = sorted(number for number, end_s in ends_s.items() if end_s >= target_s)
     archived_candidates = (timeline for timeline in candidates if ends_s[timeline] >= target_s + LAST_SEGMENT_S)

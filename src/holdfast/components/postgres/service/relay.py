@@ -10,10 +10,11 @@ import sys
 from holdfast.host import relay
 from holdfast.host.errors import HostError
 
+# The messages by which a client asks for encryption. The server answers "S" to start TLS, or "N" to refuse.
 SSL_REQUEST, GSSENC_REQUEST = (struct.pack("!II", 8, code) for code in (80877103, 80877104))
 # The server's own size limit for a startup message.
 STARTUP_MAX_BYTES = 10000
-# The code of an AuthenticationSASL message.
+# An authentication request (message type "R") begins with this code if it lists the SASL mechanisms.
 SASL = struct.pack("!I", 10)
 
 
@@ -34,7 +35,7 @@ async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> re
             # if a server offers it on a connection without TLS.
             body = body.replace(b"SCRAM-SHA-256-PLUS\0", b"")
         client.writer.write(struct.pack("!cI", message_type, len(body) + 4) + body)
-        # A NegotiateProtocolVersion message may come first.
+        # A NegotiateProtocolVersion message (type "v") may precede the authentication request.
         if message_type != b"v":
             return tls_stream
 

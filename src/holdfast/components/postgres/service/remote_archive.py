@@ -1,7 +1,7 @@
 """Fetch WAL from the other site's archive, when that site's leader can no longer stream it.
 
 That leader serves the WAL through an SQL session of `rewinder`, a role that may read all the leader's files anyway.
-So no host needs a key to the other site's backups, with which it could delete them.
+This way no host needs the key to the other site's backups, which would also allow it to delete them.
 """
 
 import base64

@@ -1,9 +1,10 @@
-"""Check in the server's log whether a WAL replay was complete.
+"""Replay WAL to a recovery target, and check in the server's log that the replay was complete.
 
 The check is needed because PostgreSQL treats a missing segment as the end of the WAL.
 """
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -47,6 +48,26 @@ def take_archive_end(data: Path) -> ArchiveEnd:
     end = records.parse(ArchiveEnd, run("cat", path).stdout_or_raise())
     path.unlink()
     return end
+
+
+def replay_to_target(
+    start_server: Callable[..., bool], read_log: Callable[[], str], archive_end: ArchiveEnd, up_to_gap: bool = False
+) -> str:
+    """Replay WAL up to the recovery target, and return the server's log of the first attempt. Raises HostError.
+
+    ``start_server`` takes server parameters as keyword arguments, and returns whether the server has come up.
+    ``up_to_gap``: accept that missing WAL ends the replay.
+    """
+    is_up, log = start_server(), read_log()
+    if not is_up and ENDED_TOO_EARLY not in log:
+        raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(log)}")
+    if (gap_message := describe_missing_wal(log, archive_end)) and not up_to_gap:
+        raise HostError(gap_message)
+    # PostgreSQL exits if the WAL ends before the first commit after the target, as it does if nothing was written
+    # since. In that case replay again, with the last WAL record as the target.
+    if not is_up and not start_server(**stop_at_last_record(log)):
+        raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(read_log())}")
+    return log
 
 
 def describe_missing_wal(log: str, archive_end: ArchiveEnd) -> str:

@@ -90,7 +90,7 @@ def hold(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
             raise HostError(
                 f"{reason}: fix that, or add --without-undo; {try_roll_back(facts, dcs, record)}"
             ) from error
-        # Damaged data may be the very reason for the restore.
+        # Continue anyway: archiving may have failed because of the damage that this restore is meant to repair.
         print(f"--undo may lack the last commits: {error}")
         files.replace(facts.archived_marker, str(error))
     else:
@@ -149,7 +149,7 @@ def restore(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> None:
 def refuse_running_leader(dcs: Dcs) -> None:
     """Cancel the restore if a leader could not be stopped and still renews its lease. Raises HostError."""
     holds_within(lambda: not dcs.read_keys(LEADER), LEASE_TIMEOUT_S)
-    if leader := dcs.read_keys(LEADER).get(LEADER):
+    if leader := dcs.read(LEADER):
         dcs.change({}, delete=[RESTORE])
         raise HostError(f"{leader} could not be stopped and still leads: the data is unchanged")
 
@@ -167,7 +167,7 @@ def is_accepted(dcs: Dcs, record: RestoreRecord) -> bool:
 
 
 def keep_former_data(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> RestoreRecord:
-    """Set this member's data aside, unless another member was the leader: that member has the current data.
+    """Set this member's data aside for a rollback. That is unnecessary if another member was the leader.
 
     Returns the updated record. Raises HostError.
     """
@@ -296,13 +296,13 @@ def roll_back(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> str:
             return "no member can lead with the former data: restore to another time, or to the latest state"
         dcs.change({}, delete=[RESTORE])
         return "the members start again with the data that they had"
-    if facts.name == record.host != record.former_leader:
+    if facts.name == record.host and facts.name != record.former_leader:
         # This member is half restored, and will be rebuilt from the leader.
         stop_server(facts)
         shutil.rmtree(facts.data, ignore_errors=True)
         files.flush(Path(facts.data), Path(facts.data).parent)
     dcs.change({RESTORE: replace(record, next_leader=record.former_leader).as_text()})
-    if not holds_within(lambda: dcs.read_keys(LEADER).get(LEADER) == record.former_leader, ROLLBACK_TIMEOUT_S):
+    if not holds_within(lambda: dcs.read(LEADER) == record.former_leader, ROLLBACK_TIMEOUT_S):
         return f"{record.former_leader} has the former data and must start first, but does not lead yet"
     dcs.change({}, delete=[RESTORE])
     return f"the cluster is as it was before, led by {record.former_leader}"

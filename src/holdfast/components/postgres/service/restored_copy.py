@@ -27,15 +27,7 @@ from .lineage import check_lineage
 from .partial_restore import build_dump_command, find_database_with_table, restore_database, restore_table
 from .postmaster import remove_stale_pid_file
 from .recovery import ISOLATED_SETTINGS
-from .replay import (
-    ENDED_TOO_EARLY,
-    describe_missing_wal,
-    describe_replay_failure,
-    increase_prepared_limit,
-    parse_last_commit_time,
-    stop_at_last_record,
-    take_archive_end,
-)
+from .replay import increase_prepared_limit, parse_last_commit_time, replay_to_target, take_archive_end
 from .sessions import (
     CONNECTABLE,
     SUPERUSER,
@@ -101,22 +93,19 @@ def main(verb: str, folder: str, *args: str) -> None:
     """Run a verb, as the user who owns the folder."""
     data = Path(folder)
     become_data_owner(data)
-    try:
-        if verb == "check":
-            print(records.to_json(verify(data, dict(zip(args[::2], args[1::2], strict=True)))))
-        elif verb == "start":
-            start(data)
-            print(f"postgresql:///postgres?host={socket_folder(data)}")
-        elif verb == "stop":
-            stop(data)
-        elif verb == "dump":
-            print_dump(data, *args)
-        elif verb == "give":
-            print(restore_into_production(data, *args))
-        else:
-            sys.exit(__doc__)
-    except HostError as error:
-        sys.exit(str(error))
+    if verb == "check":
+        print(records.to_json(verify(data, dict(zip(args[::2], args[1::2], strict=True)))))
+    elif verb == "start":
+        start(data)
+        print(f"postgresql:///postgres?host={socket_folder(data)}")
+    elif verb == "stop":
+        stop(data)
+    elif verb == "dump":
+        print_dump(data, *args)
+    elif verb == "give":
+        print(restore_into_production(data, *args))
+    else:
+        sys.exit(__doc__)
 
 
 def become_data_owner(data: Path) -> None:
@@ -156,25 +145,16 @@ def start(data: Path, hba: str = HBA_INTERACTIVE) -> None:
     paths = {"unix_socket_directories": str(folder), "hba_file": str(hba_file), "ident_file": str(ident_file)}
     settings = COPY_SETTINGS | LOW_RESOURCE_SETTINGS | paths
     archive_end = take_archive_end(data)
-    is_up, log_text = try_start(data, settings, log), log.read_text(errors="replace")
-    if not is_up and ENDED_TOO_EARLY not in log_text:
-        raise HostError(f"the restored copy does not start: {describe_replay_failure(log_text)}")
-    if gap_message := describe_missing_wal(log_text, archive_end):
-        stop(data)
-        raise HostError(gap_message)
-    # If the server is down at this point, it ran out of WAL before it reached the recovery target, although no WAL is
-    # missing. So nothing was written after the target. Replay again, with the last record as the target.
-    if not is_up and not try_start(data, settings | stop_at_last_record(log_text), log):
-        reason = describe_replay_failure(log.read_text(errors="replace"))
-        raise HostError(f"the restored copy does not start: {reason}")
+    start_server = partial(try_start, data, log, **settings)
     try:
+        replay_to_target(start_server, lambda: log.read_text(errors="replace"), archive_end)
         check_lineage(archive_end.lineage, partial(sql, data, "postgres"))
     except HostError:
         stop(data)
         raise
 
 
-def try_start(data: Path, settings: dict[str, str], log: Path) -> bool:
+def try_start(data: Path, log: Path, /, **settings: str) -> bool:
     """Start the server with these settings; return True once it accepts connections, False if it exits.
 
     If the server exits because max_prepared_transactions is too low, it is started again with a higher value.
@@ -191,7 +171,7 @@ def try_start(data: Path, settings: dict[str, str], log: Path) -> bool:
         if not (data / "postmaster.pid").exists():
             break
     higher_limit = increase_prepared_limit(log.read_text(errors="replace"))
-    return bool(higher_limit) and try_start(data, settings | higher_limit, log)
+    return bool(higher_limit) and try_start(data, log, **(settings | higher_limit))
 
 
 def stop(data: Path) -> None:

@@ -239,10 +239,10 @@ def plan_role_statements(role: Role, catalogue: Catalogue) -> list[str]:
 
 
 def plan_changes(roles: Sequence[Role], catalogue: Catalogue) -> list[tuple[str, bool]]:
-    """Return all pending statements, each with a flag for whether it must commit without waiting for a replica.
+    """Return all pending statements, each with a flag that is True if its commit must not wait for a replica.
 
-    Replicas log in as the roles that have no database. If such a role is missing or has another password, as after a
-    restore, a commit that waited for the replicas would never complete.
+    The flag is set for the roles that replicas log in as, which are those without a database. While such a role is
+    missing or has an outdated password, no replica can connect, so the commit would wait forever.
     """
     database_owners = {role.name for role in roles if role.database}
     changes = []

@@ -12,8 +12,8 @@ from pathlib import Path
 from holdfast.host import commands
 from holdfast.host.waiting import FOREVER
 
-from .facts import AS_POSTGRES, MemberFacts
-from .pinned import OWNER_SESSION, SAFE_SESSION
+from .facts import MemberFacts
+from .pinned import AS_POSTGRES, OWNER_SESSION, SAFE_SESSION
 
 SUPERUSER = "postgres"
 PSQL_OPTIONS = ("-XqAt", "-vON_ERROR_STOP=1")
@@ -68,7 +68,7 @@ def member_sql(facts: MemberFacts, text: str, timeout_s: float, options: str = "
     return psql(facts.bin_dir, ("-d", facts.conninfo), text, timeout_s, env, **values)
 
 
-# Any running server on this host, identified by its data directory
+# The functions below work with any server on this host, including a restored copy. ``data`` is its data directory.
 
 
 def find_bin_dir(data: Path) -> str:

@@ -5,6 +5,9 @@ prepare          before Patroni starts: waits until the site in charge is known;
                  this one
 clone            for Patroni: takes a base backup from the other site
 fetch NAME PATH  for PostgreSQL: gets a WAL segment that the other site has only in its archive
+
+The *term* says which site is in charge (`model/site_state.py`). A *fenced* site neither accepts writes nor follows
+any server. The *writer* is the member that accepts writes.
 """
 
 import json
@@ -36,7 +39,7 @@ from .switchover import FAST_STOP_TIMEOUT_S
 from .wal import SEGMENT, segment_start_lsn
 
 # The ``standby_cluster`` that fences this site, so that it neither accepts writes nor follows any server. The site
-# does not even read its own archive, which may have another history than the other site's WAL.
+# does not even read its own archive, which may have diverged from the other site's WAL.
 FENCED_CONFIG = {"restore_command": "/bin/false", "create_replica_methods": ["other_site"]}
 # The loop normally runs every `IDLE_INTERVAL_S`. In a new term it runs every `FAST_INTERVAL_S`, until the site in
 # charge accepts writes or `FAST_PERIOD_S` is over.
@@ -231,6 +234,7 @@ def reconcile_forever(member: SiteMember) -> None:
             has_writer = standby.find_writer(view.term, view.reports(member.layer, hosts_in_charge))
             is_switching = now - term_started_s < FAST_PERIOD_S and not has_writer
             if is_switching or now >= due_s:
+                # Half a poll is subtracted, so that a poll that comes slightly early does not skip the step.
                 due_s = now + IDLE_INTERVAL_S - FAST_INTERVAL_S / 2
                 accepts_writes = reconcile(member, view, now - term_started_s)
                 if accepts_writes and member.fetch_command and not is_function_installed:
@@ -239,7 +243,8 @@ def reconcile_forever(member: SiteMember) -> None:
                 last_error = ""
         except RECONCILE_ERRORS as error:
             if last_error != str(error):
-                print(last_error := str(error))
+                print(error)
+                last_error = str(error)
 
 
 def is_prepared(member: SiteMember) -> bool:
@@ -250,7 +255,7 @@ def is_prepared(member: SiteMember) -> bool:
     """
     if Path(site_state.IN_CHARGE).exists():
         return True
-    config = Dcs(member.facts).read_keys(CONFIG).get(CONFIG, "")
+    config = Dcs(member.facts).read(CONFIG)
     if STANDBY_KEY in json.loads(config or "{}"):
         return True
     if Path(site_state.STANDBY).exists():
@@ -266,7 +271,7 @@ def clone(member: SiteMember) -> None:
         if (view := sites.read_view()).term.site == member.site:
             break
         if writer := standby.find_writer(view.term, view.reports(member.layer, member.remote_addresses)):
-            config = Dcs(facts).read_keys(CONFIG).get(CONFIG, "")
+            config = Dcs(facts).read(CONFIG)
             set_standby_cluster(member, config, build_standby_config(member, writer))
             conninfo, environment = build_login(facts, member.remote_addresses[writer], "replicator")
             argv = [f"{facts.bin_dir}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", conninfo]

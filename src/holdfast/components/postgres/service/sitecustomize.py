@@ -3,9 +3,11 @@
 The patches rely on Patroni's private names, which an update may change, so each first checks the names it uses.
 A patch that does not fit is skipped: Patroni starts without it, and `holdfast status` shows the consequence.
 
-If one of `SAFETY_PATCHES` is skipped, the member is degraded, which stops `holdfast host patch`. The operation that
-the patch makes safe is refused, too. Without `restrict_first_election`, the script postgres-leads refuses a promotion
-in an empty dcs. Without `tag_member`, the routers send the member no reads.
+If one of `SAFETY_PATCHES` is skipped, the member is degraded, which stops `holdfast host patch`. The unsafe
+operation is then prevented in another way:
+
+- Without `restrict_first_election`, the script postgres-leads refuses a promotion while the dcs is empty.
+- Without `tag_member`, the routers send the member no reads.
 """
 
 import inspect
@@ -65,6 +67,7 @@ def skip_dcs_version() -> None:
     )
 
     def ensure_version_prefix(self: Any, *_args: object, **_kwargs: object) -> None:
+        # Version 99 passes all of Patroni's checks for a minimum version.
         self.version_prefix, self._cluster_version = gateway, (99,)
 
     client._ensure_version_prefix = ensure_version_prefix
@@ -99,11 +102,11 @@ def reload_certificates() -> None:
 def accept_new_dcs() -> None:
     """Let Patroni use a dcs that has lost all its data. Such a dcs keeps its cluster id, but its Raft terms restart.
 
-    Patroni still rejects a response with a lower term than it has seen, because the dcs member that sent it may be
-    cut off. But with this patch it then checks in the background whether a quorum has that lower term too, and if so
-    adopts the term. Unpatched, Patroni forgets the old term only when it is restarted, and it has no setting or
-    callback for such a check. A new cluster id would also solve the problem, but dcs members that start empty have no
-    way to agree on one.
+    Patroni rejects a response with a lower term than it has seen before, because the sender may be cut off.
+    Unpatched, it keeps rejecting them until it is restarted. With this patch, each rejection starts a check in the
+    background: if a quorum has the lower term too, Patroni adopts it.
+
+    A new cluster id would also solve the problem, but dcs members that start empty cannot agree on one.
     """
     client = find_dcs_client_class()
     require_method(client, "_check_cluster_raft_term", "cluster_id", "value", uses=("_raft_term",))

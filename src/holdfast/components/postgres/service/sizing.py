@@ -16,7 +16,7 @@ MIN_TEMP_LIMIT_MB, USUAL_TEMP_LIMIT_MB = 16, 5120
 MIN_WAL_MB, USUAL_WAL_MB, MAX_WAL_MB = 256, 2048, 8192
 
 
-def _power_of_two(number: int) -> int:
+def _floor_power_of_two(number: int) -> int:
     """Round down to a power of two."""
     return 1 << (max(number, 1).bit_length() - 1)
 
@@ -26,22 +26,22 @@ def slot_limit_mb(wal_bytes: int, free_bytes: int) -> int:
 
     The rest is for the tables, and for the WAL written until the next checkpoint drops a slot that exceeds the limit.
     """
-    return max(MIN_SLOT_LIMIT_MB, _power_of_two((wal_bytes + free_bytes) // MIB // 3))
+    return max(MIN_SLOT_LIMIT_MB, _floor_power_of_two((wal_bytes + free_bytes) // MIB // 3))
 
 
 def wal_size_mb(wal_bytes: int, free_bytes: int) -> int:
     """Return ``max_wal_size``: less than usual on a small disk, more on a large one."""
-    large_disk_mb = max(USUAL_WAL_MB, _power_of_two((wal_bytes + free_bytes) // MIB // 16))
+    large_disk_mb = max(USUAL_WAL_MB, _floor_power_of_two((wal_bytes + free_bytes) // MIB // 16))
     return max(MIN_WAL_MB, min(slot_limit_mb(wal_bytes, free_bytes), large_disk_mb, MAX_WAL_MB))
 
 
 def temp_limit_mb(free_bytes: int) -> int:
     """Return the limit for one process's temporary files.
 
-    It is at most a quarter of the free space, because a parallel query has three processes. It exceeds
-    `USUAL_TEMP_LIMIT_MB` only if an eighth of the free space is larger than that.
+    The limit is a quarter of the free space, because a parallel query has three processes. It is capped at
+    `USUAL_TEMP_LIMIT_MB`, or at an eighth of the free space if that is more.
     """
-    quarter_mb = _power_of_two(max(free_bytes // MIB // 4, MIN_TEMP_LIMIT_MB))
+    quarter_mb = _floor_power_of_two(max(free_bytes // MIB // 4, MIN_TEMP_LIMIT_MB))
     return min(quarter_mb, max(USUAL_TEMP_LIMIT_MB, quarter_mb // 2))
 
 

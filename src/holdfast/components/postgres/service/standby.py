@@ -1,4 +1,8 @@
-"""Pure rules for a database at two sites. `test_sites_model.py` checks them in every order of events."""
+"""The rules by which a database with two sites decides when a site may write, and whom it follows.
+
+A *term* is a period in which one site is in charge. A member is *fenced* once it can accept no more writes. These
+functions do no input or output, so that `test_sites_model.py` can check them in every order of events.
+"""
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
@@ -97,10 +101,12 @@ def has_diverged(own_report: Report, other_report: Report) -> bool:
     (timeline, lsn) = own_report.position
     other_timeline = other_report.position[0]
     forks = parse_history(other_report).forks
+    # Follow the other member's history backwards, to the point where it left this member's timeline.
     while other_timeline > timeline and str(other_timeline) in forks:
         parent, fork = forks[str(other_timeline)]
         if int(parent) == timeline:
             return lsn > parse_lsn(fork)
+        # min() ensures that the loop ends even if the history is damaged.
         other_timeline = min(int(parent), other_timeline - 1)
     return other_timeline < timeline
 

@@ -109,9 +109,9 @@ def find_written_lsn(facts: MemberFacts, dcs: Dcs, control: wal.ControlData) -> 
 def disable_reverted_leader(facts: MemberFacts, dcs: Dcs) -> None:
     """Disable the data of a former leader that has lost WAL that it once wrote. Raises DcsError, HostError.
 
-    Crash recovery would write different WAL in place of the lost part. The member could then win an election with
-    that WAL, or follow the next leader although it lacks the rows of the lost part. The data is disabled only once
-    another member leads. Until then the program exits, so that Patroni does not start.
+    This happens when its disk is reverted to a snapshot. Such a member lacks committed rows, but crash recovery would
+    hide that by writing new WAL at the same positions. The data is disabled only once another member leads. Until
+    then this program exits, so that Patroni does not start.
     """
     data = Path(facts.data)
     if len(facts.member_urls) < 2 or (data / "postmaster.pid").exists() or not (control := wal.read_control(facts)):

@@ -1,6 +1,6 @@
-"""Continue from the only member that is left: postgres-tool survivor FACTS assess|detach
+"""Let the last remaining member continue alone: postgres-tool survivor FACTS assess|detach
 
-assess  prints how far the data of this member and the WAL archive reach
+assess  prints how recent this member's data is, and whether the WAL archive is ahead of it
 detach  replays newer WAL from the archive, and begins a new timeline
 
 Both verbs work on the data files: after a boot without a quorum, Patroni does not start the server.
@@ -77,7 +77,7 @@ def require_complete_copy(facts: MemberFacts) -> ControlData:
 
 
 def assess(facts: MemberFacts) -> None:
-    """Print how far this copy and the archive reach. Raises HostError for an incomplete copy."""
+    """Print how recent this member's data and the archive are. Raises HostError if the data is incomplete."""
     control = require_complete_copy(facts)
     segments, archive = list_written_segments(facts), read_archive_end(facts)
     last_commit_time = find_last_commit_time(facts, segments) or f"{control.checkpoint_time} UTC"
@@ -95,6 +95,7 @@ def compare_with_archive(local_segment: str, archived_segment: str) -> str:
         return "there is no archived WAL to compare with"
     if archived_segment < local_segment:
         return "the archive has nothing newer"
+    # The first eight digits of a segment's name are its timeline.
     if archived_segment[:8] == local_segment[:8]:
         return (
             f"the archive may have more WAL (it ends at {archived_segment}, this copy at {local_segment}): "

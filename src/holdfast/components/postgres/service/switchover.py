@@ -24,7 +24,7 @@ from .patroni_api import (
     is_corrupt,
     list_members,
 )
-from .postmaster import PID_LINE, PORT_LINE, is_stopping, open_pidfd, read_pid_file_number
+from .postmaster import PID_LINE, PORT_LINE, is_stopping, list_children, open_pidfd, read_pid_file_number, send_signal
 from .sessions import member_sql
 
 SYNCHRONOUS_ROLES = ("sync_standby", "quorum_standby")
@@ -105,21 +105,21 @@ def stop_archiver(facts: MemberFacts) -> None:
     """
     for pid in map(int, try_sql(facts, ARCHIVER_SQL).split()):
         with suppress(FileNotFoundError, ProcessLookupError):
-            signal.pidfd_send_signal(open_pidfd(pid, Path(facts.data)), signal.SIGTERM)
+            send_signal(pid, Path(facts.data), signal.SIGTERM)
             holds_within(partial(is_childless, pid), ARCHIVER_TIMEOUT_S, 0.01)
 
 
 def is_childless(pid: int) -> bool:
     """Return whether all children of a process have exited. Raises FileNotFoundError if the process is gone."""
-    return not Path(f"/proc/{pid}/task/{pid}/children").read_text().strip()
+    return not list_children(pid)
 
 
 def find_election_obstacle(cluster: Json, config: Json, own_name: str, candidate: str | None = None) -> str:
     """Return why the replicas could not elect a successor within a second of the leader's stop; "" if they can.
 
-    An election is faster than Patroni's own switchover, which waits 1 s after it has stopped the leader. For another
-    2 s that switchover keeps the other replicas from following the new leader, although commits wait for them. An
-    election after a clean stop has no such waits, and every streaming replica has all WAL by then.
+    An election after a clean stop is faster than Patroni's own switchover, which has two delays. Patroni waits 1 s
+    after stopping the leader. It then keeps the other replicas from following the new leader for 2 s, during which
+    commits wait. The election is just as safe, because a clean stop sends all WAL to every streaming replica.
     """
     replicas = [member for member in cluster["members"] if member["name"] != own_name]
     streaming_replicas = [member for member in replicas if member["state"] == "streaming"]
@@ -143,7 +143,7 @@ def stop_for_election(facts: MemberFacts, api: PatroniApi, candidate: str | None
 
     Patroni finds the server gone and releases the leader key at once, because primary_start_timeout is 0.
     """
-    # Patroni's loop would retry for seconds if it ran during the stop. So make it run now, and stop right after.
+    # Patroni's loop would retry for seconds if it ran during the stop. So make it run now, before the stop.
     api.request("/config", "PATCH", WAKE_UP)
     time.sleep(LOOP_RUN_S)
     sender_pids = try_sql(facts, OTHER_SENDERS_SQL, candidate=candidate).split() if candidate else []
@@ -196,7 +196,7 @@ def end_senders(data: Path, senders: Sequence[int]) -> None:
     holds_within(lambda: not senders or is_stopping(data), FAST_STOP_TIMEOUT_S, 0.002)
     for pid in senders:
         with suppress(FileNotFoundError, ProcessLookupError):
-            signal.pidfd_send_signal(open_pidfd(pid, data), signal.SIGTERM)
+            send_signal(pid, data, signal.SIGTERM)
 
 
 def choose_candidate(api: PatroniApi, own_name: str) -> str:

@@ -12,7 +12,7 @@ from pathlib import Path
 from holdfast.host.errors import HostError
 
 from .facts import MemberFacts
-from .postmaster import PID_LINE, read_pid_file_number
+from .postmaster import PID_LINE, list_children, read_pid_file_number
 from .sessions import run
 
 C_LOCALE_ENV = {"LC_ALL": "C", "TZ": "UTC"}
@@ -75,7 +75,7 @@ def segment_start_lsn(segment: str, facts: MemberFacts) -> int:
 def is_written(segment: Path, facts: MemberFacts) -> bool:
     """Return whether WAL was written to a segment file under its current name. Raises OSError.
 
-    A recycled file has a new name already, but its first page header still has the old LSN (``xlp_pageaddr``).
+    A recycled file has a new name already, but still has its old LSN in bytes 8 to 15 (``xlp_pageaddr``).
     """
     with segment.open("rb") as file:
         return file.read(16)[8:] == segment_start_lsn(segment.name, facts).to_bytes(8, sys.byteorder)
@@ -83,7 +83,9 @@ def is_written(segment: Path, facts: MemberFacts) -> bool:
 
 def find_segments(facts: MemberFacts, lsn: int, timeline_pattern: str = "????????") -> list[Path]:
     """Return the written segment files that contain an LSN, by default those of all timelines. Raises OSError."""
-    pattern = f"{timeline_pattern}{lsn >> 32:08X}{lsn % 2**32 // (facts.segment_mb * 2**20):08X}"
+    # A segment's name consists of its timeline, the number of its 4 GB block of WAL, and its number in that block.
+    block, offset = divmod(lsn, 2**32)
+    pattern = f"{timeline_pattern}{block:08X}{offset // (facts.segment_mb * 2**20):08X}"
     return [path for path in Path(facts.data, "pg_wal").glob(pattern) if is_written(path, facts)]
 
 
@@ -123,13 +125,9 @@ def find_awaited_segment(data: Path) -> str:
     Returns "" if the startup process is busy, is fetching a file from the archive, or does not exist.
     """
     with suppress(OSError, ValueError, IndexError):
-        for pid in _list_children(read_pid_file_number(data, PID_LINE)):
+        for pid in list_children(read_pid_file_number(data, PID_LINE)):
             title = Path(f"/proc/{pid}/cmdline").read_text(errors="replace").strip("\0 ")
             if match := STARTUP_TITLE.fullmatch(title):
                 is_asleep = "State:\tS" in Path(f"/proc/{pid}/status").read_text()
-                return match[1] if is_asleep and not _list_children(pid) else ""
+                return match[1] if is_asleep and not list_children(pid) else ""
     return ""
-
-
-def _list_children(pid: int) -> list[int]:
-    return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
