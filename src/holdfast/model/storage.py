@@ -7,6 +7,7 @@ from typing import Annotated
 from pydantic import Field
 
 from holdfast.model.fields import Section, Server, matching
+from holdfast.model.parts import File, Package, Part, Secret, value_mark
 from holdfast.model.retention import DEFAULT_RETENTION
 from holdfast.model.spec import Layer, Options, Spec
 
@@ -129,6 +130,21 @@ class Repository:
         """The name prefix of the repository's secrets."""
         return f"backup/{self.number}" + (f"-site{self.site_number}" if self.site_number > 1 else "")
 
+    def credential_files(self, path_prefix: str) -> dict[str, str]:
+        """Return the content of each credential file of the off-site storage, by its path on a server."""
+        options = self.offsite.files if self.offsite else {}
+        return {path_prefix + option: value_mark(f"{self.secret_prefix}/{option}") for option in options}
+
+    def credential_parts(self, path_prefix: str, user: str) -> Iterable[Part]:
+        """Yield the parts with which the system user ``user`` can log in to the off-site storage, if there is one."""
+        if self.offsite:
+            for option, path in self.offsite.files.items():
+                yield Secret(f"{self.secret_prefix}/{option}", file=path)
+        if isinstance(self.offsite, Sftp):
+            yield Package("openssh-client")
+        for path, content in self.credential_files(path_prefix).items():
+            yield File.private(path, content, user)
+
 
 def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
     """Return all repositories, in the order of the cluster file.
@@ -138,17 +154,18 @@ def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
     """
     locations: list[tuple[str, OffsiteStorage | None]] = []
     for entry in BackupOptions.of(layer).to:
-        locations += [(host, None) for host in entry.hosts] + ([("", entry.offsite)] if entry.offsite else [])
+        locations += [(host, None) for host in entry.hosts]
+        if entry.offsite:
+            locations.append(("", entry.offsite))
     if site := spec.by_site[0].site:
         site_hosts = {host.name for host in spec.by_site[0].hosts}
         locations = [(host, storage) for host, storage in locations if host in site_hosts or storage]
     if spec.site_number > 1:
-        # In earlier versions a standby site had no off-site storage, so its hosts had the first numbers. They come
-        # first here too, so that they keep those numbers.
-        hosts = [host for host, _ in locations if host] or (
-            _default_hosts(spec, layer) if site and site.standby else ()
-        )
-        locations = [*((host, None) for host in hosts), *(location for location in locations if location[1])]
+        # At these sites the hosts are numbered before the off-site storages. Running clusters rely on those numbers.
+        hosts = tuple(host for host, _ in locations if host)
+        if not hosts and site and site.standby:
+            hosts = _default_hosts(spec, layer)
+        locations = [*((host, None) for host in hosts), *(("", storage) for _, storage in locations if storage)]
     unique_locations = dict.fromkeys(locations or [(host, None) for host in _default_hosts(spec, layer)])
     return tuple(
         Repository(number, *location, spec.site_number) for number, location in enumerate(unique_locations, start=1)

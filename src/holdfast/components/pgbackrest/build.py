@@ -28,7 +28,7 @@ from holdfast.model.retention import retention_days
 from holdfast.model.site_state import IN_CHARGE, TERM_FILE
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.sql import WalTerms
-from holdfast.model.storage import BackupOptions, Repository, Sftp, offsite_folder_of, repositories
+from holdfast.model.storage import BackupOptions, Repository, offsite_folder_of, repositories
 from holdfast.model.templates import render
 from holdfast.model.terms import ArchiveTerms
 from holdfast.model.tls_files import tls_files
@@ -43,11 +43,8 @@ TLS = f"{CONFIG_FOLDER}/tls"
 # DATABASE_CONFIG lists this host's databases and all repositories. REPOSITORY_CONFIG lists the repositories that this
 # host serves, and all databases.
 DATABASE_CONFIG, REPOSITORY_CONFIG = f"{CONFIG_FOLDER}/pgbackrest.conf", f"{CONFIG_FOLDER}/repository.conf"
-PUSH_SCRIPT, FETCH_SCRIPT, PROGRAM = (
-    f"{LIBRARY}/pgbackrest-push",
-    f"{LIBRARY}/pgbackrest-fetch",
-    f"{LIBRARY}/pgbackrest-tool",
-)
+PUSH_SCRIPT, FETCH_SCRIPT = f"{LIBRARY}/pgbackrest-push", f"{LIBRARY}/pgbackrest-fetch"
+PROGRAM = f"{LIBRARY}/pgbackrest-tool"
 # The file with each database's settings for restoring a copy beside production.
 COPY_SETTINGS = f"{CONFIG_FOLDER}/copies.json"
 RESTORE_TEST_UNIT, RESTORE_TEST_TIMER = "pgbackrest-proof.service", "pgbackrest-proof.timer"
@@ -131,15 +128,7 @@ def _build_configuration(context: Context, databases: tuple[Binding[WalTerms], .
     if served_repositories := repositories_served(context.spec, context.layer, context.host.name):
         yield _build_config_file(REPOSITORY_CONFIG, context, user, served_repositories, databases)
     for repository in repositories(context.spec, context.layer):
-        if not repository.offsite:
-            continue
-        for option, path in repository.offsite.files.items():
-            yield Secret(f"{repository.secret_prefix}/{option}", file=path)
-        if isinstance(repository.offsite, Sftp):
-            yield Package("openssh-client")
-        for option in repository.offsite.files:
-            content = value_mark(f"{repository.secret_prefix}/{option}")
-            yield File.private(f"{_credential_prefix(repository)}{option}", content, user)
+        yield from repository.credential_parts(_credential_prefix(repository), user)
 
 
 def _credential_prefix(repository: Repository) -> str:
@@ -242,7 +231,7 @@ def _build_restore_tests(context: Context, databases: tuple[Binding[WalTerms], .
         for database in host_databases
     }
     yield File(COPY_SETTINGS, json.dumps(copy_settings, indent=1, sort_keys=True) + "\n")
-    service = render(__package__, "proof.service.j2", user=user, program=PROGRAM, gate=_site_gate_file(context))
+    service = render(__package__, "proof.service.j2", user=user, program=PROGRAM, gate=_in_charge_marker(context))
     yield File(f"/etc/systemd/system/{RESTORE_TEST_UNIT}", service)
     calendar = restore_test_calendar(options.schedule, database_hosts, context.host.name)
     yield from running_unit(RESTORE_TEST_TIMER, render(__package__, "proof.timer.j2", when=calendar))
@@ -270,7 +259,7 @@ def _build_units(context: Context, user: str) -> Iterable[Part]:
             user=user,
             program=PROGRAM,
             schedule=schedule,
-            gate=_site_gate_file(context),
+            gate=_in_charge_marker(context),
             term=TERM_FILE,
         )
         timer = render(__package__, "upkeep.timer.j2")
@@ -313,8 +302,8 @@ def history(context: Context) -> History | None:
     )
 
 
-def _site_gate_file(context: Context) -> str:
-    """Return the file without which systemd starts no backup or restore test; "" if there is only one site.
+def _in_charge_marker(context: Context) -> str:
+    """Return the file that must exist for a backup or restore test to start; "" if there is only one site.
 
     The file exists only at the site in charge, because only that site archives WAL.
     """

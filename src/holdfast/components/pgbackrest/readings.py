@@ -19,7 +19,7 @@ def read_backup(answer: Answer, locations: Mapping[str, str]) -> Reading:
     - ``uploads``: an `UploadResult` of `service/cluster_state.py` for each repository.
     - ``tests``: a `RestoreTest` of `host/restore_tests.py` for each database and repository.
     - ``units``: the state of the unit that makes backups, if the host has one.
-    - ``term``: the modification time of the file that stores the term. That is the time of the last site switch.
+    - ``term``: the time of the last site switch, taken from the file that names the site in charge.
     """
     now, switched_at = int(answer["now"]), max(answer.get("term", {}).values(), default=0)
     databases, last_run, upload_results = (answer.get(key, {}) for key in ("databases", "last_run", "uploads"))
@@ -50,14 +50,19 @@ def read_backup(answer: Answer, locations: Mapping[str, str]) -> Reading:
     )
 
 
+def _database_of(key: str) -> str:
+    """Return the database in a key of the form "DATABASE NUMBER"."""
+    return key.partition(" ")[0]
+
+
 def _damage_warnings(last_run: Mapping[str, Any]) -> Iterator[CodedWarning]:
     # Damage lasts until a member is rebuilt or the WAL expires. It is only a warning, so that no health gate waits.
     for name, backup_state in last_run.get("kept", {}).items():
         yield from status.failed_backup_warnings(
-            f"of {name.partition(' ')[0]}", backup_state.get("flagged", ""), backup_state["newest"]
+            f"of {_database_of(name)}", backup_state.get("flagged", ""), backup_state["newest"]
         )
         if count := backup_state.get("damaged_wal"):
-            message = f"this host's repository has damaged WAL of {name.partition(' ')[0]} (segments: {count})"
+            message = f"this host's repository has damaged WAL of {_database_of(name)} (segments: {count})"
             yield (
                 Code.RESTORE_TEST_FAILED,
                 f"{message}, so some points in time before the last backup cannot be restored from it",
@@ -76,12 +81,11 @@ def _backup_faults(
 ) -> Iterator[CodedWarning]:
     # ``last_run`` is written at the end of a run, which may take hours. So its age means nothing during a run.
     is_running = unit_state in ("activating", "active")
-    if not is_running:
+    if not is_running and last_run.get("at"):
         # The timer does nothing at a standby site, so the time before a site switch does not count as a stall.
-        last_run_at = last_run.get("at", 0)
-        yield from status.stalled_timer_warnings(last_run_at and max(last_run_at, switched_at), now)
+        yield from status.stalled_timer_warnings(max(last_run["at"], switched_at), now)
     for name, backup_state in last_run.get("kept", {}).items():
-        subject = f"of {name.partition(' ')[0]}"
+        subject = f"of {_database_of(name)}"
         if backup_state["why"]:
             yield from status.failed_backup_warnings(subject, backup_state["why"], backup_state["newest"])
         elif backup_state.get("damaged"):

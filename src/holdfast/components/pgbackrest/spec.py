@@ -25,8 +25,8 @@ _KEY_FILE_FORMATS = {
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the hosts that have a repository or a database with WAL; none if the cluster has no backup layer.
 
-    If there are no such hosts, the layer's first host still gets a member that runs nothing. Holdfast records the
-    `repository_locations` only of a layer that has a member.
+    If there are no such hosts, the result is the layer's first host. Nothing runs there, but Holdfast records a
+    layer's `repository_locations` only if the layer has a member.
     """
     if not layer.hosts:
         return ()
@@ -95,7 +95,7 @@ def check_credential_files(
 def _find_short_lived_backups(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Yield findings about backups that may be gone when they are needed."""
     options, option_path = BackupOptions.of(layer), f"layers.{layer.name}"
-    if int(options.keep[:-1]) < WEEKEND_DAYS:
+    if int(options.keep.removesuffix("d")) < WEEKEND_DAYS:
         problem = f"backups are kept for only {options.keep}: a mistake made on Friday cannot be undone on Monday"
         yield Finding(problem, f"{option_path}.keep", "set `keep` to 7d or more")
     cluster_addresses = {"localhost", "127.0.0.1", spec.edge.vip or "localhost"}

@@ -3,7 +3,6 @@
 from holdfast.components.pgbackrest.spec import wal_database_hosts
 from holdfast.components.pgbackrest.storage import storage_settings
 from holdfast.model.backup import STATE_FETCH_FOLDER, StateCopy
-from holdfast.model.parts import value_mark
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.storage import OffsiteStorage, Repository, offsite_folder_of, repositories
 from holdfast.model.templates import render
@@ -35,9 +34,6 @@ def _build_state_copy(spec: Spec, repository: Repository, offsite: OffsiteStorag
     files = {
         config: "\n".join((*GLOBAL_SETTINGS, *(f"repo1-{name}={setting}" for name, setting in options.items()), "")),
         script: render(__package__, "state.sh.j2", config=config, folder=STATE_FETCH_FOLDER, target=target),
-        **{
-            f"{STATE_FETCH_FOLDER}/{option}": value_mark(f"{repository.secret_prefix}/{option}")
-            for option in offsite.files
-        },
+        **repository.credential_files(f"{STATE_FETCH_FOLDER}/"),
     }
     return StateCopy(offsite.location, "pgbackrest", files, ("sh", script), target)

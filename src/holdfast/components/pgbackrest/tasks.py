@@ -1,4 +1,7 @@
-"""The tasks that an operator can request: a backup, a restore test, a partial restore, and a copy for inspection."""
+"""The tasks that an operator can request: a backup, a restore test, a partial restore, and a copy for inspection.
+
+The parameter ``database`` names a whole database server, which may contain several databases.
+"""
 
 from datetime import datetime
 from pathlib import PurePosixPath

@@ -2,7 +2,6 @@
 
 from holdfast.components.restic.storage import storage_settings
 from holdfast.model.backup import STATE_FETCH_FOLDER, STATE_FOLDER, StateCopy
-from holdfast.model.parts import value_mark
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.storage import offsite_folder_of, repositories
 from holdfast.model.templates import render
@@ -20,7 +19,6 @@ def state_copies(spec: Spec, layer: Layer) -> tuple[StateCopy, ...]:
             folder = f"{offsite_folder_of(spec)}/{STATE_REPOSITORY}"
             settings = storage_settings(storage, folder, f"{STATE_FETCH_FOLDER}/")
             files = {script: render(__package__, "state.sh.j2", storage=settings, state=STATE_FOLDER, target=target)}
-            for option in storage.files:
-                files[f"{STATE_FETCH_FOLDER}/{option}"] = value_mark(f"{repository.secret_prefix}/{option}")
+            files |= repository.credential_files(f"{STATE_FETCH_FOLDER}/")
             copies.append(StateCopy(storage.location, "restic", files, ("sh", script), target))
     return tuple(copies)

@@ -11,7 +11,7 @@ pgbackrest-tool open DATABASE latest|time|xid|lsn|immediate [TARGET] [--timeline
 pgbackrest-tool give DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part WORD…   a partial restore into the
                                   running database; the WORDs name the database and the table to restore
 pgbackrest-tool dump DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part NAME   prints one database as SQL
-pgbackrest-tool run               a full backup into the repository of this host, now
+pgbackrest-tool run               make a full backup now, in every repository that this host serves
 pgbackrest-tool upkeep HH:MM      make a backup if one is due; HH:MM (UTC) is the time of the daily backup
 pgbackrest-tool refill            resend the WAL that repositories have missed, until all have caught up
 pgbackrest-tool list [--try]      the contents of all repositories that this host reaches, as JSON; with --try, a
@@ -37,52 +37,47 @@ from .restored_copy import open_copy, partial_restore, print_dump, read_copy_set
 from .restoring import archive_end, is_backed_up, restore, stanza_of, timelines_in
 from .wal import refill_repositories
 
-# These verbs start and stop units. All others run as the owner of the databases and repositories.
-ROOT_VERBS = ("prove-now", "open", "give", "dump")
+# These verbs restore a copy beside the running database.
+COPY_VERBS = ("open", "give", "dump")
+# These verbs run as root, because they start and stop units.
+ROOT_VERBS = ("prove-now", *COPY_VERBS)
+# These verbs run as the owner of the databases and repositories.
+OWNER_VERBS = ("restore", "has-backup", "archive-end", "timelines", "prove", "run", "upkeep", "refill", "list")
 
 
 def parse_arguments() -> argparse.Namespace:
     """Parse the command line."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     subparsers = parser.add_subparsers(dest="verb", required=True)
-    for name in ("run", "refill", "prove", "prove-now"):
-        subparsers.add_parser(name)
-    subparsers.add_parser("list").add_argument("--try", action="store_true", dest="thorough")
-    upkeep_parser = subparsers.add_parser("upkeep")
-    upkeep_parser.add_argument("schedule")
-    upkeep_parser.add_argument("term", nargs="?", default="")
-    restore_parser = subparsers.add_parser("restore")
-    restore_parser.add_argument("data")
-    restore_parser.add_argument("target_type", choices=("latest", "immediate", "time", "xid", "lsn"))
-    restore_parser.add_argument("target", nargs="?", default="")
-    restore_parser.add_argument("--repo", type=int)
-    restore_parser.add_argument("--timeline", type=int)
-    restore_parser.add_argument(
-        "--database", default="", help="the database to restore; needed if DATA_DIRECTORY is not its own"
-    )
-    for name in ("has-backup", "archive-end", "timelines"):
-        subparsers.add_parser(name).add_argument("data")
-    open_parser, partial_parser = subparsers.add_parser("open"), subparsers.add_parser("give", aliases=["dump"])
-    for subparser in (open_parser, partial_parser):
-        subparser.add_argument("database")
-        subparser.add_argument("target", nargs="+")
-        subparser.add_argument("--timeline")
-    partial_parser.add_argument("--part", nargs="+", required=True)
-    for verb in ("restore", "open", "give", "list", "timelines"):
-        subparsers.choices[verb].add_argument("--from", dest="folder", default="")
-    for subparser in (restore_parser, open_parser, partial_parser):
-        subparser.add_argument(
-            "--lineage", default="", help="JSON with which the database checks that it replayed no abandoned WAL"
-        )
-    for subparser in (restore_parser, subparsers.choices["has-backup"]):
-        subparser.add_argument("--require-all", action="store_true")
+    verbs = {verb: subparsers.add_parser(verb) for verb in (*ROOT_VERBS, *OWNER_VERBS)}
+    verbs["list"].add_argument("--try", action="store_true", dest="thorough")
+    verbs["upkeep"].add_argument("schedule")
+    verbs["upkeep"].add_argument("term", nargs="?", default="")
+    for verb in ("restore", "has-backup", "archive-end", "timelines"):
+        verbs[verb].add_argument("data")
+    verbs["restore"].add_argument("target_type", choices=("latest", "immediate", "time", "xid", "lsn"))
+    verbs["restore"].add_argument("target", nargs="?", default="")
+    verbs["restore"].add_argument("--repo", type=int)
+    verbs["restore"].add_argument("--database", default="", help="needed if DATA_DIRECTORY belongs to no database")
+    for verb in COPY_VERBS:
+        verbs[verb].add_argument("database")
+        verbs[verb].add_argument("target", nargs="+")
+    for verb in ("give", "dump"):
+        verbs[verb].add_argument("--part", nargs="+", required=True)
+    for verb in ("restore", "list", "timelines", *COPY_VERBS):
+        verbs[verb].add_argument("--from", dest="folder", default="")
+    for verb in ("restore", *COPY_VERBS):
+        verbs[verb].add_argument("--timeline", type=int)
+        verbs[verb].add_argument("--lineage", default="", help="the history that the restored data must have (JSON)")
+    for verb in ("restore", "has-backup"):
+        verbs[verb].add_argument("--require-all", action="store_true")
     return parser.parse_args()
 
 
 def main() -> None:
     """Run the verb on the command line; on failure, print the error and exit with a non-zero code."""
     arguments = parse_arguments()
-    if arguments.verb not in ROOT_VERBS:
+    if arguments.verb in OWNER_VERBS:
         commands.become_user((CONFIG_FOLDER / "tls").owner())
         os.chdir("/")
     try:
@@ -101,12 +96,12 @@ def main() -> None:
             run_restore_tests()
         elif arguments.verb == "prove-now":
             sys.exit(not restore_tests.run_test_unit(UNIT, last_test_results))
-        elif arguments.verb in ("open", "give", "dump"):
+        elif arguments.verb in COPY_VERBS:
             recovery_arguments = (
                 *arguments.target,
                 f"--from={arguments.folder}",
                 f"--lineage={arguments.lineage}",
-                *(("--timeline", arguments.timeline) if arguments.timeline else ()),
+                *(("--timeline", str(arguments.timeline)) if arguments.timeline else ()),
             )
             if arguments.verb == "open":
                 open_copy(arguments.database, recovery_arguments)

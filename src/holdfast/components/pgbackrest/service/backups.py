@@ -5,6 +5,7 @@ import shutil
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from math import inf
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 
@@ -52,8 +53,8 @@ WAL_LOST_AFTER_S = 600.0
 # After this long without a backup, a backup may fill the disk beyond BACKUPS_REFUSED_PERCENT, up to the level at
 # which the repository refuses WAL (DISK_NEARLY_FULL_PERCENT).
 URGENT_AFTER_S = 2 * DAY_S
-# A backup that is flagged as bad is followed by a full backup, but at most this many times in a row. No backups
-# expire meanwhile, so further full backups would fill the repository.
+# After a backup is flagged as bad, the next one is a full backup. That stops once this many full backups in a row are
+# flagged: nothing expires while the newest backup is bad, so more of them would fill the repository.
 MAX_FLAGGED_FULLS = 3
 INVALID_BACKUP = re.compile(r"backup: (\S+), status: invalid")
 WAL_CHECKED = re.compile(r"total WAL checked: (\d+), total valid WAL: (\d+)")
@@ -188,7 +189,7 @@ def back_up_if_due(
         backups = current_backups(stanza_infos)
         # After a site switch a full backup is needed, because the other site's WAL is not in this archive.
         kind = "full" if newest_backup_end(backups) < switched_at else choose_backup_kind(backups, now, schedule)
-        if kind == "incr" and needs_new_base(backups, read_test_results(REPOSITORY_CONFIG, stanza, number)):
+        if kind == "incr" and needs_full_backup(backups, read_test_results(REPOSITORY_CONFIG, stanza, number)):
             kind = "full"
         if state.damaged_label not in [backup["label"] for backup in backups]:
             state = replace(state, damaged_label="")
@@ -219,7 +220,7 @@ def with_newest_backup(state: BackupState, backups: list[Info]) -> BackupState:
     return replace(state, error="", newest_end=newest_backup_end(clean_backups), fault=newest_fault(backups, {}))
 
 
-def needs_new_base(backups: list[Info], tests: dict[str, bool]) -> bool:
+def needs_full_backup(backups: list[Info], tests: dict[str, bool]) -> bool:
     """Return whether the next backup should be a full one, because an incremental one would inherit a fault.
 
     ``tests`` is the result of `read_test_results`.
@@ -260,19 +261,16 @@ def verify_if_due(stanza: str, number: int, state: BackupState) -> BackupState:
         stdout = pgbackrest(
             REPOSITORY_CONFIG, stanza, f"--repo={number}", "--output=text", "verify", timeout_s=DATA_STALL
         )
-        for label in INVALID_BACKUP.findall(stdout):
+        damaged_labels = INVALID_BACKUP.findall(stdout)
+        for label in damaged_labels:
             # A backup without a readable manifest cannot be annotated, but cannot be restored either.
             with suppress(HostError):
                 flag_backup(stanza, number, label, "has damaged files in the repository")
     except HostError as error:
         print(f"{stanza}: the backups cannot be verified: {error}", flush=True)
         return state
-    state = replace(
-        state,
-        verified_at=now,
-        damaged_label=next(iter(INVALID_BACKUP.findall(stdout)), ""),
-        damaged_segments=count_invalid_wal(stdout),
-    )
+    damaged_label = damaged_labels[0] if damaged_labels else ""
+    state = replace(state, verified_at=now, damaged_label=damaged_label, damaged_segments=count_invalid_wal(stdout))
     # An incremental backup on top of a damaged one is useless.
     return try_backup(stanza, number, "full", state) if state.damaged_label else state
 
@@ -312,7 +310,7 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     start = retention_start(() if is_disk_full else clean_ends.values(), time.time(), keep_s)
     full_labels = [backup["label"] for backup in backups if backup["type"] == "full"]
     # The oldest backup to keep is the last full one without a fault that ended before the retention period began.
-    early_indexes = [index for index, label in enumerate(full_labels) if clean_ends.get(label, start) < start]
+    early_indexes = [index for index, label in enumerate(full_labels) if clean_ends.get(label, inf) < start]
     # With a count above the number of full backups, pgBackRest removes only what aborted backups have left.
     count = len(full_labels) - early_indexes[-1] if early_indexes else len(full_labels) + 1
     retention = (f"--{option}-type=count", f"--{option}={count}")

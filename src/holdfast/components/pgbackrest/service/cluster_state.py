@@ -1,8 +1,8 @@
 """Copy the cluster's encrypted state into the backup repositories, so that it survives the loss of all servers.
 
 The state in a repository may contain the only remaining copy of the key that encrypts its backups. So only a cluster
-that has the same backup key may replace that state. The backup key is suitable for recognising the owner because it
-is never rotated. The recovery key is not suitable: it can change, and no server has it.
+that has the same backup key may replace that state. The backup key identifies the owner well, because it is never
+rotated. The recovery key cannot be used for this: it can change, and no server has it.
 """
 
 import os

@@ -35,6 +35,13 @@ def read_config(config_path: Path) -> configparser.ConfigParser:
     return config
 
 
+def format_config(config: configparser.ConfigParser) -> str:
+    """Return the text of a configuration file."""
+    text = StringIO()
+    config.write(text, space_around_delimiters=False)
+    return text.getvalue()
+
+
 def read_stanzas(config_path: Path) -> tuple[str, ...]:
     """Return the names of the stanzas. A stanza is pgBackRest's term for one database with all its members."""
     return tuple(name for name in read_config(config_path).sections() if not name.startswith("global"))
@@ -43,7 +50,7 @@ def read_stanzas(config_path: Path) -> tuple[str, ...]:
 def read_repo_numbers(config_path: Path) -> tuple[int, ...]:
     """Return the numbers of the repositories."""
     options = read_config(config_path)["global"] if config_path.exists() else {}
-    return tuple(sorted({int(name[4 : name.index("-")]) for name in options if name.startswith("repo")}))
+    return tuple(sorted({int(match[1]) for name in options if (match := re.match(r"repo(\d+)-", name))}))
 
 
 def config_for_site_folder(folder: str, config_path: Path = DATABASE_CONFIG) -> Path:
@@ -54,16 +61,16 @@ def config_for_site_folder(folder: str, config_path: Path = DATABASE_CONFIG) -> 
     """
     if not folder:
         return config_path
-    config, text, derived_path = read_config(config_path), StringIO(), RUNTIME / f"from-{folder}.conf"
+    config, derived_path = read_config(config_path), RUNTIME / f"from-{folder}.conf"
     options = config["global"]
     for name in [key for key in options if key.startswith("repo")]:
         repository, _, option = name.partition("-")
+        # Only off-site repositories have a type.
         if f"{repository}-type" not in options:
             del options[name]
         elif option == "path":
             options[name] = str(Path(options[name]).with_name(folder))
-    config.write(text, space_around_delimiters=False)
-    files.replace(derived_path, text.getvalue(), 0o600)
+    files.replace(derived_path, format_config(config), 0o600)
     return derived_path
 
 
@@ -82,7 +89,9 @@ def read_restore_tests() -> dict[str, dict[str, RestoreTest]]:
 def is_leader(stanza: str) -> bool:
     """Return whether a database's server runs on this host and is not a standby."""
     config = read_config(DATABASE_CONFIG)
-    data_dir = Path(config[stanza]["pg1-path"]) if stanza in config else Path("/nonexistent")
+    if stanza not in config:
+        return False
+    data_dir = Path(config[stanza]["pg1-path"])
     return (data_dir / "postmaster.pid").exists() and not (data_dir / "standby.signal").exists()
 
 

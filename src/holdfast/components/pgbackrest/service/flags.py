@@ -27,6 +27,7 @@ def faults_of(backups: Sequence[Info], test_results: Mapping[str, bool]) -> dict
     faults = dict[str, str]()
     for backup in backups:
         label = backup["label"]
+        # An incremental backup inherits the fault of the "prior" backup on which it is based.
         if fault := backup.get("annotation", {}).get("fault") or faults.get(backup["prior"]):
             faults[label] = fault
         elif backup.get("error"):
@@ -63,4 +64,5 @@ def record_test_result(stanza: str, repo_number: int, label: str, passed: bool) 
 
 
 def _full_label(label: str) -> str:
+    """Return the label of the full backup on which a backup is based."""
     return label.partition("_")[0]

@@ -35,8 +35,8 @@ from .wal import find_gaps, list_segments
 
 # The errors of a repository that is reachable but has no backup.
 NO_BACKUP_ERRORS = ("no backup yet", "missing stanza path", "missing stanza data", "no valid backups")
-# One lock for each database. Of two concurrent `check` commands, one may find no WAL to switch, and would then wait
-# for a segment that an idle database never completes.
+# These locks allow one `pgbackrest check` per database at a time. A check closes the current WAL segment, and waits
+# until it is archived. On an idle database, a concurrent check would wait for a segment that is never closed.
 CHECK_LOCKS = defaultdict[str, Lock](Lock)
 
 
@@ -109,7 +109,8 @@ def no_backup_reason(stanza_infos: list[Info]) -> str:
         return NO_BACKUP_ERRORS[0]
     statuses = (repository["status"] for repository in stanza_infos[0].get("repo", ()))
     repository_errors = [status["message"] for status in statuses if status["code"]]
-    return str(next(iter(repository_errors), stanza_infos[0]["status"]["message"])).partition("\n")[0]
+    message: str = repository_errors[0] if repository_errors else stanza_infos[0]["status"]["message"]
+    return message.partition("\n")[0]
 
 
 def find_archived_until(

@@ -54,8 +54,8 @@ class TimelineHistory:
     valid_until: float = inf
 
     def has_abandoned(self, backup: Info) -> bool:
-        """Return whether a backup has changes that this timeline lacks, so that it cannot lead to this timeline."""
-        backup_timeline = int(backup["archive"]["stop"][:8], 16)
+        """Return whether this timeline forked off before the end of a backup, and so cannot be reached from it."""
+        backup_timeline = timeline_of(backup["archive"]["stop"])
         if backup_timeline >= self.timeline or backup["timestamp"]["start"] > self.valid_until:
             return False
         fork_lsn = dict(FORK.findall(self.text)).get(str(backup_timeline), "0/0")
@@ -170,7 +170,7 @@ def restore_first(
         if timeline:
             # Prefer "current" to a number. A number requires the timeline's history file, which a repository lacks if
             # it was added after that timeline began.
-            is_current = int(backup["archive"]["stop"][:8], 16) == timeline
+            is_current = timeline_of(backup["archive"]["stop"]) == timeline
             arguments.append(f"--target-timeline={'current' if is_current else timeline}")
         description = f"backup {backup['label']} on {location_of(number)}"
         try:
@@ -195,22 +195,19 @@ def candidate_backups(
     pgBackRest itself would take the first repository's backup, however old.
     """
 
-    def can_reach_target(backup: Info, stanza_info: Info) -> bool:
-        # One repository may lack a history file that another has, so use the newest history among them all.
-        known_histories = (
-            histories.get(number, TimelineHistory())
-            for number, other in infos.items()
-            if system_id_of(other) == system_id_of(stanza_info)
-        )
-        history = max(
-            known_histories, key=lambda entry: (entry.timeline, -entry.valid_until), default=TimelineHistory()
-        )
-        return precedes_target(backup, target_type, target, timeline) and not history.has_abandoned(backup)
-
     last_backups = []
     for number, stanza_info in infos.items():
+        # One repository may lack a history file that another has, so use the newest history among them all.
+        known_histories = (
+            histories.get(other_number, TimelineHistory())
+            for other_number, other_info in infos.items()
+            if system_id_of(other_info) == system_id_of(stanza_info)
+        )
+        history = max(known_histories, key=lambda entry: (entry.timeline, -entry.valid_until))
         usable_backups = [
-            backup for backup in current_backups([stanza_info]) if can_reach_target(backup, stanza_info)
+            backup
+            for backup in current_backups([stanza_info])
+            if precedes_target(backup, target_type, target, timeline) and not history.has_abandoned(backup)
         ]
         if usable_backups:
             last_backups.append((number, usable_backups[-1]))
@@ -219,7 +216,7 @@ def candidate_backups(
 
 def precedes_target(backup: Info, target_type: str, target: str, timeline: int | None) -> bool:
     """Return whether a backup ended before a recovery target, as far as that can be determined."""
-    if timeline and int(backup["archive"]["stop"][:8], 16) > timeline:
+    if timeline and timeline_of(backup["archive"]["stop"]) > timeline:
         return False
     if target_type == "time":
         return restorable_from(backup) <= datetime.fromisoformat(target).timestamp()
@@ -229,6 +226,11 @@ def precedes_target(backup: Info, target_type: str, target: str, timeline: int |
 def restorable_from(backup: Info) -> float:
     """Return the Unix time by which a backup had ended. pgBackRest truncates its timestamps to seconds."""
     return float(backup["timestamp"]["stop"] + 1)
+
+
+def timeline_of(name: str) -> int:
+    """Return the timeline in the name of a WAL segment, a WAL folder or a history file."""
+    return int(name[:8], 16)
 
 
 def parse_lsn(lsn: str) -> list[int]:
@@ -259,7 +261,7 @@ def history_of(
             name = f"{timeline:08X}.history" if timeline else max(filter(HISTORY.fullmatch, write_times), default="")
             if name in write_times:
                 text = pgbackrest(config_path, stanza, f"--repo={number}", "repo-get", f"{archive_folder}/{name}")
-                return TimelineHistory(int(name[:8], 16), text, inf if timeline else write_times[name])
+                return TimelineHistory(timeline_of(name), text, inf if timeline else write_times[name])
     return TimelineHistory()
 
 
@@ -270,14 +272,12 @@ def newest_segment(
     archive = archive_of(stanza_info)
     if not archive or not archive["max"]:
         return ""
-    if not timeline or int(archive["max"][:8], 16) == timeline:
+    if not timeline or timeline_of(archive["max"]) == timeline:
         return str(archive["max"])
-    archive_folder, list_names = (
-        f"archive/{stanza}/{archive['id']}",
-        partial(list_folders, config_path, stanza, number),
-    )
+    archive_folder = f"archive/{stanza}/{archive['id']}"
+    list_names = partial(list_folders, config_path, stanza, number)
     folders = (
-        name for name in list_names([archive_folder]) if WAL_FOLDER.fullmatch(name) and int(name[:8], 16) == timeline
+        name for name in list_names([archive_folder]) if WAL_FOLDER.fullmatch(name) and timeline_of(name) == timeline
     )
     for folder in sorted(folders, reverse=True):
         matches = map(STORED_SEGMENT.fullmatch, list_names([f"{archive_folder}/{folder}"]))
@@ -370,7 +370,7 @@ def timelines_in(data_dir: str, folder: str) -> list[int]:
     for number, stanza_info in infos.items():
         if archive := archive_of(stanza_info):
             names += list_folders(config_path, stanza, number, [f"archive/{stanza}/{archive['id']}"])
-    return sorted({int(name[:8], 16) for name in names if WAL_FOLDER.fullmatch(name)})
+    return sorted({timeline_of(name) for name in names if WAL_FOLDER.fullmatch(name)})
 
 
 def last_backup_s(infos: Mapping[int, Info]) -> float:

@@ -8,13 +8,20 @@ directory as the repository.
 import re
 import socket
 from collections.abc import Mapping, Sequence
-from io import StringIO
 from pathlib import Path
 
 from holdfast.host import commands
 from holdfast.host.errors import HostError
 
-from .engine import CONNECT_TIMEOUT_S, PGBACKREST, QUERY_TIMEOUT_S, REPOSITORY_CONFIG, checked_stdout, read_config
+from .engine import (
+    CONNECT_TIMEOUT_S,
+    PGBACKREST,
+    QUERY_TIMEOUT_S,
+    REPOSITORY_CONFIG,
+    checked_stdout,
+    format_config,
+    read_config,
+)
 
 # A member's pgBackRest options, without their prefix ``pgN-``. The member on this host has no option "host".
 Source = Mapping[str, str]
@@ -46,20 +53,19 @@ def write_settings(path: Path, stanza: str, sources: Sequence[Source]) -> None:
 
     pgBackRest reads from the first replica among them.
     """
-    config, text = read_config(REPOSITORY_CONFIG), StringIO()
+    config = read_config(REPOSITORY_CONFIG)
     config[stanza] = {
         f"pg{number}-{option}": value
         for number, source in enumerate(sources, start=1)
         for option, value in source.items()
     }
-    config.write(text, space_around_delimiters=False)
-    path.write_text(text.getvalue())
+    path.write_text(format_config(config))
 
 
 def is_known_uncorrupted(stanza: str, source: Source) -> bool:
     """Return whether a member has no corruption marker; False if that cannot be checked."""
     try:
-        return _marker_name(source) not in _run_beside_data(stanza, source, "repo-ls").splitlines()
+        return _marker_name(source) not in _run_repo_command(stanza, source, "repo-ls").splitlines()
     except HostError:
         return False
 
@@ -74,7 +80,7 @@ def mark_corrupt_sources(stanza: str, sources: Sequence[Source], backup_output: 
         if paths := [path for host, path in page_errors if host == source.get("host", "")]:
             finding = f"damaged pages on host {source.get('host', socket.gethostname())} in {', '.join(paths[:3])}"
             try:
-                _run_beside_data(
+                _run_repo_command(
                     stanza, source, "repo-put", _marker_name(source), stdin_text=f"a backup found {finding}\n"
                 )
             except HostError as error:
@@ -87,7 +93,7 @@ def _marker_name(source: Source) -> str:
     return f"{Path(source['path']).name}.corrupt"
 
 
-def _run_beside_data(stanza: str, source: Source, *command: str, stdin_text: str = "") -> str:
+def _run_repo_command(stanza: str, source: Source, *command: str, stdin_text: str = "") -> str:
     options = [f"--repo1-{option}={value}" for option, value in source.items() if option.startswith("host")]
     if options:
         # The other host must ignore its own configuration, or it would apply the encryption of its first repository.

@@ -168,7 +168,7 @@ def are_contiguous(earlier_segment: str, later_segment: str) -> bool:
     successors = [[log, segment + 1]]
     # The number of segments in a logical WAL file depends on their size, but is always a power of two. So a segment
     # may be the last one of its file if its number plus one is a power of two.
-    if segment > 2 and segment & (segment + 1) == 0:
+    if segment > 2 and (segment + 1).bit_count() == 1:
         successors.append([log + 1, 0])
     return position in successors or (later_timeline != timeline and position <= max(successors))
 
