@@ -1,6 +1,7 @@
 """holdfast-node COMPONENT [MODULE] [ARGUMENT…]: run one of Holdfast's jobs on this server.
 
 A subcommand is a module in the component's `service/` that can be run as a script. Without MODULE it is `__main__`.
+If it raises HostError, the message is printed and the exit code is 1.
 """
 
 # Every start of a job imports this module, so it imports as little as possible.
@@ -10,6 +11,8 @@ import runpy
 import sys
 from contextlib import suppress
 from pathlib import Path
+
+from holdfast.host.errors import HostError
 
 ROOT = Path(__file__).parents[2]
 # `main` adds this folder to the import path itself, because Python is started without the module `site`. That module
@@ -36,7 +39,10 @@ def main(argv: list[str]) -> None:
     # isolated mode (-I), in which this program runs, so it is applied here.
     if os.environ.get("PYTHONUNBUFFERED"):
         sys.stdout.reconfigure(line_buffering=True)  # type: ignore[union-attr]
-    runpy.run_module(module, run_name="__main__", alter_sys=True)
+    try:
+        runpy.run_module(module, run_name="__main__", alter_sys=True)
+    except HostError as error:
+        sys.exit(str(error))
 
 
 def find_module(component: str, module_name: str) -> str:

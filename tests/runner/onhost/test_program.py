@@ -37,6 +37,7 @@ def install(link: Path, version: str) -> None:
     packages = ("holdfast", "holdfast/host", "holdfast/components", "holdfast/components/toy", SERVICE)
     sources = {f"{package}/__init__.py": "" for package in packages} | {
         "holdfast/host/node.py": program_sources()["holdfast/host/node.py"],
+        "holdfast/host/errors.py": program_sources()["holdfast/host/errors.py"],
         f"{SERVICE}/__main__.py": JOB.format(version=f"main of {version}"),
         f"{SERVICE}/switchover.py": JOB.format(version=version),
         f"{SERVICE}/late.py": f"VERSION = {version!r}\n",
@@ -94,6 +95,14 @@ def test_the_program_is_installed_once_for_all_users(link: Path) -> None:
 def test_a_launcher_runs_its_subcommand(link: Path, subcommand: str, argv: tuple[str, ...], output: str) -> None:
     install(link, "one")
     assert run(*launcher_argv(link, subcommand), *argv).stdout.splitlines() == [output, "one"]
+
+
+def test_a_host_error_ends_a_subcommand_with_its_message(link: Path) -> None:
+    install(link, "one")
+    source = 'from holdfast.host.errors import HostError\nif __name__ == "__main__":\n    raise HostError("no")\n'
+    (link / SERVICE / "failing.py").write_text(source)
+    result = run(*launcher_argv(link), "toy", "failing")
+    assert (result.returncode, result.stderr) == (1, "no\n")
 
 
 @pytest.mark.parametrize("argv", [(), ("nothing",), ("host", "node")])
