@@ -86,7 +86,7 @@ def test_restored_data_are_not_taken_for_an_unfinished_transfer(tmp_path: Path) 
 @pytest.mark.parametrize(("verb", "first"), [("--move-back", ["-f /var/lib/mysql"]), ("--backup", [])])
 def test_a_transfer_is_flushed_before_it_is_put_in_place(verb: str, first: list[str]) -> None:
     assert f"{SST_PROGRAMS}/environment" == run.SST_ENVIRONMENT
-    script = render("holdfast.components.galera", "mariadb-backup.sh.j2", clear=["true"], hints="")
+    script = render("holdfast.components.galera", "mariadb-backup.sh.j2", clear=["true"], names={"HINTS": ""})
     told = script.replace("rm -f", "true").replace("sync -f", "echo -f").replace("/usr/bin/mariadb-backup", "echo")
     said = subprocess.check_output(["sh", "-c", told, "sh", "--defaults-file=x", verb], text=True)
     assert said.splitlines() == [*first, f"--defaults-file=x {verb}"]

@@ -15,7 +15,8 @@ from holdfast.components.galera import names
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import facts, run, seed
 from holdfast.components.galera.service.catalog import NoBackupError, choose_seed_backup
-from holdfast.components.galera.service.decision import READY, BootstrapState
+from holdfast.components.galera.service.decision import READY
+from holdfast.components.galera.service.state import MemberState
 from holdfast.components.restic.build import RESTORE_STATUS_FOLDER
 from holdfast.components.restic.readings import read_files
 from holdfast.components.restic.service import cluster_state, progress, receipts, repository, restoring
@@ -148,7 +149,7 @@ def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> facts.GaleraFacts:
 
 def waiting(member: facts.GaleraFacts) -> Reading:
     with pytest.raises(WaitsError):
-        run.wait_for_turn(member, BootstrapState(READY))
+        run.wait_for_turn(member, MemberState(READY))
     return read_member(http_answer(Path(member.starting_file).read_text()))
 
 
@@ -161,14 +162,14 @@ def test_a_member_without_data_starts_no_cluster_until_it_is_known_to_be_new(
     (tmp_path / "SEED_PROGRESS_FILE").write_text('{"failed": "far does not answer"}')
     assert (waiting(alone).state, "far does not answer" in waiting(alone).reason) == (State.DOWN, True)
     (tmp_path / "SEED_WANTED").rename(tmp_path / "START_EMPTY_FILE")
-    assert run.wait_for_turn(alone, BootstrapState(READY)) == ["--wsrep-new-cluster"]
+    assert run.wait_for_turn(alone, MemberState(READY)) == ["--wsrep-new-cluster"]
 
 
 def test_a_member_with_data_or_without_backups_asks_nobody(alone: facts.GaleraFacts, tmp_path: Path) -> None:
     (tmp_path / "SEED_WANTED").touch()
-    assert run.wait_for_turn(alone, BootstrapState(READY, "one", 7)) == ["--wsrep-new-cluster"]
+    assert run.wait_for_turn(alone, MemberState(READY, cluster="one", position=7)) == ["--wsrep-new-cluster"]
     assert not (tmp_path / "SEED_WANTED").exists()
-    assert run.wait_for_turn(replace(alone, store_program=""), BootstrapState(READY)) == ["--wsrep-new-cluster"]
+    assert run.wait_for_turn(replace(alone, store_program=""), MemberState(READY)) == ["--wsrep-new-cluster"]
 
 
 # With the real engine, and a real storage

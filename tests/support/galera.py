@@ -10,7 +10,6 @@ from holdfast.components.galera.service import facts
 from holdfast.components.galera.service.decision import (
     READY,
     RUNS,
-    BootstrapState,
     decide,
 )
 from holdfast.components.galera.service.session import Session
@@ -23,11 +22,11 @@ REPLICA = replace(WRITER, role="replica")
 CLUSTER = "11111111-2222-3333-4444-555555555555"
 
 
-def ready(position: int, without: tuple[str, ...] = ()) -> BootstrapState:
-    return BootstrapState(READY, CLUSTER, position, lost_members=frozenset(without))
+def ready(position: int, without: tuple[str, ...] = ()) -> MemberState:
+    return MemberState(READY, cluster=CLUSTER, position=position, lost_members=frozenset(without))
 
 
-def starters(answers: Mapping[str, BootstrapState]) -> list[str]:
+def starters(answers: Mapping[str, MemberState]) -> list[str]:
     """Those that start a cluster, if each member that is ready hears these answers."""
     own = (name for name in answers if answers[name].phase == READY)
     return [name for name in own if decide(name, ORDER, answers).action == "start"]

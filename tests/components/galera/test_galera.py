@@ -12,8 +12,6 @@ from holdfast.components.galera.service.decision import (
     READY,
     RESTORES,
     RUNS,
-    BootstrapState,
-    LastView,
     decide,
     find_newest,
     is_stranded,
@@ -26,7 +24,8 @@ from holdfast.components.galera.service.roles import (
     role_of,
     should_claim,
 )
-from holdfast.components.galera.service.state import MemberState, build_waiting_state
+from holdfast.components.galera.service.state import LastView, MemberState
+from holdfast.host import records
 from holdfast.model.probes import State
 from tests.support.effort import tries
 from tests.support.galera import CLUSTER, ORDER, ready, starters
@@ -34,7 +33,7 @@ from tests.support.probing import http_answer
 
 
 def test_the_first_member_starts_a_new_cluster() -> None:
-    assert starters(dict.fromkeys(ORDER, BootstrapState(READY))) == ["a"]
+    assert starters(dict.fromkeys(ORDER, MemberState(READY))) == ["a"]
 
 
 def test_the_newest_data_start_the_cluster_whoever_comes_first() -> None:
@@ -49,7 +48,7 @@ def test_no_two_members_ever_start_a_cluster_though_each_hears_something_else() 
     heard = [set(some) for size in range(3) for some in combinations(ORDER, size + 1)]
     for positions in product((-1, 5, 6), repeat=3):
         truth = {
-            name: BootstrapState(READY) if position < 0 else ready(position)
+            name: MemberState(READY) if position < 0 else ready(position)
             for name, position in zip(ORDER, positions, strict=True)
         }
         decided = set()
@@ -84,7 +83,7 @@ class Machines:
         self.views += 1
         self.cluster = members
         names = frozenset(self.names[each] for each in members)
-        self.notes |= {each: LastView(self.names[each], str(self.views), names) for each in members}
+        self.notes |= {each: (self.names[each], str(self.views), names) for each in members}
 
     def start(self, member: str) -> None:
         self.runs += 1
@@ -131,10 +130,12 @@ class Machines:
             self.positions |= dict.fromkeys(late, self.saved - 1)
         self.cluster = self.stuck = frozenset()
 
-    def answer(self, member: str) -> BootstrapState:
+    def answer(self, member: str) -> MemberState:
         note = self.notes[member]
-        was_synced = note is not None and note.view_id == self.synced_in[member]
-        return BootstrapState(READY, CLUSTER, self.positions[member], note, was_synced=was_synced)
+        was_synced = note is not None and note[1] == self.synced_in[member]
+        return MemberState(
+            READY, cluster=CLUSTER, position=self.positions[member], last_view=note, was_synced=was_synced
+        )
 
     def starters(self) -> set[str]:
         """Everybody who starts a cluster, whomever of the others he can hear."""
@@ -183,28 +184,28 @@ def live_on(machines: Machines, dice: random.Random) -> None:
     machines.power_cut(dice)
 
 
-@pytest.mark.parametrize("joiner", [BootstrapState(READY), ready(3)], ids=["empty", "outdated"])
-def test_joiners_that_outlived_their_donor_wait_for_it(joiner: BootstrapState) -> None:
-    joiners = {name: replace(joiner, last_view=LastView(name, "9", frozenset("bc"))) for name in "bc"}
-    donor = replace(ready(14), last_view=LastView("a", "8", frozenset("abc")), was_synced=True)
+@pytest.mark.parametrize("joiner", [MemberState(READY), ready(3)], ids=["empty", "outdated"])
+def test_joiners_that_outlived_their_donor_wait_for_it(joiner: MemberState) -> None:
+    joiners = {name: replace(joiner, last_view=(name, "9", frozenset("bc"))) for name in "bc"}
+    donor = replace(ready(14), last_view=("a", "8", frozenset("abc")), was_synced=True)
     assert starters(joiners) == []
     assert starters(joiners | {"a": donor}) == ["a"]
 
 
 def test_the_last_members_need_nobody_else_when_one_of_them_was_synced() -> None:
-    b, c = (LastView(name, "9", frozenset("bc")) for name in "bc")
-    told = {"b": BootstrapState(READY, last_view=b), "c": replace(ready(14), last_view=c, was_synced=True)}
-    assert starters({name: build_waiting_state(each, None).bootstrap_state for name, each in told.items()}) == ["c"]
+    b, c = ((name, "9", frozenset("bc")) for name in "bc")
+    told = {"b": MemberState(READY, last_view=b), "c": replace(ready(14), last_view=c, was_synced=True)}
+    assert starters({name: records.parse(MemberState, records.to_json(each)) for name, each in told.items()}) == ["c"]
 
 
 def test_a_member_without_data_never_starts_what_others_have() -> None:
-    assert starters({"a": BootstrapState(READY), "b": ready(0), "c": BootstrapState(READY)}) == ["b"]
+    assert starters({"a": MemberState(READY), "b": ready(0), "c": MemberState(READY)}) == ["b"]
 
 
 def test_it_waits_for_who_is_missing_and_says_for_whom() -> None:
     decision = decide("a", ORDER, {"a": ready(9), "b": ready(3)})
     assert (decision.action, decision.reason) == ("wait", "waits for c, which does not answer")
-    busy = BootstrapState(BUSY, reason="runs without a majority")
+    busy = MemberState(BUSY, reason="runs without a majority")
     assert (
         decide("a", ORDER, {"a": ready(9), "b": ready(3), "c": busy}).reason
         == "waits for c, which runs without a majority"
@@ -214,35 +215,37 @@ def test_it_waits_for_who_is_missing_and_says_for_whom() -> None:
 def test_a_person_can_give_up_who_does_not_answer_and_nobody_else() -> None:
     assert starters({"a": ready(3), "b": ready(9, without=("c",))}) == ["b"]
     assert starters({"a": ready(3), "b": ready(9, without=("c",)), "c": ready(12)}) == ["c"]
-    assert starters({"a": ready(3), "b": ready(9, without=("c",)), "c": BootstrapState(BUSY)}) == []
+    assert starters({"a": ready(3), "b": ready(9, without=("c",)), "c": MemberState(BUSY)}) == []
 
 
 def test_who_finds_a_running_cluster_joins_it() -> None:
-    assert decide("a", ORDER, {"a": ready(9), "b": BootstrapState(RUNS)}).action == "join"
+    assert decide("a", ORDER, {"a": ready(9), "b": MemberState(RUNS)}).action == "join"
 
 
 def test_data_of_two_clusters_are_for_a_person_to_judge() -> None:
-    decision = decide("a", ORDER, {"a": ready(9), "b": ready(9), "c": BootstrapState(READY, "another", 4)})
+    decision = decide(
+        "a", ORDER, {"a": ready(9), "b": ready(9), "c": MemberState(READY, cluster="another", position=4)}
+    )
     assert decision.action == "wait"
     assert "different clusters" in decision.reason
 
 
 def test_nobody_starts_or_joins_while_a_member_gets_the_data_of_an_earlier_moment() -> None:
-    restoring = BootstrapState(RESTORES)
-    for other in (ready(9), BootstrapState(RUNS, CLUSTER, 9)):
+    restoring = MemberState(RESTORES)
+    for other in (ready(9), MemberState(RUNS, cluster=CLUSTER, position=9)):
         decision = decide("b", ORDER, {"a": restoring, "b": ready(9), "c": other})
         assert (decision.action, "waits for a" in decision.reason) == ("wait", True)
 
 
 def test_restored_data_win_over_newer_ones_that_were_left() -> None:
-    restored = BootstrapState(READY, "restored 1", 3, ended_histories=frozenset({CLUSTER}))
+    restored = MemberState(READY, cluster="restored 1", position=3, ended_histories=frozenset({CLUSTER}))
     assert starters({"a": restored, "b": ready(900), "c": ready(901)}) == ["a"]
     # Whoever ran the former cluster last may have a note that would allow it to start alone.
-    note = LastView("run 1", "7", frozenset({"run 1"}))
+    note = ("run 1", "7", frozenset({"run 1"}))
     last = replace(ready(900), last_view=note, was_synced=True)
     assert starters({"a": restored, "b": last, "c": ready(901)}) == ["a"]
     # A power cut of all before the others had their copy, and the one with these data is away or has lost them.
-    gone = BootstrapState(READY)
+    gone = MemberState(READY)
     assert (
         starters({"a": gone, "b": replace(ready(900), ended_histories=frozenset({CLUSTER})), "c": ready(901)}) == []
     )
@@ -253,9 +256,12 @@ def test_restored_data_win_over_newer_ones_that_were_left() -> None:
 
 
 def test_who_still_runs_with_data_that_were_left_is_nobody_to_join() -> None:
-    restored = BootstrapState(READY, "restored 1", 3, ended_histories=frozenset({CLUSTER}))
+    restored = MemberState(READY, cluster="restored 1", position=3, ended_histories=frozenset({CLUSTER}))
     assert (
-        decide("a", ORDER, {"a": restored, "b": BootstrapState(RUNS, CLUSTER, 900), "c": ready(9)}).action == "wait"
+        decide(
+            "a", ORDER, {"a": restored, "b": MemberState(RUNS, cluster=CLUSTER, position=900), "c": ready(9)}
+        ).action
+        == "wait"
     )
     assert decide("c", ORDER, {"a": replace(restored, phase=RUNS), "c": ready(9)}).action == "join"
 
@@ -317,6 +323,6 @@ def test_status_says_why_a_member_does_not_serve(said: str, state: State, words:
 
 def test_a_note_that_is_not_whole_is_none() -> None:
     text = "my_uuid: x\n#vwbeg\nview_id: 3 x 12\nbootstrap: 0\nmember: x 0\nmember: y 0\n#vwend\n"
-    assert read_last_view(text) == LastView("x", "3 x 12", frozenset("xy"))
+    assert read_last_view(text) == ("x", "3 x 12", frozenset("xy"))
     assert read_last_view(text[:40]) is None
     assert read_last_view("") is None

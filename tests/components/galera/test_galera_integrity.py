@@ -7,10 +7,10 @@ import pytest
 
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import corruption, datadir, drift, run, switchover
-from holdfast.components.galera.service.decision import BootstrapState, LastView, decide
+from holdfast.components.galera.service.decision import decide
 from holdfast.components.galera.service.roles import choose_archiver
 from holdfast.components.galera.service.standby import Heartbeat, Lineage, check_restore
-from holdfast.components.galera.service.state import dump_without_none
+from holdfast.components.galera.service.state import MemberState, dump_without_none
 from holdfast.host import files, quarantine, records
 from holdfast.host.errors import HostError
 from holdfast.model.probes import State
@@ -20,8 +20,8 @@ from tests.support.galera import ORDER, REPLICA, WRITER, member_a, ready, starte
 from tests.support.probing import http_answer
 
 
-def crashed(name: str, position: int, members: str) -> BootstrapState:
-    return replace(ready(position), last_view=LastView(name, members, frozenset(members)), was_synced=True)
+def crashed(name: str, position: int, members: str) -> MemberState:
+    return replace(ready(position), last_view=(name, members, frozenset(members)), was_synced=True)
 
 
 def test_a_snapshot_of_a_lone_member_never_bootstraps() -> None:

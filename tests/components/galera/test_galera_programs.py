@@ -76,8 +76,7 @@ def test_the_state_of_an_older_member_is_understood() -> None:
     journal = {"wanted": "latest", "since": "7.0", "at": 0, "goal": {"history": "one"}, "phase": "done", "past": {}}
     told = {"phase": "ready", "position": 9, "note": ["x", "3 y 5", ["x", "y"]], "restore": journal, "seed": {}}
     state = records.load(MemberState, told)
-    assert state.bootstrap_state.last_view
-    assert state.bootstrap_state.last_view.members == {"x", "y"}
+    assert state.last_view == ("x", "3 y 5", frozenset("xy"))
     assert state.restore
     assert state.restore.target.history == "one"
 

@@ -38,16 +38,18 @@ def stepped(own: Site, far: Site, *, heard: bool, lossy: bool) -> Site:
     else:
         writer = told if heard and told.accepts_writes and far.term == own.term else None
         step = standby.standby_step(own.name, own.term, last, own.lineage, writer)
-    log = (*own.log, Heartbeat(last.number + 1, own.name, own.term.number, step is Step.CLOSE))
-    if step is Step.OPEN:
+    log = (*own.log, Heartbeat(last.number + 1, own.name, own.term.number, step is Step.HAND_OVER))
+    if step is Step.TAKE_OVER:
         assert lossy or own.log == far.log, "takes over without all data"
         return replace(own, log=log, lineage=Lineage(len(own.log), last.token))
-    if step is Step.CLOSE or (step is Step.BEAT and [each.term for each in own.log].count(own.term.number) < 2):
+    if step is Step.HAND_OVER or (
+        step is Step.WRITE_HEARTBEAT and [each.term for each in own.log].count(own.term.number) < 2
+    ):
         return replace(own, log=log, lineage=replace(own.lineage, source_history=""))
     if step is Step.COPY:
         assert lossy, "a planned switch needs no copy"
         return replace(own, log=far.log, lineage=Lineage(source_history=history))
-    if step is Step.TURN:
+    if step is Step.REVERSE_REPLICATION:
         assert own.log == far.log[: far.lineage.takeover_number]
         return replace(own, lineage=replace(own.lineage, source_history=history))
     if step is Step.FOLLOW and heard and own.lineage.source_history == history:
@@ -101,7 +103,7 @@ def test_the_gap_outlasts_the_other_site_but_not_the_binlog(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize(
-    ("source", "history", "step"), [("", None, Step.OPEN), ("x/0", None, Step.FOLLOW), ("", "x/0", Step.FOLLOW)]
+    ("source", "history", "step"), [("", None, Step.TAKE_OVER), ("x/0", None, Step.FOLLOW), ("", "x/0", Step.FOLLOW)]
 )
 def test_a_site_writes_on_the_other_ones_backup_unless_that_one_may_have_more(
     source: str, history: str | None, step: Step

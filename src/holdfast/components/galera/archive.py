@@ -6,20 +6,8 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
-from holdfast.components.galera.names import (
-    ARCHIVE_TIMER,
-    ARCHIVE_UNIT,
-    BACKUP_UNIT,
-    COPY_SOCKET,
-    RESTORE_TEST_TIMER,
-    RESTORE_TEST_UNIT,
-    SEED_MESSAGE_FILE,
-    SEED_PATH_UNIT,
-    SEED_UNIT,
-    SEED_WANTED,
-    USER,
-    tool_argv,
-)
+from holdfast.components.galera import names
+from holdfast.components.galera.names import tool_argv
 from holdfast.model.backup import (
     BackupListing,
     InspectableCopy,
@@ -31,7 +19,7 @@ from holdfast.model.backup import (
 from holdfast.model.backup_schedule import restore_test_calendar
 from holdfast.model.backup_tasks import backup_task, open_copy_task, partial_restore_task, restore_test_task
 from holdfast.model.component import Context
-from holdfast.model.parts import File, Part, Step, running_unit
+from holdfast.model.parts import Directory, File, Part, Step, running_unit
 from holdfast.model.probes import Output
 from holdfast.model.site_state import STANDBY
 from holdfast.model.storage import BackupOptions, offsite_folder_of
@@ -43,40 +31,40 @@ UNITS = "/etc/systemd/system"
 
 
 def find_store_terms(context: Context) -> StoreTerms | None:
-    """Return the terms of this host's backup store, or None if it has none."""
+    """Return the program and the repositories with which this host stores backups; None without backups."""
     return next((binding.offer.terms for binding in context.bindings_of(StoreTerms)), None)
 
 
-def archive_units(context: Context) -> Iterable[Part]:
-    """Yield the units that archive the binlog, make backups and run restore tests."""
+def backup_parts(context: Context) -> Iterable[Part]:
+    """Yield the parts that archive the binlog, make backups and test them; none if the database has no backups."""
+    if not find_store_terms(context):
+        return
+    yield Directory(names.ARCHIVE_STATE_FOLDER)
     for unit, verb, program in (
-        (ARCHIVE_UNIT, "upkeep", tool_argv("archive", "upkeep")),
-        (BACKUP_UNIT, "due", tool_argv("archive", "due")),
-        (RESTORE_TEST_UNIT, "prove", tool_argv("restore_test", "weekly")),
+        (names.ARCHIVE_UNIT, "upkeep", tool_argv("archive", "upkeep")),
+        (names.BACKUP_UNIT, "due", tool_argv("archive", "due")),
+        (names.RESTORE_TEST_UNIT, "prove", tool_argv("restore_test", "weekly")),
     ):
         yield File(f"{UNITS}/{unit}", render(__package__, "archive.service.j2", program=program, verb=verb))
     schedule = BackupOptions.of(context.spec.of_kind("backup")[0]).schedule
     calendar = restore_test_calendar(schedule, [peer.name for peer in context.peers], context.host.name)
-    yield from running_unit(ARCHIVE_TIMER, render(__package__, "archive.timer.j2", when=""))
-    yield from running_unit(RESTORE_TEST_TIMER, render(__package__, "archive.timer.j2", when=calendar))
+    yield from running_unit(names.ARCHIVE_TIMER, render(__package__, "archive.timer.j2", when=""))
+    yield from running_unit(names.RESTORE_TEST_TIMER, render(__package__, "archive.timer.j2", when=calendar))
+    yield from _seed_parts(context)
 
 
-def seed_parts(context: Context) -> Iterable[Part]:
+def _seed_parts(context: Context) -> Iterable[Part]:
     """Yield the units that fill an empty database from its backups, and the step that prints the outcome once."""
     site_arguments = (STANDBY, offsite_folder_of(context.spec.other_site)) if context.spec.sites else ()
     program = tool_argv("seed", *filter(None, site_arguments))
-    yield File(f"{UNITS}/{SEED_UNIT}", render(__package__, "seed.service.j2", program=program))
-    text = render(__package__, "seed.path.j2", wanted=SEED_WANTED)
-    yield from running_unit(SEED_PATH_UNIT, text)
-    # Filling the database is called seeding, and it leaves its outcome in a message file. The step counts as due from
-    # the moment seeding is requested. If it became due only once that file exists, a plan made during the seeding
-    # would be outdated when the seeding ends.
-    reported_check = ("test", "!", "-e", SEED_MESSAGE_FILE, "-a", "!", "-e", SEED_WANTED)
-    yield Step(
-        "tell what the backups had",
-        ("sh", "-c", '[ ! -e "$0" ] || { cat "$0"; rm "$0"; }', SEED_MESSAGE_FILE),
-        reported_check,
-    )
+    yield File(f"{UNITS}/{names.SEED_UNIT}", render(__package__, "seed.service.j2", program=program))
+    text = render(__package__, "seed.path.j2", wanted=names.SEED_WANTED)
+    yield from running_unit(names.SEED_PATH_UNIT, text)
+    # The seed unit leaves its outcome in a message file, which this step prints. The step is already due while the
+    # unit runs. Otherwise a plan made during that time would lack the step, and be outdated when the unit ends.
+    is_reported = ("test", "!", "-e", names.SEED_MESSAGE_FILE, "-a", "!", "-e", names.SEED_WANTED)
+    print_message = ("sh", "-c", '[ ! -e "$0" ] || { cat "$0"; rm "$0"; }', names.SEED_MESSAGE_FILE)
+    yield Step("tell what the backups had", print_message, is_reported)
 
 
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
@@ -97,6 +85,7 @@ def read_inventory(database: str, output: Output) -> tuple[BackupListing, ...]:
 
 
 def _parse_backups(database: str, listing: dict[str, Any]) -> BackupListing:
+    """Parse the result of `describe_repository` in `service/archive.py`, which explains the keys."""
     full_backups = tuple(map(parse_full_backup, listing["backups"]))
     return BackupListing(
         database,
@@ -132,7 +121,7 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
 
 def start_due(context: Context) -> tuple[str, ...] | None:
     """Return the command that starts the archive unit now, if this host has it. The unit starts any due backup."""
-    return ("systemctl", "start", "--no-block", ARCHIVE_UNIT) if find_store_terms(context) else None
+    return ("systemctl", "start", "--no-block", names.ARCHIVE_UNIT) if find_store_terms(context) else None
 
 
 def make_restore_test_task(context: Context, requested_at: datetime) -> Task | None:
@@ -143,36 +132,36 @@ def make_restore_test_task(context: Context, requested_at: datetime) -> Task | N
 
 
 def restore_part(
-    context: Context, database: str, target: tuple[str, ...], part: tuple[str, ...], requested_at: datetime
+    context: Context, engine: str, target: tuple[str, ...], part: tuple[str, ...], requested_at: datetime
 ) -> Task | None:
     """Return the task that restores one table or database into the running cluster.
 
-    ``database`` is the name of the engine whose backups are meant. ``part`` is the name of a MariaDB database,
+    Returns None unless ``engine`` names this engine. ``part`` is the name of a MariaDB database,
     optionally followed by the name of a table. If a table is named, the database's name may be empty.
     """
-    if database != context.member.component or not find_store_terms(context):
+    if engine != context.member.component or not find_store_terms(context):
         return None
     database_and_table = (*part, "") if len(part) == 1 else part
     argv = tool_argv("partial_restore", *target, *database_and_table)
-    # "given" is the fact that holds the time of the last partial restore.
+    # The health probe reports the time of the last partial restore under the key "given".
     return partial_restore_task(context.member, argv, part, context.layer.name, "given", requested_at)
 
 
 def open_copy(
-    context: Context, database: str, target: tuple[str, ...], requested_at: datetime
+    context: Context, engine: str, target: tuple[str, ...], requested_at: datetime
 ) -> InspectableCopy | None:
     """Return the task that starts a restored copy beside this host's database, and the command to connect to it."""
-    if database != context.member.component or not find_store_terms(context):
+    if engine != context.member.component or not find_store_terms(context):
         return None
-    # "opened" is the fact that holds the time at which the last copy was opened.
+    # The health probe reports the time at which the last copy was opened under the key "opened".
     task = open_copy_task(
         context.member, tool_argv("restored_copy", *target), context.layer.name, "opened", requested_at
     )
-    return InspectableCopy(task, ("runuser", "-u", USER, "--", "mariadb", f"--socket={COPY_SOCKET}"))
+    return InspectableCopy(task, ("runuser", "-u", names.USER, "--", "mariadb", f"--socket={names.COPY_SOCKET}"))
 
 
-def dump(context: Context, database: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
-    """Return the command that dumps the MariaDB database ``name`` from the backups of the engine ``database``."""
-    if database != context.member.component or not find_store_terms(context):
+def dump(context: Context, engine: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
+    """Return the command that dumps the MariaDB database ``name`` from the backups of ``engine``."""
+    if engine != context.member.component or not find_store_terms(context):
         return None
     return tool_argv("dump", *target, name)

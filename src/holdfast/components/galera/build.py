@@ -2,42 +2,12 @@
 
 import json
 from collections.abc import Iterable, Mapping
+from functools import partial
 
+from holdfast.components.galera import names
 from holdfast.components.galera.alerts import ALERTS, CHARTS, LIMITS
-from holdfast.components.galera.archive import archive_units, find_store_terms, seed_parts
-from holdfast.components.galera.names import (
-    ACCOUNT,
-    ACCOUNTS_FILE,
-    ARBITRATOR_FOLDER,
-    ARBITRATOR_UNIT,
-    ARCHIVE_STATE_FOLDER,
-    CONFIGURATION,
-    DATA,
-    FACTS_FILE,
-    FLAGS_SCRIPT,
-    GROUP_PORT,
-    HINTS,
-    INIT_FILE,
-    IST_PORT,
-    LEAVING_FILE,
-    PAM_TOOL_FOLDER,
-    PARAMETERS_FILE,
-    PORT,
-    REPLICATION_ACCOUNT,
-    SETTINGS_FILE,
-    SST_PORT,
-    STARTING_FILE,
-    STATUS_PORT,
-    STATUS_STATE_FOLDER,
-    STATUS_UNIT,
-    TLS,
-    TOOL,
-    UNIT,
-    USER,
-    VOTE_FILE,
-    password_secret_name,
-    tool_argv,
-)
+from holdfast.components.galera.archive import backup_parts, find_store_terms
+from holdfast.components.galera.names import PORT, STATUS_UNIT, TLS, UNIT, USER, password_secret_name, tool_argv
 from holdfast.components.galera.offers import build_sql_terms
 from holdfast.components.galera.settings import copy_options, split_parameters
 from holdfast.components.galera.sites import site_gtid_domain, site_parts, site_report_path
@@ -76,23 +46,26 @@ SWITCHOVER = "handover"
 SST_PROGRAMS = f"{LIBRARY}/galera-sst"
 # With these options the server reads its option files, reports errors in them, and exits.
 VERIFY_COMMAND = ("/usr/sbin/mariadbd", f"--user={USER}", "--verbose", "--help")
+# Renders a template, which can use the constants of `names.py`.
+_render = partial(render, __package__, names=names)
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offer ``sql`` and declare the four ports that peers use. An arbitrator needs only the replication port."""
     if host.name == GaleraOptions.of(layer).arbitrator:
-        return Declaration(peers=(Peer(GROUP_PORT, "replication"),), identities=("sql",))
+        return Declaration(peers=(Peer(names.GROUP_PORT, "replication"),), identities=("sql",))
+    # The first alert reports a missing writer, which is normal at a standby site.
     alerts = alerts_for_two_sites(ALERTS[:1]) + ALERTS[1:] if spec.sites else ALERTS
     return Declaration(
         offers=(
             Offer(build_sql_terms(GaleraOptions.of(layer)), PORT),
-            Offer(MetricsTerms(alerts, charts=CHARTS, limits=LIMITS, no_client_certificate=True), STATUS_PORT),
+            Offer(MetricsTerms(alerts, charts=CHARTS, limits=LIMITS, no_client_certificate=True), names.STATUS_PORT),
         ),
         peers=(
-            Peer(GROUP_PORT, "replication"),
-            Peer(IST_PORT, "incremental state transfer (IST)", transient=True),
-            Peer(SST_PORT, "full state transfer (SST)", transient=True),
-            Peer(STATUS_PORT, "member status and position"),
+            Peer(names.GROUP_PORT, "replication"),
+            Peer(names.IST_PORT, "incremental state transfer (IST)", transient=True),
+            Peer(names.SST_PORT, "full state transfer (SST)", transient=True),
+            Peer(names.STATUS_PORT, "member status and position"),
             *((Peer(PORT, "replication to the standby site", between_sites=True),) if spec.sites else ()),
         ),
         # Before a database starts empty, it asks the backup store's program on this host whether there are backups.
@@ -107,37 +80,24 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
-    tools = (launcher_file(TOOL, "galera"), File(FACTS_FILE, _render_facts(context)))
+    tools = (launcher_file(names.TOOL, "galera"), File(names.FACTS_FILE, _render_facts(context)))
     return _arbitrator_parts(context, tools) if is_arbitrator(context) else _server_parts(context, tools)
 
 
 def _arbitrator_parts(context: Context, tools: Iterable[Part]) -> tuple[Part, ...]:
-    service = render(
-        __package__,
-        "arbitrator.service.j2",
-        user=USER,
-        arbitrate=tool_argv("arbitrate", VOTE_FILE),
-        folder=ARBITRATOR_FOLDER,
-        server_unit=UNIT,
-    )
-    settings = render(
-        __package__,
-        "garbd.cnf.j2",
-        cluster=context.spec.name,
-        host=context.host,
-        peers=[f"{address}:{GROUP_PORT}" for address in _data_member_addresses(context).values()],
-        group_options=_group_options(context.host),
-    )
+    peers = [f"{address}:{names.GROUP_PORT}" for address in _data_member_addresses(context).values()]
+    settings = _render("garbd.cnf.j2", context=context, peers=peers, group_options=_group_options(context.host))
+    service = _render("arbitrator.service.j2", arbitrate=tool_argv("arbitrate", names.VOTE_FILE))
     return (
-        Package("galera-arbitrator-4", ARBITRATOR_UNIT, masked=True),
+        Package("galera-arbitrator-4", names.ARBITRATOR_UNIT, masked=True),
         Package("python3"),
         User(USER),
-        Directory(CONFIGURATION),
-        *certificate_parts(context.host.name, ARBITRATOR_UNIT, Effect.RESTART),
+        Directory(names.CONFIGURATION),
+        *certificate_parts(context.host.name, names.ARBITRATOR_UNIT, Effect.RESTART),
         *tools,
-        File(f"{CONFIGURATION}/garbd.cnf", settings, unit=ARBITRATOR_UNIT, effect=Effect.RESTART),
-        code_digest_file(ARBITRATOR_UNIT, "galera arbitrate"),
-        *running_unit(ARBITRATOR_UNIT, service),
+        File(f"{names.CONFIGURATION}/garbd.cnf", settings, unit=names.ARBITRATOR_UNIT, effect=Effect.RESTART),
+        code_digest_file(names.ARBITRATOR_UNIT, "galera arbitrate"),
+        *running_unit(names.ARBITRATOR_UNIT, service),
     )
 
 
@@ -146,51 +106,28 @@ def _server_parts(context: Context, tools: Iterable[Part]) -> tuple[Part, ...]:
         name: context.spec.rotation.accepted_passwords(password_secret_name(name)) for name in account_names(context)
     }
     startup_parameters, dynamic_parameters = split_parameters(GaleraOptions.of(context.layer))
+    dynamic_settings = _render("parameters.cnf.j2", parameters=dynamic_parameters)
+    status_service = _render("status.service.j2", servers=_data_member_addresses(context), status=tool_argv("status"))
     return (
         *(Package(name, UNIT) for name in ("mariadb-server", "galera-4")),
         *(Package(name) for name in ("mariadb-backup", "mariadb-client", "socat", "iproute2", "curl")),
         *(Package(name) for name in ("python3", "python3-pymysql")),
         *(Secret(password_secret_name(name)) for name in account_names(context)),
-        Directory(CONFIGURATION),
+        Directory(names.CONFIGURATION),
         *certificate_parts(context.host.name, UNIT, Effect.RELOAD),
         *tools,
         *_wrapper_script_parts(),
-        File.private(ACCOUNTS_FILE, json.dumps(passwords) + "\n", USER),
-        File(INIT_FILE, f"SET GLOBAL wsrep_gtid_domain_id = {site_gtid_domain(context.spec)};\n"),
-        File(SETTINGS_FILE, _render_settings(context, startup_parameters), unit=UNIT, effect=Effect.RESTART),
-        File(
-            PARAMETERS_FILE,
-            render(__package__, "parameters.cnf.j2", parameters=dynamic_parameters),
-            unit=UNIT,
-            effect=Effect.RELOAD,
-        ),
+        File.private(names.ACCOUNTS_FILE, json.dumps(passwords) + "\n", USER),
+        File(names.INIT_FILE, f"SET GLOBAL wsrep_gtid_domain_id = {site_gtid_domain(context.spec)};\n"),
+        File(names.SETTINGS_FILE, _render_settings(context, startup_parameters), unit=UNIT, effect=Effect.RESTART),
+        File(names.PARAMETERS_FILE, dynamic_settings, unit=UNIT, effect=Effect.RELOAD),
         code_digest_file(STATUS_UNIT, "galera status"),
-        systemd_unit(
-            STATUS_UNIT,
-            render(
-                __package__,
-                "status.service.j2",
-                user=USER,
-                servers=_data_member_addresses(context),
-                status=tool_argv("status"),
-                folder=STATUS_STATE_FOLDER,
-            ),
-        ),
-        systemd_drop_in(
-            UNIT,
-            render(
-                __package__,
-                "mariadb.service.j2",
-                status_unit=STATUS_UNIT,
-                folders=(DATA, PAM_TOOL_FOLDER),
-                run=tool_argv("run"),
-                reload=tool_argv("reload"),
-            ),
-        ),
+        systemd_unit(STATUS_UNIT, status_service),
+        systemd_drop_in(UNIT, _render("mariadb.service.j2", run=tool_argv("run"), reload=tool_argv("reload"))),
         # This replaces Debian's file, which would open the socket's folder to all users at every update.
         File("/etc/tmpfiles.d/mariadb.conf", f"d /run/mysqld 0750 {USER} {USER} -\n"),
-        File(FLAGS_SCRIPT, render(__package__, "flags.sh.j2", data=DATA), mode=0o755),
-        File("/etc/apt/apt.conf.d/91holdfast-mariadb", render(__package__, "apt.conf.j2", script=FLAGS_SCRIPT)),
+        File(names.FLAGS_SCRIPT, _render("flags.sh.j2"), mode=0o755),
+        File("/etc/apt/apt.conf.d/91holdfast-mariadb", _render("apt.conf.j2")),
         Unit(UNIT, verify=VERIFY_COMMAND),
         Unit(STATUS_UNIT),
         Step("global variables", tool_argv("drift", "reset"), tool_argv("drift", "check")),
@@ -198,26 +135,23 @@ def _server_parts(context: Context, tools: Iterable[Part]) -> tuple[Part, ...]:
             "accounts and databases", tool_argv("accounts", "apply"), tool_argv("accounts", "check"), timeout_s=120.0
         ),
         *site_parts(context),
-        *(
-            (Directory(ARCHIVE_STATE_FOLDER), *archive_units(context), *seed_parts(context))
-            if find_store_terms(context)
-            else ()
-        ),
+        *backup_parts(context),
     )
 
 
 def _wrapper_script_parts() -> Iterable[Part]:
     """Yield the wrapper scripts for MariaDB's own programs."""
-    values = {"programs": SST_PROGRAMS, "hints": HINTS, "clear": tool_argv("datadir", "transfer")}
+    values = {"programs": SST_PROGRAMS, "clear": tool_argv("datadir", "transfer")}
     yield Directory(SST_PROGRAMS)
-    yield File(f"{SST_PROGRAMS}/mariadb-backup", render(__package__, "mariadb-backup.sh.j2", **values), mode=0o755)
-    yield File(f"{SST_PROGRAMS}/environment", render(__package__, "sst-environment.sh.j2", **values))
-    yield File(f"{LIBRARY}/galera-log-filter", render(__package__, "log-filter.sh.j2", **values), mode=0o755)
+    yield File(f"{SST_PROGRAMS}/mariadb-backup", _render("mariadb-backup.sh.j2", **values), mode=0o755)
+    yield File(f"{SST_PROGRAMS}/environment", _render("sst-environment.sh.j2", **values))
+    yield File(f"{LIBRARY}/galera-log-filter", _render("log-filter.sh.j2", **values), mode=0o755)
 
 
 def account_names(context: Context) -> tuple[str, ...]:
     """Return the account names. Each account has its own database of the same name."""
-    return tuple(sorted({ACCOUNT, *context.accounts, *((REPLICATION_ACCOUNT,) if context.spec.sites else ())}))
+    site_accounts = [names.REPLICATION_ACCOUNT] if context.spec.sites else []
+    return tuple(sorted({names.ACCOUNT, *context.accounts, *site_accounts}))
 
 
 def certificate_parts(host: str, unit: str, effect: Effect) -> Iterable[Part]:
@@ -228,14 +162,12 @@ def certificate_parts(host: str, unit: str, effect: Effect) -> Iterable[Part]:
     ):
         yield Directory(folder, owner=USER, group=USER, mode=0o700)
         # Galera's group communication reliably stops trusting an old CA only after a restart.
-        yield File.private(
-            f"{folder}/ca.crt", value_mark(authority), USER, unit, effect if folder == TLS else Effect.RESTART
-        )
+        ca_effect = effect if folder == TLS else Effect.RESTART
+        yield File.private(f"{folder}/ca.crt", value_mark(authority), USER, unit, ca_effect)
         # Append the root CA's certificate. The chain of a renewed certificate lacks it, and MariaDB's own tools
         # refuse a chain without its root.
-        yield File.private(
-            f"{folder}/host.crt", value_mark(f"{identity}.crt") + value_mark(authority), USER, unit, effect
-        )
+        chain = value_mark(f"{identity}.crt") + value_mark(authority)
+        yield File.private(f"{folder}/host.crt", chain, USER, unit, effect)
         yield File.private(f"{folder}/host.key", value_mark(f"{identity}.key"), USER, unit, effect)
 
 
@@ -252,7 +184,7 @@ def _group_options(host: Host) -> str:
         "socket.ssl_ca": f"{TLS}/group/ca.crt",
         "socket.ssl_cert": f"{TLS}/group/host.crt",
         "socket.ssl_key": f"{TLS}/group/host.key",
-        "gmcast.listen_addr": f"ssl://{host.address}:{GROUP_PORT}",
+        "gmcast.listen_addr": f"ssl://{host.address}:{names.GROUP_PORT}",
         # A member that joins a cluster which has just gone down should retry soon.
         "pc.wait_prim_timeout": "PT15S",
         # A dead member blocks all commits until the others agree that it is gone. They do so after 1.5 s of silence.
@@ -275,14 +207,14 @@ def _render_facts(context: Context) -> str:
         "layer": context.layer.name,
         "members": _data_member_addresses(context),
         "port": PORT,
-        "status_port": STATUS_PORT,
+        "status_port": names.STATUS_PORT,
         "tls": TLS,
-        "starting": STARTING_FILE,
-        "leaving": LEAVING_FILE,
-        "seen": f"/var/lib/{STATUS_STATE_FOLDER}/seen.json",
-        "ended": f"/var/lib/{STATUS_STATE_FOLDER}/ended.json",
-        "accounts": ACCOUNTS_FILE,
-        "parameters": PARAMETERS_FILE,
+        "starting": names.STARTING_FILE,
+        "leaving": names.LEAVING_FILE,
+        "seen": f"/var/lib/{names.STATUS_STATE_FOLDER}/seen.json",
+        "ended": f"/var/lib/{names.STATUS_STATE_FOLDER}/ended.json",
+        "accounts": names.ACCOUNTS_FILE,
+        "parameters": names.PARAMETERS_FILE,
         "domain": site_gtid_domain(context.spec),
         "report": site_report_path(context),
         "store": store.program if store else "",
@@ -297,24 +229,16 @@ def _render_facts(context: Context) -> str:
 
 
 def _render_settings(context: Context, startup_parameters: Mapping[str, str]) -> str:
-    return render(
-        __package__,
+    member_number = [peer.name for peer in context.peers].index(context.host.name) + 1
+    return _render(
         "galera.cnf.j2",
-        cluster=context.spec.name,
-        host=context.host,
+        context=context,
         peers=[peer.address for peer in context.peers],
         parameters=startup_parameters,
-        port=PORT,
         group_options=_group_options(context.host),
-        ist_port=IST_PORT,
-        tls=TLS,
         one_writer=GaleraOptions.of(context.layer).writers == "one",
-        init_file=INIT_FILE,
-        sites=bool(context.spec.sites),
         domain=site_gtid_domain(context.spec),
-        own_domain=site_gtid_domain(context.spec)
-        + 1
-        + [peer.name for peer in context.peers].index(context.host.name),
+        own_domain=site_gtid_domain(context.spec) + member_number,
     )
 
 

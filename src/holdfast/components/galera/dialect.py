@@ -11,7 +11,7 @@ DIALECT = SqlDialect(
         ("idle_transaction_timeout", "10"),
         # Suppress the warning about dropping a table that does not exist.
         ("sql_notes", "0"),
-        # Raise the length limit, because the query `keys` below returns all keys of the ledger as one string.
+        # Raise the length limit, because the query `keys` below returns all keys of a table as one string.
         ("group_concat_max_len", "1073741824"),
     ),
     create=(),
@@ -23,7 +23,7 @@ DIALECT = SqlDialect(
     SELECT CAST(VARIABLE_VALUE AS INTEGER) >= CAST(%s AS INTEGER) FROM information_schema.GLOBAL_STATUS
     WHERE VARIABLE_NAME = 'WSREP_LAST_COMMITTED'
 """,
-    # Galera has no leadership terms, so the term is NULL. The address shows which member took the write.
+    # Returns the leader's election number, which is NULL for Galera, and the address of the member that wrote.
     insert="INSERT INTO ledger VALUES (%s, %s, %s) RETURNING NULL, @@wsrep_node_address",
     keys="""
     SELECT coalesce(group_concat(concat_ws('/', run, session, seq) SEPARATOR ' '), ''), @@wsrep_node_address

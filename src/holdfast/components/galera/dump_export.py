@@ -1,4 +1,4 @@
-"""Turn the output of mariadb-dump into a portable export, with nothing that a client would run as its own command.
+"""Turn the output of mariadb-dump into a portable export that contains no client commands, such as `system`.
 
 The application wrote the text of routines and triggers, and clients split text by different rules than the server.
 So each statement is rewritten in a form that all clients split alike, regardless of the session's ``sql_mode``.
@@ -17,11 +17,11 @@ DUMP_COMMAND = (
 )
 
 # Strings, quoted names and comments: clients do not look for commands or delimiters in them.
-_OPAQUE = re.compile(STRING + rb"|`[^`]*`|#[^\n]*|--(?=\s)[^\n]*|/\*(?!M?!).*?\*/", re.DOTALL)
-# Matches a DEFINER clause, or a collation that MySQL lacks. It matches `_OPAQUE` text too, so that neither is looked
-# for inside such text.
+_QUOTED_OR_COMMENT = re.compile(STRING + rb"|`[^`]*`|#[^\n]*|--(?=\s)[^\n]*|/\*(?!M?!).*?\*/", re.DOTALL)
+# Matches a DEFINER clause, or a collation that MySQL lacks. Strings and comments are matched only to skip them.
 _NOT_PORTABLE = re.compile(
-    _OPAQUE.pattern + rb"|(?P<definer>\bDEFINER=(?:`[^`]*`)+@`[^`]*` ?)|\b(?P<charset>utf8mb[34])_uca1400_ai_ci\b",
+    _QUOTED_OR_COMMENT.pattern
+    + rb"|(?P<definer>\bDEFINER=(?:`[^`]*`)+@`[^`]*` ?)|\b(?P<charset>utf8mb[34])_uca1400_ai_ci\b",
     re.DOTALL,
 )
 _SQL_MODE = re.compile(rb"/\*!\d+ SET sql_mode +=")
@@ -75,13 +75,13 @@ def _double_escaped_quotes(text: bytes, has_escapes: bool) -> bytes:
             raise _unsafe_statement_error(text)
         return doubled
 
-    return _OPAQUE.sub(double_quotes, text) if b"\\" in text else text
+    return _QUOTED_OR_COMMENT.sub(double_quotes, text) if b"\\" in text else text
 
 
 def _add_delimiter(text: bytes) -> bytes:
     """Return a statement with its delimiter. Raises DumpError if a client could run part of it as a command."""
     # Append the delimiter first, to verify that no comment or string swallows it.
-    code = _MARIADB_ONLY.sub(b"", _OPAQUE.sub(b"?", text + b";"))
+    code = _MARIADB_ONLY.sub(b"", _QUOTED_OR_COMMENT.sub(b"?", text + b";"))
     code, end = code[:-1], code[-1:]
     if end != b";" or not _SQL.match(code) or _UNSAFE.search(code) or any(quote in code for quote in b"'\"`"):
         raise _unsafe_statement_error(text)

@@ -1,4 +1,4 @@
-"""Load a MySQL dump into a running cluster: first into an import database, whose tables are then swapped in at once.
+"""Load a MySQL dump into a temporary database, and then move all its tables to the live database atomically.
 
 MariaDB commits each schema change separately, so clients would see a half-loaded database if the dump were loaded in
 place, and a truncated dump would leave it in that state. The account that loads the dump can access only the import

@@ -80,8 +80,8 @@ _COLLATION = re.compile(
 )
 
 _TABLE_COLLATION = re.compile(rb"\bCOLLATE=(\w+)", re.IGNORECASE)
-# Galera's members disagree on whether a comment that begins with /*!99997 is code. No genuine dump has one.
-_DISPUTED_COMMENT = re.compile(rb"(/\*M?)(!0?99997)")
+# A comment that begins with /*!99997 is ignored by some members, and executed by others. No genuine dump has one.
+_AMBIGUOUS_COMMENT = re.compile(rb"(/\*M?)(!0?99997)")
 
 
 def format_default_collation(collation: str) -> str:
@@ -111,16 +111,16 @@ def extract_table_strings(chunks: Iterable[bytes], table: str) -> Iterator[bytes
             yield from extract_strings(statement.text)
 
 
-def _defuse_disputed_comments(statement: Statement) -> Statement:
-    """Escape each `_DISPUTED_COMMENT` inside a statement's strings. Raises DumpError if one lies outside a string.
+def _escape_ambiguous_comments(statement: Statement) -> Statement:
+    """Escape each `_AMBIGUOUS_COMMENT` inside a statement's strings. Raises DumpError if one lies outside a string.
 
     The member that loads the dump may ignore such a comment, while the other members run it as code. They do not
     check privileges, so that code could do anything.
     """
     # Insert a backslash before the "!". Inside a string, this does not change the value. If the server parses the
     # text differently and sees no string there, the backslash turns the comment into an ordinary one.
-    text, escaped = _DISPUTED_COMMENT.subn(rb"\1\\\2", statement.text)
-    if escaped and _DISPUTED_COMMENT.search(_STRING.sub(b"", statement.text)):
+    text, escaped = _AMBIGUOUS_COMMENT.subn(rb"\1\\\2", statement.text)
+    if escaped and _AMBIGUOUS_COMMENT.search(_STRING.sub(b"", statement.text)):
         raise DumpError(f"line {statement.line} has a suspicious comment, and was not run: check the file's origin")
     return Statement(text, statement.line)
 
@@ -152,7 +152,7 @@ class DumpTranslator:
         for statement in split_statements(chunks):
             end_check.feed(statement)
             if not statement.text.startswith((b"--", b"#")) and (text := self._translate_statement(statement)):
-                yield _defuse_disputed_comments(Statement(text, statement.line))
+                yield _escape_ambiguous_comments(Statement(text, statement.line))
         end_check.require_end()
         if self.collation not in ("", "binary", SERVER_COLLATION):
             parameter = f'parameters: {{character_set_collations: "{format_default_collation(self.collation)}"}}'
@@ -186,8 +186,9 @@ class DumpTranslator:
             self.contents.views.add(matched_name(view))
         if verb == "SET":
             text = _AUTOCOMMIT.sub(b"AUTOCOMMIT=1", text)
-            return b"" if _SERVER_SETTING.search(text) else self._replace_collations(text)
-        text = self._replace_collations(_DEFINER.sub(b"", text) if object_type in CODE_OBJECT_TYPES else text)
+            return b"" if _SERVER_SETTING.search(text) else _COLLATION.sub(self._substitute_collation, text)
+        text = _DEFINER.sub(b"", text) if object_type in CODE_OBJECT_TYPES else text
+        text = _COLLATION.sub(self._substitute_collation, text)
         return self._rewrite_table_statement(verb, text) if object_type == "TABLE" else text
 
     def _edit_insert(self, insert: re.Match[bytes], edit: EditText) -> bytes:
@@ -208,10 +209,6 @@ class DumpTranslator:
             problem = f"the dump has several databases, {self._database} and {name} (line {statement.line})"
             raise DumpError(f"{problem}: dump only the application's database")
         self._database = name
-
-    def _replace_collations(self, text: bytes) -> bytes:
-        """Return ``text`` with unsupported collations replaced by ones that MariaDB has."""
-        return _COLLATION.sub(self._substitute_collation, text)
 
     def _substitute_collation(self, match: re.Match[bytes]) -> bytes:
         replacement = b"utf8mb4_0900_" + match[1]

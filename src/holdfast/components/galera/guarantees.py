@@ -22,7 +22,7 @@ LIMITATIONS = {
 
 
 def guarantees(_spec: Spec, layer: Layer) -> Guarantees:
-    """Return the layer's guarantees: its copies, its failover time, and the limitations that an owner must know."""
+    """Return the layer's guarantees: its data hosts, its failover time, and its limitations."""
     options = GaleraOptions.of(layer)
-    copies = tuple(host for host in layer.hosts if host != options.arbitrator)
-    return Guarantees("MariaDB", copies, FAILOVER_S, LIMITATIONS)
+    data_hosts = tuple(host for host in layer.hosts if host != options.arbitrator)
+    return Guarantees("MariaDB", data_hosts, FAILOVER_S, LIMITATIONS)

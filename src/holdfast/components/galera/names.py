@@ -44,7 +44,8 @@ COPY_SOCKET = f"{DATA}/.copies/open/socket"
 # The cluster's GTID domain. Changes that a member makes without replicating them use another domain.
 DOMAIN = 1
 TOOL = f"{LIBRARY}/galera-tool"
-# The script that apt runs before an update. It removes forged `debian-*.flag` files, which would block the update.
+# The script that apt runs before an update. It removes `debian-*.flag` files that an attacker may have put
+# into the data directory to block the update.
 FLAGS_SCRIPT = f"{LIBRARY}/galera-flags"
 
 

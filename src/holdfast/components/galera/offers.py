@@ -1,5 +1,6 @@
-"""The terms offered to clients: how to find the database, check a member's role, and connect."""
+"""What clients need to know: how to find the database, check a member's role, and connect."""
 
+import re
 from collections.abc import Mapping
 
 from holdfast.components.galera.dialect import DIALECT
@@ -10,6 +11,11 @@ from holdfast.components.galera.settings import copy_options, split_parameters
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.model.sql import HttpCheck, SqlLogin, SqlTerms
 from holdfast.model.templates import render
+
+# Matches the parameters that change the meaning of SQL statements.
+_AFFECTS_SQL = re.compile(
+    "sql_mode|character_set_|collation_|lower_case_|default_time_zone|log_bin_trust_|system_versioning_"
+)
 
 
 def database_variables(login: SqlLogin) -> Mapping[str, str]:
@@ -27,7 +33,7 @@ def _format_url(login: SqlLogin, port: int) -> str:
 
 
 def build_sql_terms(options: GaleraOptions) -> SqlTerms:
-    """Return the terms for clients and their routers."""
+    """Return the connection details and health checks for clients and their routers."""
     all_write = options.writers == "all"
     return SqlTerms(
         environment=database_variables,
@@ -49,16 +55,7 @@ def build_sql_terms(options: GaleraOptions) -> SqlTerms:
 def _render_standalone_script(options: GaleraOptions) -> str:
     """Return the script that runs a staging copy's server, with the parameters that affect SQL semantics."""
     parameters = {name: text.strip("'") for group in split_parameters(options) for name, text in group.items()}
-    semantic_prefixes = (
-        "sql_mode",
-        "character_set_",
-        "collation_",
-        "lower_case_",
-        "default_time_zone",
-        "log_bin_trust_",
-        "system_versioning_",
-    )
-    server_options = [f"--{name}={text}" for name, text in parameters.items() if name.startswith(semantic_prefixes)]
+    server_options = [f"--{name}={text}" for name, text in parameters.items() if _AFFECTS_SQL.match(name)]
     # The staging server cannot access production's temporary folder.
     server_options += [
         option for option in copy_options(options) if option not in server_options and "tmpdir=" not in option

@@ -7,7 +7,7 @@ from holdfast.model.finding import Finding
 from holdfast.model.parameters import Risk, Scalar, above, below, find_risky_parameters, one_of, other_than
 from holdfast.model.spec import Layer
 
-_ON, _OFF, _ANY_VALUE = one_of("on"), one_of("off"), other_than("", "off")
+_ON, _OFF, _ENABLED = one_of("on"), one_of("off"), other_than("", "off")
 _MB = 2**20
 _SET_PER_SESSION = "remove it, and set it in the sessions that need it"
 _BINLOG_EXPIRES_EARLY = "the binlog may be deleted before it is in a backup"
@@ -26,10 +26,10 @@ RISKS = (
     Risk("ignore_builtin_innodb", _ON, "Galera replicates InnoDB tables only"),
     Risk(
         "innodb_encrypt_.*|encrypt_tmp_.*|aria_encrypt_tables",
-        _ANY_VALUE,
+        _ENABLED,
         "this needs a key plugin, and none is set up",
     ),
-    Risk("slave_skip_errors", _ANY_VALUE, "a replica skips changes, and differs from then on without an error"),
+    Risk("slave_skip_errors", _ENABLED, "a replica skips changes, and differs from then on without an error"),
     Risk(
         "slave_exec_mode", one_of("idempotent"), "a replica reports no error when its rows differ from the source's"
     ),
@@ -38,11 +38,11 @@ RISKS = (
     Risk("max_binlog_total_size|binlog_space_limit", below(256 * _MB), _BINLOG_EXPIRES_EARLY),
     Risk(
         "ignore_db_dirs|plugin_dir|relay_log|character_sets_dir|lc_messages_dir",
-        _ANY_VALUE,
+        _ENABLED,
         "Holdfast relies on the value that this parameter replaces",
     ),
     Risk("general_log", _ON, "every statement is logged, with personal data and passwords, until the disk is full"),
-    Risk("long_query_time|log_slow_query_time", lambda value: not float(value), "every statement counts as slow"),
+    Risk("long_query_time|log_slow_query_time", lambda value: float(value) == 0, "every statement counts as slow"),
     Risk(
         "(general_log|slow_query_log|log_slow_query)_file|(innodb_)?tmpdir",
         lambda path: path.startswith(("/etc", "/usr", "/root", "/home", "/boot")),
@@ -52,7 +52,7 @@ RISKS = (
     Risk("secure_auth", _OFF, "this allows password hashes that are easy to break"),
     Risk("secure_file_priv", one_of("", "/", "/etc"), "SQL statements may read and write the server's own files"),
     Risk("tls_version", lambda value: "v1.0" in value or "v1.1" in value, "TLS 1.0 and 1.1 are not safe"),
-    Risk("proxy_protocol_networks", _ANY_VALUE, "clients in these networks can forge their address"),
+    Risk("proxy_protocol_networks", _ENABLED, "clients in these networks can forge their address"),
     Risk("default_password_lifetime", above(0), "the passwords of applications expire, and nothing renews them"),
     Risk("max_(password|connect)_errors", below(10), "a few failed logins lock an application out"),
     Risk(
@@ -74,11 +74,11 @@ RISKS = (
         "queries see changes that are rolled back later",
         _SET_PER_SESSION,
     ),
-    Risk("query_cache_type", _ANY_VALUE, "the query cache makes all queries wait for one lock"),
+    Risk("query_cache_type", _ENABLED, "the query cache makes all queries wait for one lock"),
     Risk("thread_handling", one_of("no-threads"), "the server would serve one connection at a time"),
     Risk("max_connections", below(25), "a few busy applications take all connections"),
     Risk("max_connections", above(10_000), "so many connections can exhaust the server's memory"),
-    Risk("max_user_connections", lambda value: 0 != int(value) < 5, "applications cannot get enough connections"),
+    Risk("max_user_connections", one_of("-1", "1", "2", "3", "4"), "applications cannot get enough connections"),
     Risk("max_prepared_stmt_count", one_of("0"), "every prepared statement fails"),
     Risk(
         "max_statement_time|(wait|net_read|net_write|idle_.*)_timeout",

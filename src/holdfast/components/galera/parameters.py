@@ -142,7 +142,8 @@ def _format_number(parameter: Parameter, text: str) -> str | None:
     match = _INTEGER.fullmatch(text)
     if not match:
         return None
-    number = int(match[1]) * 1024 ** " KMGTPE".index(match[2].upper() or " ")
+    exponent = ("", "K", "M", "G", "T", "P", "E").index(match[2].upper())
+    number = int(match[1]) * 1024**exponent
     return str(number) if parameter.minimum <= number <= parameter.maximum else None
 
 

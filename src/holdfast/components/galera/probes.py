@@ -1,23 +1,12 @@
-"""Health probes of a member. They read the same state that it reports to routers and to the other members."""
+"""Health probes of a member. They read the same state that the member reports to routers and its peers."""
 
 from collections.abc import Mapping
 from functools import partial
+from itertools import combinations
 
+from holdfast.components.galera import names
 from holdfast.components.galera.archive import find_store_terms
-from holdfast.components.galera.names import (
-    ARBITRATOR_UNIT,
-    ARCHIVE_STATE_FILE,
-    ARCHIVE_UNIT,
-    BACKUP_UNIT,
-    SEED_UNIT,
-    SITE_UNIT,
-    STATUS_PORT,
-    STATUS_UNIT,
-    TLS,
-    UNIT,
-    VOTE_FILE,
-    tool_argv,
-)
+from holdfast.components.galera.names import tool_argv
 from holdfast.components.galera.readings import read_archive, read_member, read_vote
 from holdfast.components.galera.spec import is_arbitrator
 from holdfast.model.component import Context
@@ -38,9 +27,10 @@ SERVING_ROLES = ("writer", "replica")
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probes of a member's state and, if the database has backups, of its archive progress file."""
     if is_arbitrator(context):
-        return (Probe("vote", host_state(documents={"vote": VOTE_FILE}), read_vote, units=(ARBITRATOR_UNIT,)),)
-    url = f"https://{context.host.address}:{STATUS_PORT}/state"
-    request = http_request(url, headers={"Holdfast-Drift": "1"}, ca_file=f"{TLS}/ca.crt")
+        vote = host_state(documents={"vote": names.VOTE_FILE})
+        return (Probe("vote", vote, read_vote, units=(names.ARBITRATOR_UNIT,)),)
+    url = f"https://{context.host.address}:{names.STATUS_PORT}/state"
+    request = http_request(url, headers={"Holdfast-Drift": "1"}, ca_file=f"{names.TLS}/ca.crt")
     rebuild_command = f"holdfast host replace {context.host.name} --layer {context.layer.name}"
     parser = partial(
         read_member,
@@ -49,12 +39,13 @@ def probes(context: Context) -> tuple[Probe, ...]:
         force_command=" ".join(tool_argv("force")),
         convert_command=" ".join(tool_argv("convert")),
     )
-    units = (UNIT, STATUS_UNIT, *((SITE_UNIT,) if context.spec.sites else ()))
+    units = (names.UNIT, names.STATUS_UNIT, *((names.SITE_UNIT,) if context.spec.sites else ()))
     member_probe = Probe("member", request, parser, units, LOCAL_REQUEST_TIMEOUT_S)
     if not find_store_terms(context):
         return (member_probe,)
-    progress = host_state(documents={"note": ARCHIVE_STATE_FILE})
-    return (member_probe, Probe("archive", progress, read_archive, units=(ARCHIVE_UNIT, BACKUP_UNIT, SEED_UNIT)))
+    progress = host_state(documents={"note": names.ARCHIVE_STATE_FILE})
+    backup_units = (names.ARCHIVE_UNIT, names.BACKUP_UNIT, names.SEED_UNIT)
+    return (member_probe, Probe("archive", progress, read_archive, backup_units))
 
 
 def watches(context: Context) -> tuple[Watch, ...]:
@@ -67,15 +58,8 @@ def watches(context: Context) -> tuple[Watch, ...]:
     argv = ("mariadb", "--no-defaults", "--skip-ssl", "-BN", "--unbuffered", "--init-command=SET wsrep_sync_wait = 1")
     query = "SELECT name = @@wsrep_node_name AND NOT @@read_only FROM holdfast.writer;"
     layer = context.layer.name
-    return (
-        Watch(
-            f"{layer} leader",
-            f"leads the {layer}",
-            argv,
-            query,
-            {"1": WatchSample(True), "0": WatchSample(False)}.get,
-        ),
-    )
+    sample_by_answer = {"1": WatchSample(True), "0": WatchSample(False)}
+    return (Watch(f"{layer} leader", f"leads the {layer}", argv, query, sample_by_answer.get),)
 
 
 def find_split_brains(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
@@ -83,17 +67,10 @@ def find_split_brains(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     serving = {
         member.host: reading.facts["members"] for member, reading in readings.items() if reading.role in SERVING_ROLES
     }
-    split_pairs = sorted(
-        {
-            tuple(sorted((host, other)))
-            for host, members in serving.items()
-            for other, other_members in serving.items()
-            if host not in other_members.split(", ") and other not in members.split(", ")
-        }
-    )
     return tuple(
         f"{host} and {other} run two clusters (split brain): the writes of one cluster will be lost"
-        for host, other in split_pairs
+        for host, other in combinations(sorted(serving), 2)
+        if host not in serving[other].split(", ") and other not in serving[host].split(", ")
     )
 
 

@@ -23,28 +23,24 @@ def read_member(
 
     ``force_command``, ``convert_command`` and ``rebuild_command`` are the command lines that remedies suggest.
     ``is_alone`` means that the cluster has no other member. Such a member cannot be rebuilt, so its corruption is
-    only a warning, and blocks no health gate.
+    only a warning, and does not block changes to the cluster.
     """
     state = parse_json_object(answer.get("body", ""))
-    reading = _add_corruption_and_drift(
-        _read_phase_and_role(answer, state, force_command, convert_command), state, rebuild_command, is_alone
-    )
+    reading = _read_phase_and_role(answer, state, force_command, convert_command)
+    reading = _add_corruption_and_drift(reading, state, rebuild_command, is_alone)
+    # `recovery.py` uses the following facts to track a restore.
+    facts = dict(reading.facts)
     if not reading.role and "cluster" in state and state.get("position", -1) >= 0:
-        # `recovery.py` compares these two facts to find the member that has the last commit.
-        reading = replace(
-            reading, facts={**reading.facts, "history": state["cluster"], "position": str(state["position"])}
-        )
+        facts |= {"history": state["cluster"], "position": str(state["position"])}
     if "handed_over" in state and not reading.role:
-        # In a restore, the member that stops last archives its binlog. This fact identifies the last restore in which
-        # this member did so.
-        reading = replace(reading, facts={**reading.facts, "handed_over": state["handed_over"] or "never"})
+        # The id of the last restore for which this member archived its binlog.
+        facts["handed_over"] = state["handed_over"] or "never"
     if state.get("why") == "does not run":
-        reading = replace(reading, facts={**reading.facts, "server": "stopped"})
-    if "restore" not in state:
-        return reading
-    # The identifier and the phase of the last restore that began on this member.
-    restore = f"{state['restore']['since']} {state['restore']['phase']}"
-    return replace(reading, facts={**reading.facts, "restore": restore})
+        facts["server"] = "stopped"
+    if "restore" in state:
+        # The id and the phase of the last restore that began on this member.
+        facts["restore"] = f"{state['restore']['since']} {state['restore']['phase']}"
+    return replace(reading, facts=facts)
 
 
 def _read_phase_and_role(answer: Answer, state: dict[str, Any], force: str, convert: str) -> Reading:
@@ -63,18 +59,14 @@ def _read_phase_and_role(answer: Answer, state: dict[str, Any], force: str, conv
     if problems := "; ".join(filter(None, (state.get("trouble"), slow_change))):
         remedy = "healthy members continue without a stuck one automatically; a replicated change cannot be aborted"
         return Reading(State.DEGRADED, state["role"], problems, facts, remedy=remedy)
-    return Reading(
-        State.OK,
-        state["role"],
-        facts=facts,
-        warnings=by_code(_warn_of_unsafe_tables(state.get("tables", {}), convert)),
-    )
+    warnings = by_code(_warn_of_unsafe_tables(state.get("tables", {}), convert))
+    return Reading(State.OK, state["role"], facts=facts, warnings=warnings)
 
 
 def _add_corruption_and_drift(reading: Reading, state: Mapping[str, Any], rebuild: str, is_alone: bool) -> Reading:
     """Return the reading with the member's corruption and drift added.
 
-    Account drift is only a warning: a person has to resolve it, so it must not block a health gate.
+    Account drift is only a warning: a person has to resolve it, so it must not block changes to the cluster.
     """
     warnings, drift = dict(reading.warnings), state.get("drift", {})
     if settings := drift.get("settings"):
@@ -153,26 +145,19 @@ def _warn_of_backup_problems(progress: Mapping[str, Any], now: float) -> Iterato
         yield from status.failed_backup_warnings(f"on {repository}", reason)
 
 
-def _read_seeding(seeding: Mapping[str, Any], reason: str) -> Reading:
-    """Return the reading of a member that is seeding an empty cluster from the backups."""
-    if "failed" in seeding:
-        return Reading(State.DOWN, reason=reason, remedy="it retries automatically until the backups are reachable")
-    return Reading(State.STARTING, reason=reason, is_full_copy="restores" in seeding)
-
-
 def _read_waiting_member(state: dict[str, Any], force: str) -> Reading:
     """Return the reading of a member that waits to start, with a remedy if another member does not answer."""
-    facts = {"position": str(state["position"])}
-    if "seed" in state:
-        return _read_seeding(state["seed"], state["why"])
-    remedy = (
-        "bring the missing member back; "
-        f"if it is gone for good, run this as root on this host to see what would be lost: {force}"
-    )
-    is_member_missing = "which does not answer" in state["why"]
-    return Reading(
-        State.DOWN,
-        reason=state["why"],
-        facts=facts,
-        remedy=remedy if is_member_missing else "it continues automatically",
-    )
+    reason, seeding = state["why"], state.get("seed")
+    if seeding is not None:
+        # The cluster is empty, and is being filled from its backups. "restores" is set once a backup was found.
+        if "failed" in seeding:
+            remedy = "it retries automatically until the backups are reachable"
+            return Reading(State.DOWN, reason=reason, remedy=remedy)
+        return Reading(State.STARTING, reason=reason, is_full_copy="restores" in seeding)
+    remedy = "it continues automatically"
+    if "which does not answer" in reason:
+        remedy = (
+            "bring the missing member back; "
+            f"if it is gone for good, run this as root on this host to see what would be lost: {force}"
+        )
+    return Reading(State.DOWN, reason=reason, facts={"position": str(state["position"])}, remedy=remedy)

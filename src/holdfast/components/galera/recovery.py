@@ -1,6 +1,12 @@
 """Point-in-time recovery of the whole database: finding the recovery target, and the tasks of its members.
 
-A ``job`` is a `Restore` of `service/state.py` as JSON data. That class documents the fields and their JSON keys.
+A ``job`` is a `Restore` of `service/state.py` as JSON data. This module uses these keys:
+
+- "since": the time at which the restore was planned, which is also its id. "until": the time at which it finished.
+- "goal", "at", "what": the recovery target, its time, and its description.
+- "host": the host that restores the data. "former": the host that stops last.
+- "left": the cluster UUID of the data that the restore replaces.
+- "given_up": the operator has asked for a rollback.
 """
 
 import json
@@ -17,7 +23,7 @@ from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading
 from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, TargetSearch
 from holdfast.model.survivor import Survival
-from holdfast.model.task import Pending, Task
+from holdfast.model.task import Task
 
 # `HOLD_TIMEOUT_S` must be longer than the time that a member has to stop (`STOP_TIMEOUT_S` in `service/restore.py`).
 HOLD_TIMEOUT_S, FINISH_TIMEOUT_S = 900.0, 1200.0
@@ -63,10 +69,10 @@ def restore(
     if job.get("given_up"):
         return (_undo_task(restorer, job),)
     last_host = _find_last_to_stop({context.host.name: readings[context.member] for context in contexts}, job)
-    # The host that stops last archives its binlog; the key "former" names that host. If an interrupted attempt had
-    # chosen another host, that one archives too, because it may have the last commit. This cannot be checked: after a
-    # power cut a host reports no position.
-    archiving_hosts, job = {last_host, job.get("former")}, job | {"former": last_host}
+    # The host that stops last archives its binlog. If an interrupted attempt chose another host, both do so: either
+    # may have the last commit, and after a power cut their positions are unknown.
+    archiving_hosts = {last_host, job.get("former")}
+    job["former"] = last_host
     stop_order = sorted(contexts, key=lambda context: (context is not restorer, context.host.name == last_host))
     jobs_by_host = {host: job | {"former": host} for host in archiving_hosts}
     hold_tasks = (_hold_task(context, restorer, jobs_by_host.get(context.host.name, job)) for context in stop_order)
@@ -78,7 +84,7 @@ def _find_last_to_stop(readings: Mapping[str, Reading], job: Mapping[str, Any]) 
     if serving_hosts := [name for name, reading in readings.items() if reading.role]:
         # The restoring host stops first, so any other serving host is preferred to it, and among those the writer.
         return max(serving_hosts, key=lambda name: (name != job["host"], readings[name].role == "writer"))
-    # No member serves, so compare the positions in the history that this restore ends (the key "left").
+    # No member serves, so compare the positions of those that still have the old data.
     positions = {
         name: int(reading.facts["position"])
         for name, reading in readings.items()
@@ -117,12 +123,11 @@ def _hold_task(context: Context, restorer: Context, job: Mapping[str, Any]) -> T
         # The member that stops last must also have archived its binlog, which a power cut may have prevented. Its
         # fact "handed_over" names the last restore for which it did so, and job["since"] identifies this restore. A
         # host that is down has no facts, and is not waited for.
-        owes_binlog = is_last and reading.facts.get("handed_over", job["since"]) != job["since"]
+        must_archive = is_last and reading.facts.get("handed_over", job["since"]) != job["since"]
         # The fact "server" is set if the server was stopped by hand. The task must run then too. It starts that
         # server again, because the restoring member cannot bootstrap until every member has answered.
-        is_held = phase == HELD and not (
-            reading.role or reading.timed_out or owes_binlog or reading.facts.get("server")
-        )
+        is_waiting = not (reading.role or reading.timed_out or reading.facts.get("server"))
+        is_held = phase == HELD and is_waiting and not must_archive
         return [] if is_held or phase in (RESTORED, DONE) else [context.member]
 
     return Task(
@@ -137,6 +142,13 @@ def _hold_task(context: Context, restorer: Context, job: Mapping[str, Any]) -> T
 
 
 def _finish_task(restorer: Context, job: Mapping[str, Any], contexts: tuple[Context, ...]) -> Task:
+    def pending(readings: Mapping[Member, Reading]) -> list[Member]:
+        if _read_phase(readings[restorer.member], job) != DONE:
+            return [restorer.member]
+        # Do not wait for a member that is receiving a state transfer, which may take hours.
+        members = (context.member for context in contexts)
+        return [member for member in members if not readings[member].role and not readings[member].is_full_copy]
+
     return Task(
         restorer.member,
         tool_argv("restore", "finish", json.dumps(job)),
@@ -145,23 +157,9 @@ def _finish_task(restorer: Context, job: Mapping[str, Any], contexts: tuple[Cont
         ),
         reason="the other members' previous data is obsolete from then on",
         interruption="",
-        pending=_pending_until_serving(restorer, job, [context.member for context in contexts]),
+        pending=pending,
         timeout_s=FINISH_TIMEOUT_S,
     )
-
-
-def _pending_until_serving(restorer: Context, job: Mapping[str, Any], members: list[Member]) -> Pending:
-    """Return a function that lists the members which do not serve the restored data yet.
-
-    A member that is receiving a state transfer is not listed, because the transfer may take hours.
-    """
-
-    def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        if _read_phase(readings[restorer.member], job) != DONE:
-            return [restorer.member]
-        return [member for member in members if not readings[member].role and not readings[member].is_full_copy]
-
-    return pending
 
 
 def _undo_task(restorer: Context, job: Mapping[str, Any]) -> Task:

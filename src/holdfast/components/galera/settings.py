@@ -35,8 +35,8 @@ DEFAULTS: Mapping[str, str] = {
 # commits of the other members, or it could miss a row that was just acknowledged. 7 means: wait before reads, updates
 # and inserts. The default 0 is written explicitly, because a reload does not reset Galera's variables.
 _SYNC_WAIT = {"one": "0", "all": "7"}
-# The parameters that a restored copy must share with the members: they affect the result or the success of a replayed
-# statement, and its binlog event does not record them. Two groups are left out on purpose:
+# The parameters that must be the same on a server that replays the binlog. They affect the outcome of a
+# statement, but the binlog does not record them. Two groups are left out on purpose:
 # - Parameters that only reject statements, such as innodb_force_primary_key. They may have been off when the
 #   statement first ran.
 # - Memory, logs and timeouts, which the copy sets itself.

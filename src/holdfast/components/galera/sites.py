@@ -66,8 +66,8 @@ def site_parts(context: Context) -> tuple[Part, ...]:
 def forget_sites(context: Context) -> tuple[str, ...]:
     """Return the command that drops the other site's account and the heartbeat, after a site was removed.
 
-    If a second site is added later, its terms start at 1 again. The higher term in an old heartbeat would then keep
-    the database read-only.
+    A heartbeat contains the term, a counter of site switches. That counter restarts at 1 if a second site is added
+    later, and the higher number in an old heartbeat would then keep the database read-only.
     """
     statements = (
         f"DROP USER IF EXISTS {REPLICATION_ACCOUNT}",

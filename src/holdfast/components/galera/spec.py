@@ -16,7 +16,6 @@ from holdfast.model.spec import Layer, Options, Problem, Spec
 
 # Time from the loss of the writer's host until the next writer accepts writes.
 FAILOVER_S = 8.0
-MIN_HOSTS = 3
 _UNITS = {"mb": "M", "gb": "G"}
 
 Memory = Annotated[str, PlainValidator(size_validator("256mb", tuple(_UNITS))), size_schema(*_UNITS)]
@@ -82,7 +81,7 @@ def is_arbitrator(context: Context) -> bool:
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Reject a layer of two hosts (neither has a majority alone), a misplaced arbitrator, and invalid parameters."""
     host_count, path = len(layer.hosts), ("layers", layer.name)
-    if host_count == MIN_HOSTS - 1:
+    if host_count == 2:
         message = "with two hosts the database stops when either of them dies: the other one has no majority"
         yield Problem((*path, "hosts"), message, "give the layer three hosts; one may be its `arbitrator`")
     arbitrator = GaleraOptions.of(layer).arbitrator

@@ -1,4 +1,4 @@
-"""Give the cluster a third vote, without keeping data: galera-tool arbitrate FACTS STATE_FILE
+"""Run the arbitrator, a member that votes but keeps no data: galera-tool arbitrate FACTS STATE_FILE
 
 Galera's `garbd` does the voting. If it kept running after a clean stop of both servers, it would form a cluster
 without data, which would collide with the cluster that the servers bootstrap next. So this program stops `garbd` when

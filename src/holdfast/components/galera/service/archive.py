@@ -198,8 +198,7 @@ def unresolved_failures(
     """
     if is_other_responsible:
         return {}
-    ended_at = last_run.started_at + last_run.duration_s
-    superseded = {name for name, state in repositories.items() if state.last_backup_at > ended_at}
+    superseded = {name for name, state in repositories.items() if state.last_backup_at > last_run.ended_at}
     # A repository that was removed from the cluster file is never retried.
     resolved = superseded | {name for name in last_run.errors if repositories and name not in repositories}
     return {name: reason for name, reason in last_run.errors.items() if name not in resolved}
@@ -208,9 +207,7 @@ def unresolved_failures(
 def due_repositories(now: float, schedule: str, progress: ArchiveProgress) -> list[str]:
     """Return the reachable repositories that lack today's backup, or have a binlog gap since their last one."""
     last_run = progress.last_run
-    if last_run.errors and now < retry_at(
-        last_run.started_at, last_run.started_at + last_run.duration_s, was_retry=last_run.was_retry
-    ):
+    if last_run.errors and now < retry_at(last_run.started_at, last_run.ended_at, was_retry=last_run.was_retry):
         return []
     reachable = ((name, state) for name, state in progress.repositories.items() if not state.error)
     return [name for name, state in reachable if state.has_gap or is_backup_due(now, schedule, state.last_backup_at)]
@@ -343,7 +340,4 @@ def main(facts: GaleraFacts, verb: str, *args: str) -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main(read_facts_as_root(sys.argv[1]), *sys.argv[2:])
-    except HostError as error:
-        sys.exit(str(error))
+    main(read_facts_as_root(sys.argv[1]), *sys.argv[2:])

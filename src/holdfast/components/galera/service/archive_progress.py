@@ -67,6 +67,11 @@ class BackupRun:
     errors: dict[str, str] = field(default_factory=dict)
     was_retry: bool = False
 
+    @property
+    def ended_at(self) -> float:
+        """The Unix time at which the run ended."""
+        return self.started_at + self.duration_s
+
 
 @stored_keys(
     timer_ran_at="at",

@@ -13,7 +13,9 @@ from dataclasses import dataclass
 from holdfast.host.errors import HostError
 
 MAGIC = b"\xfebin"
+# The header of an event: its time, type, server_id, size, end offset and flags.
 _HEADER = struct.Struct("<IBIIIH")
+# The type codes of events. An XID event is a commit.
 _QUERY, _FORMAT, _XID, _GTID, _GTID_LIST = 2, 15, 16, 162, 163
 _TABLE_MAP, _ROWS = 19, (23, 24, 25, 30, 31, 32)
 # Events that describe the file itself, or carry comments or session values. Galera does not replicate them either.
@@ -25,6 +27,8 @@ _LAST_ROWS = 1
 PIECE_BYTES = 4 * 2**20
 # The flag of a statement that is a transaction by itself, with no COMMIT after it.
 _STANDALONE = 1
+# The offsets of the flags in the body of a GTID event, and in that of a row event.
+_GTID_FLAGS_OFFSET, _ROWS_FLAGS_OFFSET = 12, 6
 _CHECKSUM_BYTES = 4
 # This deliberately does not match DROP TEMPORARY TABLE, because such a table would have ended with its session
 # anyway.
@@ -111,7 +115,7 @@ def replay_statements(binlog: bytes, start_offset: int, end_offset: int) -> Iter
         if kind in _SKIPPED_EVENTS or not (kind == _FORMAT or start_offset <= begin < end_offset):
             continue
         if kind == _GTID:
-            if not body[12] & _STANDALONE:
+            if not body[_GTID_FLAGS_OFFSET] & _STANDALONE:
                 yield begin, "START TRANSACTION"
         elif kind == _XID:
             yield begin, "COMMIT"
@@ -119,7 +123,7 @@ def replay_statements(binlog: bytes, start_offset: int, end_offset: int) -> Iter
             tables += binlog[begin:end]
         elif kind in _ROWS:
             rows += binlog[begin:end]
-            ends_statement = body[6] & _LAST_ROWS
+            ends_statement = body[_ROWS_FLAGS_OFFSET] & _LAST_ROWS
             if ends_statement or len(rows) >= PIECE_BYTES:
                 yield begin, _binlog_statement(tables + rows)
                 rows.clear()
@@ -136,6 +140,8 @@ def _binlog_statement(events: bytes | bytearray) -> str:
 
 def _parse_query_event(body: bytes) -> tuple[str, bytes]:
     """Return the default database and the statement of a query event."""
+    # The body has 13 fixed bytes, the session's variables, the database, a NUL, and the statement. Byte 8 is the
+    # length of the database's name, and bytes 11 and 12 are the length of the variables.
     begin = 13 + int.from_bytes(body[11:13], "little")
     end = begin + body[8]
     return body[begin:end].decode(errors="replace"), body[end + 1 : -_CHECKSUM_BYTES]
@@ -170,6 +176,7 @@ def _read_events(binlog: bytes, kinds: Container[int]) -> Iterator[tuple[int, in
 
 def _last_number_in_gtid_list(body: bytes, domain: int) -> int:
     """Return a domain's last transaction number in a GTID list event, or 0 if the domain is not listed."""
+    # A 28-bit count is followed by 16 bytes for each GTID: its domain, server_id and number.
     count = int.from_bytes(body[:4], "little") & 0x0FFFFFFF
     gtids = [struct.unpack_from("<IIQ", body, 4 + 16 * index) for index in range(count)]
     return max((number for gtid_domain, _, number in gtids if gtid_domain == domain), default=0)

@@ -133,9 +133,9 @@ def replay(file: Path, folder: Path, number: int, target: RecoveryTarget) -> dic
 def main(facts: GaleraFacts, action: str, *args: str) -> None:
     """Run an action of the command line, and print its result as JSON."""
     if action == "files":
-        takeover_number = (
-            json.loads(Path(facts.site_report_file).read_text())["details"]["opened"] if facts.site_report_file else 0
-        )
+        takeover_number = 0
+        if facts.site_report_file:
+            takeover_number = json.loads(Path(facts.site_report_file).read_text())["details"]["opened"]
         binlogs = list(describe_files(facts.gtid_domain))
         print(records.to_json(clip_to_takeover(takeover_number or read_takeover(TAKEOVER_FILE, binlogs), binlogs)))
     elif action == "drop":

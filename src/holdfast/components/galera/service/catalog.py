@@ -1,4 +1,4 @@
-"""The backup catalog: which full backup and which binlog files lead to a recovery target. Pure.
+"""The backup catalog: which full backup and which binlog files lead to a recovery target.
 
 A **history** is the life of a cluster from one restore to the next; Galera identifies it by a UUID. Transaction
 numbers (`binlog.py`) grow within a history, and a restore sets them back. So a binlog fits a backup only if both
@@ -81,6 +81,11 @@ def entry_from_stream(repository: str, stream: Mapping[str, Any]) -> CatalogEntr
     return records.load(CatalogEntry, {**stream, **derived_keys})
 
 
+def select_full_backups(catalog: Iterable[CatalogEntry], history: str) -> list[CatalogEntry]:
+    """Return the full backups of one history."""
+    return [entry for entry in catalog if entry.is_full and entry.history == history]
+
+
 def history_at(catalog: Iterable[CatalogEntry], errors: Mapping[str, str], unix_time: float) -> str:
     """Return the history that was current at a time.
 
@@ -99,9 +104,8 @@ def choose_seed_backup(catalog: Sequence[CatalogEntry], errors: Mapping[str, str
     ``errors``: why repositories did not answer. Raises NoBackupError if there may be backups, but none is usable.
     """
     if full_backups := [entry for entry in catalog if entry.is_full]:
-        return choose_base_backup(
-            catalog, RecoveryTarget(max(full_backups, key=lambda entry: entry.ended_at).history)
-        )
+        newest = max(full_backups, key=lambda entry: entry.ended_at)
+        return choose_base_backup(catalog, RecoveryTarget(newest.history))
     if errors:
         raise NoBackupError(f"cannot determine whether there are backups: {'; '.join(errors.values())}")
     if catalog:
@@ -115,7 +119,7 @@ def choose_base_backup(catalog: Sequence[CatalogEntry], target: RecoveryTarget) 
     If that backup has a fault, an older clean one is preferred, unless the binlog between the two has a gap. A
     recovery from the older backup would then lose commits.
     """
-    backups = [backup for backup in catalog if backup.is_full and backup.history == target.history]
+    backups = select_full_backups(catalog, target.history)
     candidates = [backup for backup in backups if not target.before_time or backup.ended_at <= target.before_time]
     if not candidates:
         raise NoBackupError("no backup ended before the recovery target" if backups else "there is no backup")
@@ -149,9 +153,8 @@ def binlogs_after(catalog: Iterable[CatalogEntry], base: CatalogEntry, number: i
 
 def restorable_until(catalog: Iterable[CatalogEntry], base: CatalogEntry) -> float:
     """Return the latest time that a recovery from a backup can reach."""
-    return max(
-        [base.ended_at, *(binlog.started_at for binlog in binlogs_after(catalog, base, base.after_number)[-1:])]
-    )
+    binlogs = binlogs_after(catalog, base, base.after_number)
+    return max(base.ended_at, binlogs[-1].started_at) if binlogs else base.ended_at
 
 
 def has_gap_after(catalog: Sequence[CatalogEntry], base: CatalogEntry) -> bool:
@@ -174,9 +177,7 @@ def find_gaps(catalog: Sequence[CatalogEntry], full_backups: Iterable[CatalogEnt
 
 def without_newest_backup(catalog: Sequence[CatalogEntry], history: str) -> Sequence[CatalogEntry]:
     """Return the catalog without a history's newest backup, unless the binlog after the previous one has a gap."""
-    full_backups = sorted(
-        (entry for entry in catalog if entry.is_full and entry.history == history), key=lambda entry: entry.ended_at
-    )
+    full_backups = sorted(select_full_backups(catalog, history), key=lambda entry: entry.ended_at)
     if len(full_backups) < 2 or has_gap_after(catalog, full_backups[-2]):
         return catalog
     return [entry for entry in catalog if entry != full_backups[-1]]
@@ -199,8 +200,7 @@ def find_archive_position(catalog: Sequence[CatalogEntry], history: str, oldest_
     Continuing from there closes as many gaps as possible.
     """
     position = None
-    bases = (entry for entry in catalog if entry.is_full and entry.history == history)
-    for base in sorted(bases, key=lambda entry: entry.after_number):
+    for base in sorted(select_full_backups(catalog, history), key=lambda entry: entry.after_number):
         position = last_reachable_transaction(catalog, base)
         if position >= oldest_number:
             break

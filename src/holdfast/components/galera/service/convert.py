@@ -13,6 +13,7 @@ not InnoDB may have different rows on each member, so it is dropped only with --
 import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from functools import partial
 from hashlib import sha256
 
 from holdfast.host import disks
@@ -77,25 +78,19 @@ def record_old_table(session: Session, database: str, table: str, **flags: bool)
     session.query(f"INSERT INTO holdfast.old_tables SET {row} ON DUPLICATE KEY UPDATE {values}", DATA_TIMEOUT_S)
 
 
-def primary_key_clause(session: Session, database: str, table: str) -> str:
-    """Return the ALTER TABLE clause that adds a primary key, or "" if the table has one. Raises HostError."""
-    if query_schema(session, "1", "COLUMNS", database, table, "AND COLUMN_KEY = 'PRI'"):
-        return ""
-    auto_increment_columns = query_schema(
-        session, "COLUMN_NAME", "COLUMNS", database, table, "AND EXTRA LIKE '%auto_increment%'"
-    )
-    if auto_increment_columns:
-        return f"ADD PRIMARY KEY ({identifier(auto_increment_columns[0])}),"
-    return f"ADD {ROW_ID_DEFINITION},"
-
-
-def safe_form_clauses(session: Session, database: str, table: str) -> str:
-    """Return the ALTER TABLE clauses that make a table safe for Galera. Raises HostError."""
-    return f"{primary_key_clause(session, database, table)} ENGINE=InnoDB, ROW_FORMAT=DYNAMIC, KEY_BLOCK_SIZE=0"
+def build_conversion_clauses(session: Session, database: str, table: str) -> str:
+    """Return the ALTER TABLE clauses that make a table InnoDB and give it a primary key. Raises HostError."""
+    engine = "ENGINE=InnoDB, ROW_FORMAT=DYNAMIC, KEY_BLOCK_SIZE=0"
+    find_columns = partial(query_schema, session, "COLUMN_NAME", "COLUMNS", database, table)
+    if find_columns("AND COLUMN_KEY = 'PRI'"):
+        return engine
+    if auto_increment_columns := find_columns("AND EXTRA LIKE '%auto_increment%'"):
+        return f"ADD PRIMARY KEY ({identifier(auto_increment_columns[0])}), {engine}"
+    return f"ADD {ROW_ID_DEFINITION}, {engine}"
 
 
 def begin_conversion(session: Session, database: str, table: str) -> None:
-    """Alter a table on every member, and rename it out of the application's reach. Raises HostError."""
+    """Alter a table on every member, and rename it so that the application cannot use it. Raises HostError."""
     trigger_condition = f"EVENT_OBJECT_SCHEMA = {quoted(database)} AND EVENT_OBJECT_TABLE = {quoted(table)}"
     foreign_key_condition = (
         f"CONSTRAINT_SCHEMA = {quoted(database)} AND {quoted(table)} IN (TABLE_NAME, REFERENCED_TABLE_NAME)"
@@ -117,7 +112,7 @@ def begin_conversion(session: Session, database: str, table: str) -> None:
     session.query(f"REPLACE INTO holdfast.converting VALUES ({row})", DATA_TIMEOUT_S)  # noqa: S608
     # Alter and rename in one statement. Members refuse to rename a table that is not InnoDB, and the application must
     # not write to the table between the two changes.
-    change = safe_form_clauses(session, database, table)
+    change = build_conversion_clauses(session, database, table)
     live_table, old_table = identifier(database, table), identifier(database, prefixed_name(OLD_PREFIX, table))
     # IF EXISTS is for the other members. They lack the table if CREATE TABLE … SELECT made it with another engine.
     session.query(f"ALTER TABLE IF EXISTS {live_table} {change}, RENAME TO {old_table}", DATA_TIMEOUT_S)
@@ -142,25 +137,21 @@ def confined_user(session: Session, database: str) -> Iterator[str]:
 
 def finish_conversion(session: Session, database: str, table: str) -> str:
     """Copy this member's rows into a new table, and put that in place. Returns a message. Raises HostError."""
-    live_table, old_table, new_table = (
-        identifier(database, name)
-        for name in (table, prefixed_name(OLD_PREFIX, table), prefixed_name(NEW_PREFIX, table))
-    )
+    old_name, new_name = prefixed_name(OLD_PREFIX, table), prefixed_name(NEW_PREFIX, table)
+    live_table, old_table, new_table = (identifier(database, name) for name in (table, old_name, new_name))
     if table_exists(session, database, table):
         raise HostError(
             f"its rows are in {old_table}, and another table has taken its name: "
             "rename that other table, and run this command again"
         )
     record_old_table(session, database, table, copied=False)
-    column_names = query_schema(
-        session, "COLUMN_NAME", "COLUMNS", database, prefixed_name(OLD_PREFIX, table), "AND IS_GENERATED = 'NEVER'"
-    )
+    column_names = query_schema(session, "COLUMN_NAME", "COLUMNS", database, old_name, "AND IS_GENERATED = 'NEVER'")
     columns = ", ".join(map(identifier, column_names))
     with confined_user(session, database) as user, closing(Session(user=user)) as confined_session:
         confined_session.query(SESSION_SETTINGS)
         # CREATE TABLE … LIKE would fail on members that lack the old table.
         definition = confined_session.run(f"SHOW CREATE TABLE {old_table}", DATA_TIMEOUT_S)[0][1] or b""
-        head = f"CREATE TABLE {identifier(prefixed_name(OLD_PREFIX, table))}".encode()
+        head = f"CREATE TABLE {identifier(old_name)}".encode()
         confined_session.run(
             f"CREATE OR REPLACE TABLE {new_table}".encode() + definition.removeprefix(head), DATA_TIMEOUT_S
         )
@@ -180,7 +171,9 @@ def is_unfinished(has_live: bool, has_old: bool, has_new: bool, *, copied: bool)
     The live table is the one with the original name. Its existence does not prove that the conversion has finished,
     because the application may have created it again. ``copied`` means that the new table has received all rows.
     """
-    return has_new if copied else has_old or not has_live
+    if copied:
+        return has_new
+    return has_old or not has_live
 
 
 def find_unfinished(session: Session) -> dict[tuple[str, str], str]:
@@ -253,7 +246,4 @@ def main(facts: GaleraFacts, *args: str) -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main(read_facts(sys.argv[1]), *sys.argv[2:])
-    except HostError as error:
-        sys.exit(str(error))
+    main(read_facts(sys.argv[1]), *sys.argv[2:])

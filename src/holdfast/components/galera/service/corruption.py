@@ -19,8 +19,7 @@ from .facts import DAMAGE_FILE, DATA, HINTS
 from .session import TRANSIENT_ERRORS, Session, SqlError, identifier
 
 POLL_S, REREAD_S = 2.0, 0.5
-# The time between the starts of two index scans is at least the first scan's duration multiplied by this factor, so
-# that forged hints cannot overload the server.
+# Index scans may run for at most a tenth of the time, so that forged hints cannot overload the server.
 SCAN_PAUSE_FACTOR = 10
 PAGE_BYTES = 16384
 # The offset of the tablespace flags in page 0, and their value for uncompressed pages with full_crc32 checksums.
@@ -32,6 +31,7 @@ _FILE_NAME = re.compile(r"\./+(ibdata1|undo\d+|[\w@]+/[\w@#]+\.ibd)")
 # The error codes for a damaged page and for a damaged root page. 1712 ("index is corrupted") is left out, because an
 # application can provoke it with SQL alone.
 _DAMAGE_ERRORS = (1034, 1877)
+# InnoDB's error 194 means "Tablespace is missing for a table".
 _UNREADABLE_FILE = "ERROR 1030: Got error 194 "
 _INDEXES = """SELECT TABLE_SCHEMA, TABLE_NAME, INDEX_NAME FROM information_schema.STATISTICS
     WHERE INDEX_TYPE = 'BTREE' AND SEQ_IN_INDEX = 1"""

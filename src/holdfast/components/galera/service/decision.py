@@ -1,7 +1,8 @@
-"""Decide which member bootstraps a cluster that is down. Pure: each member decides alone, and all agree.
+"""Decide which member bootstraps a cluster that is down. Each member decides alone, and all reach the same result.
 
 A member is *ready* when its server is stopped and waits to start. The data of a ready member does not change. So all
-members see the same facts whenever they decide, and apply these rules:
+members see the same facts whenever they decide, and apply the rules below. The *primary component* is Galera's term
+for the group of members that has a quorum.
 
 1. The members of the last primary component can bootstrap without the others. Galera records that component on each
    member's disk before it accepts another change. If all members named in such a record are ready and have the same
@@ -28,56 +29,15 @@ cluster's history, which is the sequence of changes under one cluster UUID. Data
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 
+from .state import NO_CLUSTER, LastView, MemberState
+
+# The phases of a member. It `RUNS` in the cluster, or is stopped and `READY` to start, or `RESTORES` a backup for the
+# whole cluster. In any other case it is `BUSY`.
 RUNS, READY, BUSY, RESTORES = "runs", "ready", "busy", "restores"
-# The cluster UUID of a server that has never been in a cluster.
-NO_CLUSTER = "00000000-0000-0000-0000-000000000000"
 # How long a joiner waits without a donor before it is restarted. `STRANDED_S` applies while another member is waiting
 # to bootstrap. Otherwise `NO_DONOR_S` applies, which is long: the donor may merely be slow to answer, and a restart
 # would abort a transfer that takes hours.
 STRANDED_S, NO_DONOR_S = 15.0, 120.0
-
-
-@dataclass(frozen=True, slots=True)
-class LastView:
-    """Galera's record of the last primary component.
-
-    ``own_uuid`` and ``members`` are node UUIDs, which change whenever a server restarts.
-    """
-
-    own_uuid: str
-    view_id: str
-    members: frozenset[str]
-
-
-@dataclass(frozen=True, slots=True)
-class BootstrapState:
-    """The part of a member's state on which the decision rests.
-
-    - ``phase``: it `RUNS` in the cluster; it is stopped and `READY` to start; it `RESTORES` a backup for the whole
-      cluster; or it is `BUSY` otherwise.
-    - ``cluster`` and ``position``: the UUID of its history, and how many changes of that history it has.
-    - ``last_view``: its record of the last primary component; None after a clean stop.
-    - ``lost_members``: the members that an operator has declared lost on this host.
-    - ``reason``: why it is busy or waiting.
-    - ``ended_histories``: the histories that a restore has ended, whose data is ignored.
-    - ``was_synced``: it is known to have had all changes during ``last_view``.
-    - ``damage``: a description of the corruption in its data, or "".
-    """
-
-    phase: str
-    cluster: str = NO_CLUSTER
-    position: int = -1
-    last_view: LastView | None = None
-    lost_members: frozenset[str] = frozenset()
-    reason: str = ""
-    ended_histories: frozenset[str] = frozenset()
-    was_synced: bool = False
-    damage: str = ""
-
-    @property
-    def is_empty(self) -> bool:
-        """Whether the member has no data of any cluster."""
-        return self.cluster == NO_CLUSTER
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,13 +52,13 @@ class Decision:
     reason: str
 
 
-def decide(host: str, member_names: Iterable[str], answers: Mapping[str, BootstrapState]) -> Decision:
+def decide(host: str, member_names: Iterable[str], answers: Mapping[str, MemberState]) -> Decision:
     """Return the next action of the ready member on ``host``.
 
     ``member_names`` lists all members in the order of the design. ``answers`` has the state of each member that
     answered, including the one on ``host``.
     """
-    names, original_answers, answers = tuple(member_names), answers, discount_ended_histories(answers)
+    names, original_answers, answers = tuple(member_names), answers, ignore_obsolete_data(answers)
     if restoring := [name for name in names if name in answers and answers[name].phase == RESTORES]:
         return Decision("wait", f"waits for {restoring[0]}, which is restoring a backup")
     if running := [name for name in names if name in answers and answers[name].phase == RUNS]:
@@ -130,41 +90,39 @@ def decide(host: str, member_names: Iterable[str], answers: Mapping[str, Bootstr
     )
 
 
-def discount_ended_histories(answers: Mapping[str, BootstrapState]) -> Mapping[str, BootstrapState]:
+def ignore_obsolete_data(answers: Mapping[str, MemberState]) -> Mapping[str, MemberState]:
     """Return the answers, with data of a history that a restore has ended treated as no data."""
     ended = ended_histories(answers.values())
     return {name: _without_data(answer) if answer.cluster in ended else answer for name, answer in answers.items()}
 
 
-def ended_histories(answers: Iterable[BootstrapState]) -> frozenset[str]:
+def ended_histories(answers: Iterable[MemberState]) -> frozenset[str]:
     """Return the histories that were ended by a restore."""
     return frozenset(name for answer in answers for name in answer.ended_histories)
 
 
-def _without_data(answer: BootstrapState) -> BootstrapState:
+def _without_data(answer: MemberState) -> MemberState:
     if answer.phase == RUNS:
         return replace(answer, phase=BUSY, reason="still runs with data from before a restore")
     return replace(answer, cluster=NO_CLUSTER, position=-1, last_view=None)
 
 
-def find_last_primary(ready: Mapping[str, BootstrapState]) -> frozenset[str]:
+def find_last_primary(ready: Mapping[str, MemberState]) -> frozenset[str]:
     """Return the members of the last primary component if all are ready and one was synced, else an empty set."""
-    for answer in (candidate for candidate in ready.values() if candidate.was_synced and not candidate.is_empty):
-        same_view = {
-            other.last_view.own_uuid: name
-            for name, other in ready.items()
-            if other.last_view and _is_same_view(other.last_view, answer.last_view)
+    views = {name: answer.last_view for name, answer in ready.items() if answer.last_view}
+    for name, (_, view_id, member_uuids) in views.items():
+        names_by_uuid = {
+            uuid: other
+            for other, (uuid, other_view_id, other_members) in views.items()
+            if (other_view_id, other_members) == (view_id, member_uuids)
         }
-        if answer.last_view and len(same_view) > 1 and same_view.keys() == answer.last_view.members:
-            return frozenset(same_view.values())
+        had_all_changes = ready[name].was_synced and not ready[name].is_empty
+        if had_all_changes and len(member_uuids) > 1 and names_by_uuid.keys() == member_uuids:
+            return frozenset(names_by_uuid.values())
     return frozenset()
 
 
-def _is_same_view(view: LastView, other: LastView | None) -> bool:
-    return other is not None and (view.view_id, view.members) == (other.view_id, other.members)
-
-
-def describe_missing(member_names: Iterable[str], answers: Mapping[str, BootstrapState]) -> list[str]:
+def describe_missing(member_names: Iterable[str], answers: Mapping[str, MemberState]) -> list[str]:
     """Describe each member that a start must wait for. Only a member that does not answer can count as lost."""
     lost = frozenset(name for answer in answers.values() for name in answer.lost_members)
     silent = [f"{name}, which does not answer" for name in member_names if name not in answers and name not in lost]
@@ -176,7 +134,7 @@ def describe_missing(member_names: Iterable[str], answers: Mapping[str, Bootstra
     return silent + busy
 
 
-def find_newest(member_names: Iterable[str], answers: Mapping[str, BootstrapState]) -> str:
+def find_newest(member_names: Iterable[str], answers: Mapping[str, MemberState]) -> str:
     """Return the member with the newest data; among equals, the first one listed. Members without data come last."""
     present = [name for name in member_names if name in answers]
     # A corrupt member with later commits still wins. The others get those commits by an incremental transfer (IST),
@@ -186,7 +144,7 @@ def find_newest(member_names: Iterable[str], answers: Mapping[str, BootstrapStat
     )
 
 
-def _explain_choice(name: str, ready: Mapping[str, BootstrapState]) -> str:
+def _explain_choice(name: str, ready: Mapping[str, MemberState]) -> str:
     if ready[name].is_empty:
         return "no member has data yet"
     others = ", ".join(f"{other} has {answer.position}" for other, answer in ready.items() if other != name)
@@ -209,4 +167,4 @@ def read_last_view(text: str) -> LastView | None:
     members = frozenset(line[1] for line in lines if len(line) > 1 and line[0] == "member:")
     if not {"my_uuid:", "view_id:"} <= fields.keys() or ["#vwend"] not in lines or fields["my_uuid:"] not in members:
         return None
-    return LastView(fields["my_uuid:"], fields["view_id:"], members)
+    return fields["my_uuid:"], fields["view_id:"], members

@@ -128,10 +128,9 @@ def compare_accounts(session: Session, passwords: Mapping[str, list[str]]) -> It
     for account in sorted(grants):
         # The role PUBLIC cannot be dropped, only emptied.
         allowed = (None, set[str]()) if account == "PUBLIC@" else allowed_access(account, passwords)
-        if allowed is None and is_former_application(account, grants[account]):
-            continue
         if allowed is None:
-            yield f"unknown role {account[:-1]}" if account.endswith("@") else f"unknown user {account}"
+            if not is_former_application(account, grants[account]):
+                yield f"unknown role {account[:-1]}" if account.endswith("@") else f"unknown user {account}"
             continue
         allowed_logins, allowed_grants = allowed
         if allowed_logins is not None and logins.get(account, set()) - allowed_logins:

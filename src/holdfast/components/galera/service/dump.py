@@ -8,42 +8,28 @@ import sys
 from contextlib import redirect_stdout
 
 from holdfast.host import commands, records
-from holdfast.host.errors import HostError
 from holdfast.host.restored_copies import begin_dump
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .catalog import choose_base_backup
-from .facts import COPIES, LARGE_PACKETS, GaleraFacts, read_facts_as_root
-from .restored_copy import run_sql, temporary_copy
+from .facts import COPIES, GaleraFacts, read_facts_as_root
+from .restored_copy import build_dump_command, run_sql, temporary_copy
 from .state import RecoveryTarget
-from .store import AS_SERVER_USER, read_catalog
+from .store import read_catalog
 
 
 def dump(facts: GaleraFacts, target: RecoveryTarget, database: str) -> None:
     """Recover a copy, and print a dump of one of its databases, without events. Raises HostError."""
     catalog, output = read_catalog(facts, target.folder)[0], sys.stdout
     begin_dump(COPIES, choose_base_backup(catalog, target).data_bytes)
-    with redirect_stdout(sys.stderr), temporary_copy(facts, "dump", target, catalog) as (socket, _):
+    with redirect_stdout(sys.stderr), temporary_copy(facts, "dump", target, catalog) as socket:
         # The dump must set the database's default collation, which an import may have changed. Otherwise tables that
         # are created later would get another collation, and could not be joined with the dumped ones.
         collation = run_sql(socket, f"USE `{database}`; SELECT @@collation_database")
         print(f"ALTER DATABASE `{database}` COLLATE {collation};", file=output, flush=True)
-        login = ("--no-defaults", f"--socket={socket}", LARGE_PACKETS)
-        argv = (
-            *AS_SERVER_USER,
-            "mariadb-dump",
-            *login,
-            "--routines",
-            "--skip-lock-tables",
-            "--hex-blob",
-            "--",
-            database,
-        )
+        argv = build_dump_command(socket, "--routines", "--skip-lock-tables", "--hex-blob", "--", database)
         commands.output(argv, DATA_TIMEOUT_S, stdout=output, cwd="/")
 
 
 if __name__ == "__main__":
-    try:
-        dump(read_facts_as_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]), sys.argv[3])
-    except HostError as error:
-        sys.exit(str(error))
+    dump(read_facts_as_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]), sys.argv[3])

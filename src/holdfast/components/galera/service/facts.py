@@ -10,7 +10,8 @@ from pathlib import Path
 from holdfast.host import commands, records
 from holdfast.model.stored_keys import stored_keys
 
-from .decision import LastView, read_last_view
+from .decision import read_last_view
+from .state import LastView
 
 USER = "mysql"
 DATA = Path("/var/lib/mysql")
@@ -125,7 +126,7 @@ class GaleraFacts:
 
 @dataclass(frozen=True, slots=True)
 class DrainMarker:
-    """A switchover is draining this member, at the latest until the monotonic time ``until_s``."""
+    """Marks a member whose sessions a switchover is ending. It expires at the monotonic time ``until_s``."""
 
     until_s: float = 0.0
 
@@ -148,7 +149,7 @@ class MembershipRecord:
 @stored_keys(lost_members="without")
 @dataclass(frozen=True, slots=True)
 class ForcedBootstrap:
-    """The members that an operator has declared lost. Valid only for the start that is waiting now."""
+    """The members that an operator has declared lost. This applies only to the server's current start."""
 
     lost_members: frozenset[str] = frozenset()
 

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from holdfast.host import records
 from holdfast.host.waiting import holds_within
 
-from .decision import READY, RUNS, discount_ended_histories
+from .decision import READY, RUNS, ignore_obsolete_data
 from .facts import FORCED_BOOTSTRAP_FILE, ForcedBootstrap, GaleraFacts, read_facts, read_membership_record
 from .guard import kill_server, server_pid
 from .peers import fetch_state, fetch_states
@@ -34,7 +34,7 @@ def main(facts: GaleraFacts, lost_hosts: list[str]) -> None:
     if running_hosts := [name for name, state in member_states.items() if state.phase == RUNS]:
         sys.exit(f"{', '.join(running_hosts)} runs the cluster: there is nothing to force")
     last_seen = read_membership_record(facts).last_seen
-    answers = discount_ended_histories({name: state.bootstrap_state for name, state in member_states.items()})
+    answers = ignore_obsolete_data(member_states)
     others_have_data = not all(answer.is_empty for answer in answers.values())
     for name in silent_hosts:
         print(describe_loss(name, last_seen, others_have_data=others_have_data))

@@ -2,10 +2,9 @@
 
 The login works on this member only, and only in the database of its own name. `create` reads the password from stdin.
 
-A trial loads a dump only to test it, so the dump must be confined to the trial's database. Privileges ensure that
-only if the session is not replicated, because the other members apply statements without checking privileges. A
-trial's database therefore has a procedure that switches the session's replication off. Only a superuser can switch
-replication on again.
+A trial loads a dump only to test it, so the dump must not change any other database. Other members apply replicated
+statements without checking privileges, so a trial must not be replicated. Its database therefore has a procedure that
+switches the session's replication off. Only a superuser can switch replication on again.
 
 For a real import, this program only unlocks an account that `accounts.py` has created. That account is the definer
 of the dump's functions, so it must exist on every member, including those of a standby site. A member without the
@@ -70,7 +69,4 @@ def main(_facts: str, verb: str, name: str) -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main(*sys.argv[1:])
-    except HostError as error:
-        sys.exit(str(error))
+    main(*sys.argv[1:])

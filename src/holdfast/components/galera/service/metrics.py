@@ -1,6 +1,6 @@
-"""A server's metrics, in the text format of Prometheus. Pure.
+"""A server's metrics, in the text format of Prometheus.
 
-MariaDB's own counters have the names that its usual exporter gives them, so ready-made charts work with them.
+MariaDB's own counters have the same names as in mysqld_exporter, so ready-made charts work with them.
 """
 
 from collections.abc import Iterable

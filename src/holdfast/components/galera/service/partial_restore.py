@@ -14,9 +14,9 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .archive_progress import update_progress
 from .binlog_files import LOADING_TABLE
-from .convert import confined_user, safe_form_clauses
+from .convert import build_conversion_clauses, confined_user
 from .facts import LARGE_PACKETS, SMALL_TRANSACTIONS, SOCKET, GaleraFacts, read_facts_as_root
-from .restored_copy import run_sql, temporary_copy
+from .restored_copy import build_dump_command, run_sql, temporary_copy
 from .session import Session, identifier, quoted
 from .state import RecoveryTarget
 from .store import AS_SERVER_USER, read_catalog
@@ -31,15 +31,12 @@ INCOMPLETE_MARKER = f"{LOADING_TABLE}_database"
 
 def partial_restore(facts: GaleraFacts, target: RecoveryTarget, database: str, table: str) -> None:
     """Recover a copy, and load a table or a whole database from it. Raises HostError."""
-    with temporary_copy(facts, "part", target, read_catalog(facts, target.folder)[0]) as (copy_socket, _):
+    with temporary_copy(facts, "part", target, read_catalog(facts, target.folder)[0]) as copy_socket:
         found = find_matching_databases(copy_socket, database, table)
-        if len(found) != 1:
-            location = (
-                f"found in {', '.join(found)}: choose one with --database"
-                if found
-                else "not found at the recovery target"
-            )
-            raise HostError(f"{table or database} was {location}")
+        if not found:
+            raise HostError(f"{table or database} was not found at the recovery target")
+        if len(found) > 1:
+            raise HostError(f"{table or database} was found in {', '.join(found)}: choose one with --database")
         print(restore_table(copy_socket, found[0], table) if table else restore_database(copy_socket, found[0]))
     update_progress(partial_restore_at=time.time())
 
@@ -102,8 +99,7 @@ def load(copy_socket: Path, database: str, table: str = "") -> None:
     # `restore --before-drop` looks for the last DROP in the binlog, and would find ours, not the accidental one.
     options = ("--single-transaction", "--skip-add-locks", "--skip-disable-keys", "--skip-add-drop-table")
     selection = (*dump_options(objects), "--", database, *filter(None, (table,)))
-    copy_login = ("--no-defaults", f"--socket={copy_socket}", LARGE_PACKETS)
-    dump_argv = (*AS_SERVER_USER, "mariadb-dump", *copy_login, SMALL_TRANSACTIONS, *options, *selection)
+    dump_argv = build_dump_command(copy_socket, SMALL_TRANSACTIONS, *options, *selection)
     with closing(Session()) as live_session, confined_user(live_session, database) as user:
         login = (f"--socket={LIVE_SOCKET}", f"--user={user}", LARGE_PACKETS)
         client_argv = (*AS_SERVER_USER, "mariadb", "--no-defaults", *login, "--binary-mode", "--", database)
@@ -117,7 +113,7 @@ def convert_unsafe_tables(copy_session: Session, database: str, table: str) -> N
     """Give the tables of a copy the engine and the primary key that the running server requires."""
     for schema, name, *_ in find_unsafe_tables(copy_session):
         if schema == database and table in ("", name):
-            clauses = safe_form_clauses(copy_session, schema, name)
+            clauses = build_conversion_clauses(copy_session, schema, name)
             copy_session.query(f"ALTER TABLE {identifier(schema, name)} {clauses}", DATA_TIMEOUT_S)
 
 
@@ -139,7 +135,4 @@ def find_matching_databases(copy_socket: Path, database: str, table: str) -> lis
 
 
 if __name__ == "__main__":
-    try:
-        partial_restore(read_facts_as_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]), *sys.argv[3:])
-    except HostError as error:
-        sys.exit(str(error))
+    partial_restore(read_facts_as_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]), *sys.argv[3:])

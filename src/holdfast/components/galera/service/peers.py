@@ -16,10 +16,10 @@ def fetch_states(facts: GaleraFacts, names: Collection[str]) -> dict[str, Member
         return {}
     context = peers.anonymous_tls_context(facts.tls_folder)
 
-    def ask(name: str) -> MemberState:
+    def fetch(name: str) -> MemberState:
         return peers.get(MemberState, f"{facts.members[name]}:{facts.status_port}", "/state", context, TIMEOUT_S)
 
-    return peers.query_peers(names, ask)[0]
+    return peers.query_peers(names, fetch)[0]
 
 
 def fetch_state(facts: GaleraFacts, name: str) -> MemberState:

@@ -29,7 +29,4 @@ def main(facts: GaleraFacts) -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main(read_facts_as_root(sys.argv[1]))
-    except HostError as error:
-        sys.exit(str(error))
+    main(read_facts_as_root(sys.argv[1]))

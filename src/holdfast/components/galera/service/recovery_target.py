@@ -11,12 +11,12 @@ import sys
 import time
 from collections.abc import Collection, Mapping
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import datetime
 
 from holdfast.host.errors import HostError
 
 from .catalog import history_at
-from .decision import NO_CLUSTER, ended_histories
+from .decision import ended_histories
 from .facts import GaleraFacts, read_facts_as_root
 from .peers import fetch_states
 from .state import DAMAGED, DONE, PREPARED, SEED, MemberState, RecoveryTarget, Restore, dump_without_none
@@ -62,8 +62,7 @@ def current_history(facts: GaleraFacts, member_states: Collection[MemberState]) 
     """
     if serving := [state.cluster for state in member_states if state.role]:
         return serving[0]
-    ended = ended_histories(state.bootstrap_state for state in member_states)
-    histories = {state.cluster for state in member_states} - {"", NO_CLUSTER, *ended}
+    histories = {state.cluster for state in member_states if not state.is_empty} - ended_histories(member_states)
     return histories.pop() if len(histories) == 1 else history_at(*read_catalog(facts), time.time())
 
 
@@ -73,13 +72,6 @@ def plan_restore(
     """Return a new restore for the operator's ``request``. Raises HostError."""
     history = current_history(facts, member_states.values())
     restore = Restore(request, planned_at=str(time.time()), old_history=history)
-    moment, _, folder = request.partition("@")
-    if folder:
-        target_time = 0.0 if moment == "latest" else datetime.fromisoformat(moment).timestamp()
-        other_history = history_at(*read_catalog(facts, folder), target_time or time.time())
-        return replace(
-            restore, target_time=target_time, target=RecoveryTarget(other_history, target_time, folder=folder)
-        )
     if request == "latest":
         return replace(restore, target=RecoveryTarget(history))
     if request == "undo":
@@ -94,8 +86,10 @@ def plan_restore(
             raise HostError("no dropped table or database was found in the binlog: give the time with --to")
         target = RecoveryTarget(history, drop["at"], drop["before"])
         return replace(restore, target_time=drop["at"], description=drop["what"], target=target)
-    target_time = datetime.fromisoformat(request).astimezone(UTC).timestamp()
-    target = RecoveryTarget(history_at(*read_catalog(facts), target_time), target_time)
+    moment, _, folder = request.partition("@")
+    target_time = 0.0 if moment == "latest" else datetime.fromisoformat(moment).timestamp()
+    target_history = history_at(*read_catalog(facts, folder), time.time() if moment == "latest" else target_time)
+    target = RecoveryTarget(target_history, target_time, folder=folder or None)
     return replace(restore, target_time=target_time, target=target)
 
 
@@ -103,7 +97,4 @@ if __name__ == "__main__":
     facts = read_facts_as_root(sys.argv[1])
     if not facts.store_program:
         sys.exit("this database has no backups: add `backup: {}` under `layers`, and apply")
-    try:
-        print(json.dumps([dump_without_none(restore) for restore in list_choices(facts, sys.argv[2])]))
-    except HostError as error:
-        sys.exit(str(error))
+    print(json.dumps([dump_without_none(restore) for restore in list_choices(facts, sys.argv[2])]))

@@ -101,7 +101,7 @@ class ReplicationSource:
 
 @dataclass(frozen=True, slots=True)
 class FetchedDump:
-    """A source's data as of its transaction ``start_number``: a dump file, and the stored objects that it omits."""
+    """A dump of a source, taken at transaction ``start_number``, and the stored objects that the dump omits."""
 
     file: Path
     objects: tuple[StoredObject, ...]

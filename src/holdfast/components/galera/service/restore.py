@@ -72,7 +72,7 @@ def stop_server() -> None:
 
 
 def start_server() -> None:
-    """Start this member's server without waiting; `run.py` then waits for its turn. Raises HostError."""
+    """Start this member's server without waiting; `run.py` decides when it joins. Raises HostError."""
     commands.systemctl("start", "--no-block", UNIT).stdout_or_raise()
 
 
@@ -86,9 +86,7 @@ def prepare(facts: GaleraFacts, job: Restore) -> None:
     # --undo must be able to return to the current data. If the target is the end of the current history, the recovery
     # above has just shown that the existing backups lead to that data. For any other target a new backup is needed.
     if role and job.target != RecoveryTarget(job.old_history):
-        back_up_current_data(
-            facts, job, [repository for repository in facts.repositories if repository not in errors]
-        )
+        back_up_current_data(facts, job, [name for name in facts.repositories if name not in errors])
     elif not role:
         # This member does not serve, so it cannot back up the current data. The last binlog may never reach a
         # repository either.
@@ -158,6 +156,7 @@ def hold(facts: GaleraFacts, job: Restore) -> None:
             f"{name} ({state.incomplete_reason})" for name, state in repositories.items() if state.incomplete_reason
         ]
         print("the binlog is archived" + (f", except to {' and '.join(failures)}" if failures else ""))
+        # The keys are those of a `Restore`: "since" is its id, and "what" is its description.
         failure_marker = {"what": "incomplete"} if failures and len(failures) == len(repositories) else {}
         records.write(ARCHIVED_BINLOG_FILE, {"since": job.planned_at, **failure_marker})
     start_server()

@@ -87,7 +87,8 @@ def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
             answer = query_as_reader(socket, database, query)
             if answer.splitlines()[:1] in ([], ["0"], [""], ["NULL"]):
                 raise HostError(f"in {database}, the query `{query}` returns {answer or 'nothing'}")
-    update_progress(replay_next=replay_next ^ {repository})
+    if repository not in replay_next:
+        update_progress(replay_next=replay_next | {repository})
     return f"{table_count} tables read, up to transaction {number}"
 
 
@@ -139,11 +140,8 @@ def check_tables(socket: Path) -> int:
 
 
 if __name__ == "__main__":
-    try:
-        if sys.argv[2] == "now":
-            sys.exit(not restore_tests.run_test_unit(UNIT, list_results))
-        # A failed test does not fail the unit, because the health check reports the recorded result and its reason.
-        # The unit fails only if there is no result at all.
-        run_restore_test(read_facts_as_root(sys.argv[1]))
-    except HostError as error:
-        sys.exit(str(error))
+    if sys.argv[2] == "now":
+        sys.exit(not restore_tests.run_test_unit(UNIT, list_results))
+    # A failed test does not fail the unit, because the health check reports the recorded result and its reason.
+    # The unit fails only if there is no result at all.
+    run_restore_test(read_facts_as_root(sys.argv[1]))

@@ -20,7 +20,7 @@ from .archive_progress import FOLDER, update_progress
 from .catalog import CatalogEntry, binlogs_after, choose_base_backup, lacks_binlog, restorable_until
 from .facts import COPIES, LARGE_PACKETS, USER, GaleraFacts, read_facts_as_root
 from .state import RecoveryTarget
-from .store import download, query_tool, read_catalog, run_as_server_user
+from .store import AS_SERVER_USER, download, query_tool, read_catalog, run_as_server_user
 
 UNIT = "galera-copy.service"
 _ISOLATED_SERVER = ("/usr/sbin/mariadbd", "--no-defaults", "--skip-networking", "--skip-log-bin")
@@ -155,31 +155,32 @@ def run_sql(socket: Path, statement: str, timeout_s: float = DATA_TIMEOUT_S, use
     return run_as_server_user("mariadb", *options, "--execute", statement, timeout_s=timeout_s)
 
 
+def build_dump_command(socket: Path, *arguments: str) -> tuple[str, ...]:
+    """Return the command that runs mariadb-dump on the server at ``socket``."""
+    return (*AS_SERVER_USER, "mariadb-dump", "--no-defaults", f"--socket={socket}", LARGE_PACKETS, *arguments)
+
+
 @contextmanager
 def temporary_copy(
     facts: GaleraFacts, name: str, target: RecoveryTarget, catalog: Sequence[CatalogEntry]
-) -> Iterator[tuple[Path, int]]:
-    """Run a copy for the duration of the block; yield its socket and its last transaction. Raises HostError."""
-    with restored_copy_at(COPIES / name).restoring_temporarily(
-        choose_base_backup(catalog, target).data_bytes
-    ) as folder:
-        yield folder / "socket", recover(facts, folder, target, catalog)
+) -> Iterator[Path]:
+    """Run a copy for the duration of the block; yield its socket. Raises HostError."""
+    backup_bytes = choose_base_backup(catalog, target).data_bytes
+    with restored_copy_at(COPIES / name).restoring_temporarily(backup_bytes) as folder:
+        recover(facts, folder, target, catalog)
+        yield folder / "socket"
 
 
 def open_copy(facts: GaleraFacts, target: RecoveryTarget) -> None:
     """Recover a copy, and leave it running. Raises HostError."""
     copy, catalog = restored_copy_at(COPIES / "open"), read_catalog(facts, target.folder)[0]
     server = (*SERVER_COMMAND, *server_options(facts, copy.folder))
-    with copy.restoring_and_serving(
-        choose_base_backup(catalog, target).data_bytes, UNIT, server, f"User={USER}"
-    ) as folder:
+    backup_bytes = choose_base_backup(catalog, target).data_bytes
+    with copy.restoring_and_serving(backup_bytes, UNIT, server, f"User={USER}") as folder:
         recover(facts, folder, target, catalog)
         stop(folder)
     update_progress(copy_opened_at=time.time())
 
 
 if __name__ == "__main__":
-    try:
-        open_copy(read_facts_as_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]))
-    except HostError as error:
-        sys.exit(str(error))
+    open_copy(read_facts_as_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]))

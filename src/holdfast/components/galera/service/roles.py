@@ -1,4 +1,4 @@
-"""Decide which member takes the writes. Pure.
+"""Decide which member takes the writes.
 
 The writer's name is a row in the database itself. All members see its changes in the same order, and a partitioned
 member can neither change it nor serve. So serving members never disagree about the writer.
@@ -39,7 +39,7 @@ class ServerStatus:
 
     @property
     def serves(self) -> bool:
-        """Whether clients may be sent to it."""
+        """Whether the server can take clients."""
         return self.is_primary and self.is_ready and self.wsrep_state in (DONOR, SYNCED)
 
 
@@ -61,7 +61,7 @@ def parse_server_status(status: Mapping[str, str], members: Sequence[str], write
 
 
 def role_of(host: str, server: ServerStatus) -> str:
-    """Return the role of a member, "" when clients may not be sent to it."""
+    """Return the role of a member, or "" if it must not take clients."""
     if not server.serves:
         return ""
     if server.writer == host and not server.read_only:

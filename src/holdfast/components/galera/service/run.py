@@ -20,7 +20,7 @@ from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import FOREVER, polls
 
 from .datadir import CLEARED_MARKER, check_space, clear, has_databases, list_contents
-from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, BootstrapState, Decision, decide, ended_histories
+from .decision import BUSY, READY, RESTORES, RUNS, Decision, decide, ended_histories
 from .facts import (
     ABANDONED_HISTORY_FILE,
     DATA,
@@ -47,7 +47,7 @@ from .peers import fetch_states
 from .restore_journal import read_ended_histories, read_last_restore, write_ended_histories
 from .roles import REPLICA
 from .sizing import measure_variables, server_options
-from .state import DONE, RESTORED, SEED, MemberState, Restore, SeedingProgress, build_waiting_state, dump_without_none
+from .state import DONE, NO_CLUSTER, RESTORED, SEED, MemberState, Restore, SeedingProgress, dump_without_none
 
 SERVER = "/usr/sbin/mariadbd"
 LOG_FILTER = "/usr/local/lib/holdfast/galera-log-filter"
@@ -95,12 +95,12 @@ def main(facts: GaleraFacts) -> None:
         # The restored data becomes a new cluster, which gets its UUID when it starts.
         cluster, start_position = f"restored {restore.planned_at}", f"{NO_CLUSTER}:-1"
     print(f"has position {position} of cluster {cluster}", flush=True)
-    view = load_last_view()
-    was_synced = view is not None and view.view_id == read_membership_record(facts).synced_view_id
-    answer = BootstrapState(
-        READY, cluster, position, view, ended_histories=ended_clusters, was_synced=was_synced, damage=read_damage()
-    )
-    options = wait_for_turn(facts, answer)
+    ready_state = MemberState(READY, cluster=cluster, position=position, ended_histories=ended_clusters)
+    if view := load_last_view():
+        _, view_id, _ = view
+        was_synced = view_id == read_membership_record(facts).synced_view_id
+        ready_state = replace(ready_state, last_view=view, was_synced=was_synced)
+    options = wait_for_turn(facts, replace(ready_state, damage=read_damage()))
     # Galera would bootstrap by itself from this file, but only `decision.py` may decide that.
     LAST_VIEW.unlink(missing_ok=True)
     # A joining server writes its pid file only after the state transfer. So publish our pid, which exec preserves.
@@ -232,23 +232,23 @@ def extract_error(stderr: str) -> str:
     return messages[0]
 
 
-def wait_for_turn(facts: GaleraFacts, own_answer: BootstrapState) -> list[str]:
+def wait_for_turn(facts: GaleraFacts, own_state: MemberState) -> list[str]:
     """Wait until the cluster runs or this member is to bootstrap it; return the server's options for that."""
     logged_reason, logged_s = "", 0.0
     # A missing member may have the newest data, so only an operator may end this wait.
     for _ in polls(FOREVER, POLL_S):
         forced_bootstrap = records.read_or(ForcedBootstrap, FORCED_BOOTSTRAP_FILE, ForcedBootstrap())
-        own_answer = replace(own_answer, lost_members=forced_bootstrap.lost_members)
+        own_state = replace(own_state, lost_members=forced_bootstrap.lost_members)
         member_states = fetch_states(facts, facts.other_members)
-        answers = {name: state.bootstrap_state for name, state in member_states.items()} | {facts.host: own_answer}
+        answers = member_states | {facts.host: own_state}
         decision, seed = decide(facts.host, facts.members, answers), None
         if decision.action == "forget":
             files.remove(LAST_VIEW)
-            own_answer, decision = replace(own_answer, last_view=None), Decision("wait", decision.reason)
+            own_state, decision = replace(own_state, last_view=None), Decision("wait", decision.reason)
         if decision.action == "join" and SST_REFUSED.exists() and (refusal := check_space(DATA)):
             decision = Decision("wait", f"needs a full state transfer, and cannot keep its old data: {refusal}")
         may_have_backups = facts.store_program and not START_EMPTY_FILE.exists()
-        if decision.action == "start" and own_answer.is_empty and may_have_backups:
+        if decision.action == "start" and own_state.is_empty and may_have_backups:
             SEED_WANTED.touch()
             seed = records.read_or(SeedingProgress, SEED_PROGRESS_FILE, SeedingProgress())
             decision = Decision("wait", describe_seeding(seed, facts.host))
@@ -259,19 +259,19 @@ def wait_for_turn(facts: GaleraFacts, own_answer: BootstrapState) -> list[str]:
             logged_reason, logged_s = decision.reason, time.monotonic()
         if decision.action != "wait":
             break
-        publish_state(facts, build_waiting_state(replace(own_answer, reason=decision.reason), seed))
+        publish_state(facts, replace(own_state, reason=decision.reason, seed=seed))
     SST_REFUSED.unlink(missing_ok=True)
     if decision.action == "join":
         # Record the histories that restores on the running members have ended. That must not happen earlier, because
         # a restore can still be rolled back until the cluster runs with the restored data.
         histories = ended_histories(answer for answer in answers.values() if answer.phase == RUNS)
-        write_ended_histories(facts.ended_histories_file, own_answer.ended_histories | histories)
-        if own_answer.cluster in histories:
+        write_ended_histories(facts.ended_histories_file, own_state.ended_histories | histories)
+        if own_state.cluster in histories:
             OBSOLETE_DATA_FILE.touch()
         return donor_options(member_states)
     # The operator may have forced the start on another host.
     is_forced = any(answer.lost_members for answer in answers.values()) or (
-        ABANDONED_HISTORY_FILE.exists() and ABANDONED_HISTORY_FILE.read_text() == own_answer.cluster
+        ABANDONED_HISTORY_FILE.exists() and ABANDONED_HISTORY_FILE.read_text() == own_state.cluster
     )
     allow_bootstrap(new_uuid=is_forced)
     return [BOOTSTRAP, *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if is_forced else [])]
@@ -290,10 +290,10 @@ def donor_options(member_states: Mapping[str, MemberState]) -> list[str]:
 
     Replicas are preferred to the writer. Corrupt members are ruled out if any undamaged member serves.
     """
-    sound = [name for name, state in member_states.items() if state.role and not state.damage]
-    if sound and any(state.damage for state in member_states.values()):
-        return [f"--wsrep-sst-donor={','.join(sorted(sound, key=lambda name: member_states[name].role != REPLICA))}"]
-    replicas = [name for name in sound if member_states[name].role == REPLICA]
+    intact = [name for name, state in member_states.items() if state.role and not state.damage]
+    if intact and any(state.damage for state in member_states.values()):
+        return [f"--wsrep-sst-donor={','.join(sorted(intact, key=lambda name: member_states[name].role != REPLICA))}"]
+    replicas = [name for name in intact if member_states[name].role == REPLICA]
     # The trailing comma allows any other donor.
     return [f"--wsrep-sst-donor={','.join(replicas)},"] if replicas else []
 

@@ -26,7 +26,7 @@ from .replication import TIMEOUT_S, ReplicationSource, disconnect, read_last_log
 from .session import MISSING_OBJECT_ERRORS, Session, SqlError, kill_session, list_client_sessions, quoted
 from .standby import Heartbeat, Lineage, Step, leading_step, may_write, standby_step
 
-POLL_S, BEAT_S, RETRY_S = 0.25, 1.0, 2.0
+POLL_S, HEARTBEAT_INTERVAL_S, RETRY_S = 0.25, 1.0, 2.0
 # The time until the routers of both sites have marked a member as down. The other site's routers are the slower ones:
 # they need two checks, a second apart.
 ROUTER_NOTICE_S = 2.5
@@ -107,17 +107,16 @@ def lead(member: SiteMember, view: SiteView) -> None:
     step = leading_step(member.site, view.term, heartbeat, lineage, remote_reports)
     if step is Step.FOLLOW:
         follow(member, view, lineage)
-    elif step is Step.OPEN and not read_link(member.session).busy:
+    elif step is Step.TAKE_OVER and not read_link(member.session).busy:
         disconnect(member.session)
         if not heartbeat.site:
             member.write_value(HEARTBEAT, heartbeat)
         heartbeat, _ = member.read_heartbeat_and_lineage()
-        member.write_value(
-            LINEAGE, Lineage(read_last_logged_number(member.session, member.facts.gtid_domain), heartbeat.token)
-        )
+        takeover_number = read_last_logged_number(member.session, member.facts.gtid_domain)
+        member.write_value(LINEAGE, Lineage(takeover_number, heartbeat.token))
         member.write_heartbeat(heartbeat, view.term.number)
         print("this site may write")
-    elif step is Step.BEAT and abs(time.time() - heartbeat.written_at) > BEAT_S - POLL_S:
+    elif step is Step.WRITE_HEARTBEAT and abs(time.time() - heartbeat.written_at) > HEARTBEAT_INTERVAL_S - POLL_S:
         if lineage.source_history:
             disconnect(member.session)
             member.write_value(LINEAGE, replace(lineage, source_history=""))
@@ -137,10 +136,10 @@ def stand_by(member: SiteMember, view: SiteView, active_hosts: set[str]) -> None
     heartbeat, lineage = member.read_heartbeat_and_lineage()
     host = max((host for host, report in remote_reports.items() if report.accepts_writes), default="")
     step = standby_step(member.site, view.term, heartbeat, lineage, remote_reports.get(host))
-    if step is Step.CLOSE:
+    if step is Step.HAND_OVER:
         member.write_heartbeat(heartbeat, view.term.number, final=True)
         print("this site has stopped writing")
-    elif step is Step.TURN:
+    elif step is Step.REVERSE_REPLICATION:
         record_source(member, lineage, remote_reports[host], remote_reports[host].details["opened"])
     elif step is Step.COPY:
         copy_other_site(member, host, remote_reports[host])
@@ -293,7 +292,8 @@ def main(member: SiteMember) -> None:
                 logged_error = ""
         except RECONCILE_ERRORS as error:
             if logged_error != str(error):
-                print(logged_error := str(error))
+                print(error)
+            logged_error = str(error)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,10 @@
-"""Pure rules for a database at two sites. `test_galera_sites.py` tries them in every order of events.
+"""Choose the next step of a database that runs at two sites.
 
 The site in charge writes heartbeats into the database. They are replicated to the other site in commit order, along
 with all other changes. When a site hands over, it marks its last heartbeat as final. So a site that has received the
 final heartbeat has all data, and may write next.
+
+A *term* is the numbered period in which one site is in charge. Each site switch begins a new term.
 """
 
 from collections.abc import Mapping
@@ -14,13 +16,13 @@ from holdfast.model.stored_keys import stored_keys
 
 # The steps that a site can take:
 # - WAIT: do nothing.
-# - BEAT: write the next heartbeat.
-# - OPEN: take over, by writing this site's first heartbeat.
-# - CLOSE: hand over, by writing the final heartbeat.
+# - WRITE_HEARTBEAT: write the next heartbeat.
+# - TAKE_OVER: write this site's first heartbeat.
+# - HAND_OVER: write the final heartbeat.
 # - FOLLOW: replicate from the other site.
-# - TURN: reverse the direction, by replicating from the point at which the other site took over.
+# - REVERSE_REPLICATION: start to replicate from the point at which the other site took over.
 # - COPY: fetch all data again.
-Step = Enum("Step", "WAIT BEAT OPEN CLOSE FOLLOW TURN COPY")
+Step = Enum("Step", "WAIT WRITE_HEARTBEAT TAKE_OVER HAND_OVER FOLLOW REVERSE_REPLICATION COPY")
 Reports = Mapping[str, Report]
 
 
@@ -84,11 +86,11 @@ def may_write(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage) -> 
 def leading_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, remote_reports: Reports) -> Step:
     """Return the next step of the site in charge. ``remote_reports`` are those of the other site's members."""
     if may_write(site, term, heartbeat, lineage):
-        return Step.BEAT
+        return Step.WRITE_HEARTBEAT
     if lineage.is_copying or heartbeat.term > term.number:
         return Step.WAIT
     if not heartbeat.site:
-        return Step.OPEN if term.number == 1 else Step.WAIT
+        return Step.TAKE_OVER if term.number == 1 else Step.WAIT
     is_other_site_lost = term.lost and not any(report.accepts_writes for report in remote_reports.values())
     # True if the other site reports the current term, and has made no writes of its own. This site may then resume
     # writing even with a heartbeat of an earlier term, as it has after a restore to a time in that term.
@@ -100,8 +102,9 @@ def leading_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, 
         # the other site's backups.
         is_restored = has_no_remote_writes and not lineage.source_history
         is_handed_over = heartbeat.is_final and heartbeat.term == term.number
-        return Step.OPEN if is_other_site_lost or is_restored or is_handed_over else Step.FOLLOW
-    return Step.BEAT if is_other_site_lost or (has_no_remote_writes and not heartbeat.is_final) else Step.WAIT
+        return Step.TAKE_OVER if is_other_site_lost or is_restored or is_handed_over else Step.FOLLOW
+    may_resume = is_other_site_lost or (has_no_remote_writes and not heartbeat.is_final)
+    return Step.WRITE_HEARTBEAT if may_resume else Step.WAIT
 
 
 def standby_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, writer: Report | None) -> Step:
@@ -110,12 +113,12 @@ def standby_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, 
     if heartbeat.term > term.number:
         return Step.WAIT
     if is_own_data and not heartbeat.is_final:
-        return Step.CLOSE
+        return Step.HAND_OVER
     if not writer:
         return Step.WAIT
     if lineage.source_history == writer.details["history"]:
         return Step.FOLLOW
-    return Step.TURN if is_own_data and heartbeat.token == writer.details["token"] else Step.COPY
+    return Step.REVERSE_REPLICATION if is_own_data and heartbeat.token == writer.details["token"] else Step.COPY
 
 
 def check_restore(
@@ -129,7 +132,7 @@ def check_restore(
             "the data is from before the present standby site was added, so that site could not replicate it: "
             "remove that site first"
         )
-    if leading_step(term.site, term, heartbeat, lineage, remote_reports) in (Step.BEAT, Step.OPEN):
+    if leading_step(term.site, term, heartbeat, lineage, remote_reports) in (Step.WRITE_HEARTBEAT, Step.TAKE_OVER):
         return ""
     remedy = (
         "choose another recovery target"

@@ -1,4 +1,4 @@
-"""The state that a member serves at ``/state``, including its restore journal. Pure.
+"""The state that a member serves at ``/state``, including its restore journal.
 
 During an apply, members that run different versions of Holdfast read each other's JSON. So the JSON keys must never
 change.
@@ -10,8 +10,11 @@ from typing import Any
 from holdfast.host import records
 from holdfast.model.stored_keys import stored_keys
 
-from .decision import NO_CLUSTER, BootstrapState, LastView
-
+# The cluster UUID of a server that has never been in a cluster.
+NO_CLUSTER = "00000000-0000-0000-0000-000000000000"
+# Galera's record of the last primary component (the group of members that had a quorum). It consists of this member's
+# node UUID, the component's id, and the node UUIDs of all its members. A node UUID changes at every restart.
+LastView = tuple[str, str, frozenset[str]]
 # The phases of a restore. Their order is `PREPARED`, `decision.RESTORES`, `RESTORED`, `DONE`.
 PREPARED, RESTORED, DONE = "prepared", "restored", "done"
 # The phase that a member reports when it cannot read its journal.
@@ -133,7 +136,14 @@ class Drift:
 )
 @dataclass(frozen=True, slots=True)
 class MemberState:
-    """A member's state; ``phase`` is "" if it does not answer. See `decision.BootstrapState` and `roles.py`."""
+    """The state of one member.
+
+    - ``phase``: one of the phases in `decision.py`, or "" if the member does not answer.
+    - ``role``: "writer", "replica", or "" if it takes no clients.
+    - ``reason``: why it is busy or waiting.
+    - ``cluster`` and ``position``: the cluster UUID of its data, and the number of its last commit.
+    - ``ended_histories``: the cluster UUIDs whose data a restore has made obsolete.
+    """
 
     phase: str = ""
     role: str = ""
@@ -157,9 +167,11 @@ class MemberState:
     drift: Drift | None = None
     # The folders in which repairs have kept old data.
     quarantines: tuple[str, ...] = ()
-    # The following fields are set while it waits for the others. The tuple has the fields of a `LastView`.
-    last_view: tuple[str, str, frozenset[str]] | None = None
+    # The following fields are set while it waits for the others. A clean stop leaves no ``last_view``.
+    last_view: LastView | None = None
+    # Whether it is known to have had all changes during ``last_view``.
     was_synced: bool = False
+    # The members that an operator has declared lost on this host.
     lost_members: frozenset[str] = frozenset()
     seed: SeedingProgress | None = None
     # The following fields are set while its server starts. ``started_s`` is a monotonic time.
@@ -174,37 +186,9 @@ class MemberState:
     unarchived_restore_id: str | None = None
 
     @property
-    def bootstrap_state(self) -> BootstrapState:
-        """The part of this state that `decision.py` needs."""
-        view, cluster = LastView(*self.last_view) if self.last_view else None, self.cluster or NO_CLUSTER
-        return BootstrapState(
-            self.phase,
-            cluster,
-            self.position,
-            view,
-            self.lost_members,
-            self.reason,
-            self.ended_histories,
-            self.was_synced,
-            self.damage,
-        )
-
-
-def build_waiting_state(answer: BootstrapState, seed: SeedingProgress | None) -> MemberState:
-    """Return the state of a member that waits for the others."""
-    view = answer.last_view
-    return MemberState(
-        answer.phase,
-        reason=answer.reason,
-        cluster=answer.cluster,
-        position=answer.position,
-        ended_histories=answer.ended_histories,
-        last_view=(view.own_uuid, view.view_id, view.members) if view else None,
-        was_synced=answer.was_synced,
-        damage=answer.damage,
-        lost_members=answer.lost_members,
-        seed=seed,
-    )
+    def is_empty(self) -> bool:
+        """Whether the member reports no data of any cluster."""
+        return self.cluster in ("", NO_CLUSTER)
 
 
 def dump_without_none(record: object) -> Any:

@@ -61,7 +61,8 @@ METRICS_INTERVAL_S = 5.0
 # A member without a quorum waits this long for the others to return. Then it checks whether they are waiting for it.
 QUORUM_WAIT_S = 5.0
 # The server is killed after this many consecutive checks show that the others serve without it. After a network
-# partition it rejoins sooner than that. After a failed state transfer or a lost inconsistency vote it never does.
+# partition it rejoins sooner. But it never rejoins by itself after a failed state transfer, or after the others have
+# evicted it for inconsistent data.
 MAX_LEFT_OUT_CHECKS = 3
 _VARIABLES = (
     "wsrep_cluster_status",
@@ -109,7 +110,9 @@ class MemberMonitor:
         """Poll the server's status, and act on it."""
         # Read the primary component before the status. Otherwise an older status could mark this member as synced in
         # a newer component.
-        view = load_last_view()
+        view_id = ""
+        if view := load_last_view():
+            _, view_id, _ = view
         try:
             self._server = server = self._query_status()
             self.guard.record_status(server)
@@ -129,7 +132,7 @@ class MemberMonitor:
             return
         if server.serves:
             self._served_s, self._left_out_checks = time.monotonic(), 0
-            self._record_membership(server, view.view_id if view else "")
+            self._record_membership(server, view_id)
         elif not server.is_primary and time.monotonic() - self._served_s > QUORUM_WAIT_S:
             self._served_s = time.monotonic()
             self._rejoin()
@@ -252,11 +255,8 @@ class MemberMonitor:
     def role(self) -> str:
         """Return this member's role, or "" if it has none or its status is stale."""
         server = self._server
-        return (
-            role_of(self.facts.host, server)
-            if server and time.monotonic() - self._status_at_s < STATUS_VALID_S
-            else ""
-        )
+        is_fresh = time.monotonic() - self._status_at_s < STATUS_VALID_S
+        return role_of(self.facts.host, server) if server and is_fresh else ""
 
     def is_read_only(self) -> bool:
         """Return whether this member refuses writes, as all members of a standby site do."""
@@ -282,8 +282,8 @@ class MemberMonitor:
         archived_restore = records.read_or(Restore, ARCHIVED_BINLOG_FILE, Restore())
         state = replace(self._build_server_state(ended_histories), restore=restore if restore.phase else None)
         if state.phase != READY:
-            # A member that waits to start (`READY`) is exempt. It must report exactly the state on which `run.py`
-            # bases the decision about bootstrapping, so that all members decide on the same facts.
+            # The state of a `READY` member stays exactly as `run.py` published it, so that all members choose the
+            # bootstrapping member from the same facts.
             state = replace(state, damage=read_damage())
         # `restore.py` gives ``archived_restore`` a description only if no repository received all of the binlog.
         return replace(
@@ -369,7 +369,7 @@ def main(facts: GaleraFacts) -> None:
     server = peers.TlsServer(facts.tls_folder, partial(StatusHandler, member), REQUEST_TIMEOUT_S, mutual=False)
     server.listen((facts.members[facts.host], facts.status_port))
     member.guard.start()
-    member.survey.start()
+    peers.run_in_background(member.survey.watch)
     peers.run_in_background(CorruptionDetector().watch)
     for _ in polls(FOREVER, POLL_S):
         member.reconcile()

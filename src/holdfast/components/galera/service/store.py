@@ -1,7 +1,9 @@
 """Access to the backup repositories.
 
-All access goes through the *store*, the program that `GaleraFacts.store_program` names. Only root can open the
-repositories. Commands that touch the server's folders run as the server's user instead.
+All access goes through the *store*, the program that `GaleraFacts.store_program` names. Its subcommand `keep`
+uploads, `bring` downloads, and `kept` lists the contents of each repository ("place").
+
+Only root can open the repositories. Commands that touch the server's folders run as the server's user.
 """
 
 import json
@@ -16,13 +18,13 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from .catalog import CatalogEntry, entry_from_stream
 from .facts import USER, GaleraFacts
 
-# mariadb-backup keeps the files of all tables open, in a backup and in a restore. The default limit is 1,024.
+# Raises the limit of 1,024 open files, because mariadb-backup keeps the files of all tables open.
 _WITH_MAX_OPEN_FILES = ("bash", "-c", 'ulimit -S -n hard && exec "$@"', "-")
 # setpriv is used because it opens no login session. The journal would log every such session.
 AS_SERVER_USER = (*_WITH_MAX_OPEN_FILES, "setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups", "--")
 TOOL = "/usr/local/lib/holdfast/galera-tool"
 FACTS = "/etc/holdfast/galera.json"
-# The name under which the store files this database's backups.
+# The name that identifies this database's backups in the store.
 OWNER = "galera"
 
 

@@ -81,9 +81,8 @@ def create_all(objects: Sequence[StoredObject]) -> None:
         create_all(list(errors))
         return
     for stored_object, error in errors.items():
-        message = (
-            f"{stored_object.kind.lower()} {stored_object.database}.{stored_object.name} cannot be created: {error}"
-        )
+        name = f"{stored_object.database}.{stored_object.name}"
+        message = f"{stored_object.kind.lower()} {name} cannot be created: {error}"
         if stored_object.kind != VIEW or error.code not in _MISSING_DEPENDENCY:
             raise HostError(message)
         print(message, flush=True)

@@ -1,10 +1,10 @@
-"""Decide what a member does when it is alive but stuck. Pure.
+"""Decide what a member does when it is alive but stuck.
 
 Galera evicts only silent members. A member that stays but applies nothing stops all writes by flow control. So it
-stands aside by itself, provided that the healthy members keep a quorum without it:
+withdraws by itself, provided that the healthy members keep a quorum without it:
 
-- If it cannot keep up, it lifts its own flow control limit, and serves no clients until it has caught up. It does not
-  set ``wsrep_desync``, because that request would itself wait for the pause that it is meant to end.
+- If it cannot keep up, it *stands aside*: it lifts its own flow control limit, and serves no clients until it has
+  caught up. ``wsrep_desync`` cannot be used for this, because flow control blocks that request too.
 - It is killed, and then rejoins, in three cases: its disk is full or stalled, it does not answer, or it still pauses
   the others after lifting its limit.
 """
@@ -55,7 +55,9 @@ class StuckSigns:
 
 def update_pausing(level_s: float, is_pausing: bool, elapsed_s: float) -> float:
     """Return the next level of a leaky bucket that fills while the member requests flow control."""
-    return min(max(0.0, level_s + (elapsed_s if is_pausing else -LEAK_FACTOR * elapsed_s)), 2 * STAND_ASIDE_AFTER_S)
+    if is_pausing:
+        return min(level_s + elapsed_s, 2 * STAND_ASIDE_AFTER_S)
+    return max(level_s - LEAK_FACTOR * elapsed_s, 0.0)
 
 
 def choose_remedy(signs: StuckSigns) -> tuple[Remedy, str]:

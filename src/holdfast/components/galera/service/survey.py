@@ -1,4 +1,4 @@
-"""A background thread that finds out which long change the server is applying, and which tables are unsafe.
+"""A background thread that detects slow replicated statements and unsafe tables.
 
 A table is unsafe if it is not InnoDB or has no primary key. The server refuses to create such tables, but older ones
 may exist, and CREATE TABLE … SELECT bypasses that check.
@@ -14,7 +14,6 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
 from holdfast.host.errors import HostError
-from holdfast.host.peers import run_in_background
 from holdfast.host.waiting import FOREVER, polls
 
 from .facts import DATA, read_options
@@ -71,7 +70,7 @@ def summarize_tables(tables: Sequence[tuple[str, str, str, str]]) -> UnsafeTable
 
 
 def describe_long_change(appliers: Collection[str]) -> str:
-    """Describe the change that is being applied; "" if none. Each applier is given as "ID STATEMENT"."""
+    """Describe the change that is being applied; "" if none. ``appliers`` has "ID STATEMENT" for each thread."""
     statements = (match[1] for applier in sorted(appliers) if (match := _CHANGE.match(applier)))
     return next(statements, "a large change" if appliers else "")
 
@@ -109,11 +108,8 @@ class ServerSurvey:
         self._appliers = set[str]()
         self._scanned_at_s = -math.inf
 
-    def start(self) -> None:
-        """Start the thread."""
-        run_in_background(self._watch)
-
-    def _watch(self) -> None:
+    def watch(self) -> None:
+        """Update the results until the program ends."""
         for _ in polls(FOREVER, POLL_S):
             try:
                 self._poll()

@@ -13,7 +13,6 @@ from holdfast.host.errors import HostError
 
 from .archive import local_binlogs
 from .catalog import CatalogEntry
-from .decision import NO_CLUSTER
 from .facts import (
     ABANDONED_HISTORY_FILE,
     DATA,
@@ -43,7 +42,7 @@ def assess(facts: GaleraFacts) -> None:
     synced_at = read_membership_record(facts).last_seen.get(facts.host)
     if (DATA / INCOMPLETE_MARKER_FOLDER).exists() or not (DATA / "grastate.dat").exists() or not synced_at:
         raise HostError(f"{DATA} is incomplete: its state transfer did not finish")
-    if state.cluster in ("", NO_CLUSTER):
+    if state.is_empty:
         raise HostError(
             f"the position of the data on {facts.host} is unknown ({state.reason or 'no answer'}): "
             "start MariaDB there, and try again"

@@ -90,9 +90,7 @@ def drain(session: Session, persistent_ids: set[str]) -> int:
     """Kill persistent sessions when they are idle, and wait for the others to end; return how many are left."""
     for _ in polls(DRAIN_S, POLL_S):
         is_busy_by_id = list_client_sessions(session)
-        idle_ids = [
-            session_id for session_id in persistent_ids & is_busy_by_id.keys() if not is_busy_by_id[session_id]
-        ]
+        idle_ids = persistent_ids & {session_id for session_id, is_busy in is_busy_by_id.items() if not is_busy}
         for session_id in idle_ids:
             kill_session(session, session_id)
         if not (busy_count := len(is_busy_by_id) - len(idle_ids)):
