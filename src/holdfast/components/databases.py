@@ -1,4 +1,4 @@
-"""Rules that all database engines share: findings derived from their guarantees, and where a restore begins."""
+"""Rules that all database engines share: checks of the cluster file, and the choice of a host to restore."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace

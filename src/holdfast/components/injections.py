@@ -1,7 +1,7 @@
 """Fault injections for any engine, run over SSH: kill, hang or stop a unit, swap a file, drop packets.
 
 The functions run nothing: they return commands. The commands that heal (undo) a fault are safe to run at any time,
-and more than once.
+and more than once. Each injection also has *evidence*: a command whose output shows that the fault has taken effect.
 """
 
 import json
@@ -79,7 +79,7 @@ def kill_unit(host: str, unit: str, *, whom: str = "all") -> Injection:
 
 
 def restart_unit(host: str, unit: str) -> Injection:
-    """Restart a unit as an operator would. The evidence is "Stopping" or "Stopped" in the journal."""
+    """Restart a unit as an operator would. "Stopp" matches both "Stopping" and "Stopped" in the journal."""
     inject = ("systemctl", "restart", "--no-block", unit)
     return Injection(host, (inject,), (), (_journal_evidence(unit, "Stopp", f"{unit} was stopped for its restart"),))
 

@@ -101,10 +101,7 @@ class Warned:
             "holdfast.components.valkey",
             "warned.sh.j2",
             own="a",
-            port=6379,
-            group="cache",
-            settings=folder / "base.conf",
-            tls="/nowhere",
+            names={"port": 6379, "group": "cache", "sentinel_settings": folder / "base.conf", "folder": "/nowhere"},
             replicas=["a", "b", "c"],
         )
         said = "".join(f'{name}) words="{words}" ;;\n' for name, words in roles.items())

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from holdfast.components.restic.spec import (
     has_database,
     has_database_backup_access,
+    has_repository,
     has_untrusted_writers,
     layers_with_files,
     maintained_repositories,
@@ -23,7 +24,7 @@ from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret,
 from holdfast.model.programs import LIBRARY, launcher_file
 from holdfast.model.retention import retention_days
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.storage import BackupOptions, Repository, Sftp, offsite_folder_of, repositories
+from holdfast.model.storage import BackupOptions, Repository, offsite_folder_of, repositories
 from holdfast.model.templates import render
 from holdfast.model.terms import KeptFilesTerms, SavedFilesTerms, SharedFolderTerms, StoreTerms, Terms
 
@@ -73,10 +74,6 @@ def endpoints(spec: Spec, layer: Layer, host: str) -> tuple[Endpoint, ...]:
     return (FILES, DATABASES) if has_database_backup_access(spec, layer, host) else (FILES,)
 
 
-def _has_repository(spec: Spec, layer: Layer, host: str) -> bool:
-    return any(repository.host == host for repository in repositories(spec, layer))
-
-
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Declare a member's offers, needs and ports.
 
@@ -91,7 +88,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
             Need("shared-folder", scope="here", optional=True, connects=False),
         ),
         peers=tuple(Peer(endpoint.port, f"backups of {endpoint.name}") for endpoint in host_endpoints),
-        ports=tuple(endpoint.port + 1 for endpoint in host_endpoints if _has_repository(spec, layer, host.name)),
+        ports=tuple(endpoint.port + 1 for endpoint in host_endpoints if has_repository(spec, layer, host.name)),
         identities=tuple(endpoint.purpose for endpoint in host_endpoints),
     )
 
@@ -100,17 +97,16 @@ def _offers(spec: Spec, layer: Layer, host: Host) -> Iterable[Offer[Terms]]:
     if layers_with_files(spec, host.name):
         yield Offer(SavedFilesTerms(), FILES.port)
     if has_database(spec, host.name):
-        yield Offer(
-            StoreTerms(tuple(repository.location for repository in repositories(spec, layer)), PROGRAM),
-            DATABASES.port,
-        )
+        locations = tuple(repository.location for repository in repositories(spec, layer))
+        yield Offer(StoreTerms(locations, PROGRAM), DATABASES.port)
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
     host, all_repositories = context.host.name, repositories(context.spec, context.layer)
     host_endpoints = endpoints(context.spec, context.layer, host)
-    has_repository = _has_repository(context.spec, context.layer, host)
+    is_repository_host = has_repository(context.spec, context.layer, host)
+    served_endpoints = host_endpoints if is_repository_host else ()
     return (
         Package("restic"),
         Package("python3"),
@@ -120,21 +116,16 @@ def build(context: Context) -> tuple[Part, ...]:
         File(f"{FOLDER}/key", value_mark(KEY), mode=0o600, sensitive=True),
         *(_database_key_parts() if DATABASES in host_endpoints else ()),
         *_signing_key_parts(context),
-        *(part for endpoint in host_endpoints for part in _certificate_parts(endpoint, host, has_repository)),
+        *(part for endpoint in host_endpoints for part in _certificate_parts(endpoint, host, is_repository_host)),
         *(part for repository in all_repositories for part in _storage_parts(repository)),
         _settings_file(context, host_endpoints),
         launcher_file(PROGRAM, "restic"),
-        *(_repository_parts(context, host_endpoints) if has_repository else ()),
+        *((Package("restic-rest-server"), Package("socat")) if is_repository_host else ()),
+        *(part for endpoint in served_endpoints for part in _server_parts(endpoint, context.host.address)),
         *_timer_parts(TIMER, MAINTENANCE_UNIT, CHECK_UNIT),
         *(_timer_parts(STATE_TIMER, STATE_UNIT) if state_storages(context) else ()),
         *map(_initial_restore_step, layers_with_files(context.spec, host)),
     )
-
-
-def _repository_parts(context: Context, host_endpoints: tuple[Endpoint, ...]) -> Iterable[Part]:
-    yield from (Package("restic-rest-server"), Package("socat"))
-    for endpoint in host_endpoints:
-        yield from _server_parts(endpoint, context.host.address)
 
 
 def _database_key_parts() -> Iterable[Part]:
@@ -157,10 +148,10 @@ def _initial_restore_step(name: str) -> Step:
     return Step(f"files of {name}", (PROGRAM, "first", name), check_argv, timeout_s=DATA_TIMEOUT_S)
 
 
-def _certificate_parts(endpoint: Endpoint, host: str, has_repository: bool) -> Iterable[Part]:
+def _certificate_parts(endpoint: Endpoint, host: str, is_repository_host: bool) -> Iterable[Part]:
     # The TLS server reads certificates only at startup, and does not exit while clients keep connecting. So it must
     # be reloaded when they change.
-    unit, effect = (endpoint.unit(SERVER), Effect.RELOAD) if has_repository else ("", Effect.NONE)
+    unit, effect = (endpoint.unit(SERVER), Effect.RELOAD) if is_repository_host else ("", Effect.NONE)
     path_prefix, name = f"{FOLDER}/{endpoint.prefix}", f"pki/{endpoint.purpose}/{host}"
     pem = f"{value_mark(f'{name}.crt')}\n{value_mark(f'{name}.key')}\n"
     yield File(f"{path_prefix}ca.crt", value_mark(f"pki/ca/{endpoint.purpose}.crt"), unit=unit, effect=effect)
@@ -168,15 +159,8 @@ def _certificate_parts(endpoint: Endpoint, host: str, has_repository: bool) -> I
 
 
 def _storage_parts(repository: Repository) -> Iterable[Part]:
-    """Yield the packages and credentials that an off-site storage needs."""
-    if not repository.offsite:
-        return
-    if isinstance(repository.offsite, Sftp):
-        yield Package("openssh-client")
-    for option, path in repository.offsite.files.items():
-        secret = f"{repository.secret_prefix}/{option}"
-        yield Secret(secret, file=path)
-        yield File.private(f"{FOLDER}/{repository.number}.{option}", value_mark(secret), "root")
+    """Return the packages and credentials that an off-site storage needs."""
+    return repository.credential_parts(f"{FOLDER}/{repository.number}.", "root")
 
 
 def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> File:
@@ -186,12 +170,8 @@ def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> Fi
     settings = {
         "host": context.host.name,
         "days": retention_days(BackupOptions.of(context.layer).keep),
-        "places": _repository_settings(context, FILES),
-        "stores": [
-            repository | {"is_store": True}
-            for repository in _repository_settings(context, DATABASES)
-            if DATABASES in host_endpoints
-        ],
+        "places": list(_repository_settings(context, FILES)),
+        "stores": list(_repository_settings(context, DATABASES)) if DATABASES in host_endpoints else [],
         "applications": {
             kept_files.application: {
                 "folders": kept_files.folders,
@@ -215,39 +195,27 @@ def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> Fi
     return File(f"{FOLDER}/files.json", content, mode=0o600)
 
 
-def _repository_settings(context: Context, endpoint: Endpoint) -> list[dict[str, object]]:
-    """Return the settings of the repositories for one kind of backup, as this host's program reads them."""
-    host, maintained_here = context.host.name, maintained_repositories(context)
-    return [
-        {"place": repository.location, "kept": repository in maintained_here, "here": repository.host == host}
-        | _connection_settings(
-            context.spec, repository, endpoint, host, sends_state=repository in maintained_here and endpoint is FILES
-        )
-        for repository in repositories(context.spec, context.layer)
-    ]
-
-
-def _connection_settings(
-    spec: Spec, repository: Repository, endpoint: Endpoint, host: str, sends_state: bool
-) -> dict[str, object]:
-    """Return the settings by which a host reaches a repository.
-
-    With ``sends_state``, they include the location of the repository for the cluster's state.
-    """
-    if repository.offsite:
-        folder, path_prefix = offsite_folder_of(spec), f"{FOLDER}/{repository.number}."
-        settings = dict(storage_settings(repository.offsite, f"{folder}/{endpoint.name}", path_prefix))
-        if sends_state:
-            state_settings = storage_settings(repository.offsite, f"{folder}/{STATE_REPOSITORY}", path_prefix)
-            settings["state"] = state_settings["repository"]
-        return settings
-    if repository.host == host:
-        return {"repository": endpoint.folder}
-    return {
-        "address": (repository.host, endpoint.port),
-        "repository": f"rest:https://{repository.host}:{endpoint.port}/",
-        "certificates": (f"{FOLDER}/{endpoint.prefix}ca.crt", f"{FOLDER}/{endpoint.prefix}host.pem"),
-    }
+def _repository_settings(context: Context, endpoint: Endpoint) -> Iterable[dict[str, object]]:
+    """Yield a `Repository` of `service/settings.py`, as JSON data, for each repository of one kind of backup."""
+    maintained_here = maintained_repositories(context)
+    for repository in repositories(context.spec, context.layer):
+        is_local, is_maintained = repository.host == context.host.name, repository in maintained_here
+        settings: dict[str, object] = {"place": repository.location, "kept": is_maintained, "here": is_local}
+        if repository.offsite:
+            folder, path_prefix = offsite_folder_of(context.spec), f"{FOLDER}/{repository.number}."
+            settings.update(storage_settings(repository.offsite, f"{folder}/{endpoint.name}", path_prefix))
+            if is_maintained and endpoint is FILES:
+                state_settings = storage_settings(repository.offsite, f"{folder}/{STATE_REPOSITORY}", path_prefix)
+                settings["state"] = state_settings["repository"]
+        elif is_local:
+            settings["repository"] = endpoint.folder
+        else:
+            settings["address"] = (repository.host, endpoint.port)
+            settings["repository"] = f"rest:https://{repository.host}:{endpoint.port}/"
+            settings["certificates"] = (f"{FOLDER}/{endpoint.prefix}ca.crt", f"{FOLDER}/{endpoint.prefix}host.pem")
+        if endpoint is DATABASES:
+            settings["is_store"] = True
+        yield settings
 
 
 def _server_parts(endpoint: Endpoint, address: str) -> Iterable[Part]:
@@ -282,7 +250,7 @@ def _timer_parts(timer: str, *services: str) -> Iterable[Part]:
 def data_folders(context: Context) -> tuple[str, ...]:
     """Return the folders of this host's repositories, if any."""
     spec, layer, host = context.spec, context.layer, context.host.name
-    return tuple(endpoint.folder for endpoint in endpoints(spec, layer, host) if _has_repository(spec, layer, host))
+    return tuple(endpoint.folder for endpoint in endpoints(spec, layer, host) if has_repository(spec, layer, host))
 
 
 def history(context: Context) -> History:

@@ -34,15 +34,12 @@ def read_inventory(output: Output) -> tuple[BackupListing, ...]:
     """
     if output.exit_code:
         return ()
-    listings = [(listing, _parse_repository_listing(listing)) for listing in json.loads(output.stdout)]
-    backup_set_names = {backups.database for _, backup_sets in listings for backups in backup_sets}
-    empty_repositories = (
-        BackupListing(name, listing["place"], problem=listing["error"])
-        for name in backup_set_names
-        for listing, backup_sets in listings
-        if not backup_sets
-    )
-    return (*(backups for _, backup_sets in listings for backups in backup_sets), *empty_repositories)
+    listings = json.loads(output.stdout)
+    entries = [entry for listing in listings for entry in _parse_repository_listing(listing)]
+    empty_listings = [listing for listing in listings if not listing["backups"]]
+    for name in {entry.database for entry in entries}:
+        entries += [BackupListing(name, listing["place"], problem=listing["error"]) for listing in empty_listings]
+    return tuple(entries)
 
 
 def _parse_repository_listing(listing: Mapping[str, Any]) -> tuple[BackupListing, ...]:

@@ -60,7 +60,7 @@ def _state_upload_faults(report: Mapping[str, Any], storages: Sequence[str]) -> 
 
 def _find_warnings(report: Mapping[str, Any], awaits_first_backup: bool) -> Iterator[CodedWarning]:
     if awaits_first_backup:
-        # This is only a warning, so that no health gate waits for the first backup, which may take hours.
+        # This is only a warning, so that no apply waits for the first backup, which may take hours.
         yield Code.NO_BACKUP_YET, "there is no backup of the files yet"
     for name, started_at in report["note"].get("slow", {}).items():
         message = (

@@ -53,12 +53,16 @@ def signed_layers(spec: Spec, layer: Layer, host: str) -> tuple[str, ...]:
 
     A host that stores a repository has the keys of all layers. Any other host has those of the layers that it runs.
     """
-    keeps_repository = any(repository.host == host for repository in repositories(spec, layer))
-    return layers_with_files(spec) if keeps_repository else layers_with_files(spec, host)
+    return layers_with_files(spec) if has_repository(spec, layer, host) else layers_with_files(spec, host)
+
+
+def has_repository(spec: Spec, layer: Layer, host: str) -> bool:
+    """Return whether a host stores a repository."""
+    return any(repository.host == host for repository in repositories(spec, layer))
 
 
 def has_untrusted_writers(spec: Spec, layer: Layer, owner: str) -> bool:
-    """Return whether a host without the signing key of the layer ``owner`` can add backups in that layer's name."""
+    """Return whether some host can write to the repositories, but lacks the signing key of the layer ``owner``."""
     others = set(source_hosts_of(spec)).difference(spec.layers[owner].hosts)
     return any(owner not in signed_layers(spec, layer, host) for host in others)
 

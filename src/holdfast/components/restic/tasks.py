@@ -39,6 +39,7 @@ def restore_files(
     argv = (PROGRAM, "restore", layer, target, *(("--missing",) if only_missing else ()))
     description = f"restore of {scope} of {layer} on {context.host.name}"
     explanation = "the current files are saved first: --undo restores them"
+    # The health probe reports the time of the last restore under the key "restored of LAYER".
     return data_task(
         context.member, argv, description, explanation, f"restored of {layer}", requested_at, low_priority=False
     )

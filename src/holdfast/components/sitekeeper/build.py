@@ -1,7 +1,7 @@
-"""Build the service that maintains a host's copy of the term, and opens and closes the host's gate.
+"""Build the service that tells a host which of two sites is in charge.
 
-The gate is a file that exists while the host's site is in charge. The gate is called open while that file exists.
-Programs of applications run only while the gate is open.
+A *term* is a numbered period in which one site is in charge. The *gate* is a file that exists, or is "open", while
+the host's site is in charge. Applications run only while the gate is open.
 """
 
 import json

@@ -86,6 +86,7 @@ def switchover(context: Context, to_host: str) -> Task:
 def _render_settings(context: Context) -> str:
     """Return the JSON settings of the cache's programs. `service/cache.py` explains the keys."""
     names, options = names_of(context.layer), ValkeyOptions.of(context.layer)
+    tls_subfolder = "tls" if context.host.name in context.layer.hosts else "sentinel-tls"
     auto_sized_hosts = [context.spec.host(name) for name in context.layer.hosts if options.memory_percent(name)]
     settings = {
         "group": names.group,
@@ -95,7 +96,7 @@ def _render_settings(context: Context) -> str:
         "data": _addresses(context.spec, context.layer.hosts),
         "sentinels": _addresses(context.spec, sentinel_hosts(context.spec, context.layer)),
         "quorum": quorum(context.spec, context.layer),
-        "tls": _tls_folder(context),
+        "tls": f"{names.folder}/{tls_subfolder}",
         "passwords": {user: value_mark(names.secret(user)) for user in ("operator", "probe")},
         "folder": names.folder,
         "state": names.state,
@@ -108,45 +109,18 @@ def _render_settings(context: Context) -> str:
     return json.dumps(settings, indent=2, sort_keys=True) + "\n"
 
 
-def _render_warning_script(context: Context) -> str:
-    """Return the script that the sentinel runs for each of its warnings (its ``notification-script``)."""
-    names = names_of(context.layer)
-    return render(
-        __package__,
-        "warned.sh.j2",
-        own=context.host.address,
-        port=names.port,
-        group=names.group,
-        settings=names.sentinel_settings,
-        tls=f"{names.folder}/sentinel-tls",
-        replicas=_addresses(context.spec, context.layer.hosts),
-    )
-
-
-def _tls_folder(context: Context) -> str:
-    """Return the folder with the host's certificate: the server's copy, or the sentinel's on a host without data."""
-    folder = names_of(context.layer).folder
-    return f"{folder}/tls" if context.host.name in context.layer.hosts else f"{folder}/sentinel-tls"
-
-
 def _addresses(spec: Spec, names: tuple[str, ...]) -> list[str]:
     return [spec.host(name).address for name in names]
 
 
 def _server_parts(context: Context) -> tuple[Part, ...]:
-    options, names = ValkeyOptions.of(context.layer), names_of(context.layer)
+    names = names_of(context.layer)
     unit, folder = names.server, names.folder
-    values = {
-        "host": context.host,
-        "options": options,
-        "min_replicas": min_replicas(context.layer),
-        **_template_variables(context),
-    }
     return (
         Package("valkey-server"),
         *_certificate_files(context, f"{folder}/tls", unit),
-        _private_file(f"{folder}/users.acl", "users.acl.j2", unit, Effect.RELOAD, **_template_variables(context)),
-        _private_file(f"{folder}/holdfast.conf", "valkey.conf.j2", unit, Effect.RESTART, **values),
+        _config_file(context, f"{folder}/users.acl", "users.acl.j2", unit, Effect.RELOAD),
+        _config_file(context, f"{folder}/holdfast.conf", "valkey.conf.j2", unit, Effect.RESTART),
         File(f"/etc/systemd/system/{names.first_copy}", render(__package__, "first-copy.service.j2", names=names)),
         File(f"/etc/systemd/system/{names.sizing}", render(__package__, "sizing.service.j2", names=names)),
         systemd_drop_in(unit, render(__package__, "server.service.j2", names=names)),
@@ -158,32 +132,38 @@ def _sentinel_parts(context: Context) -> tuple[Part, ...]:
     names = names_of(context.layer)
     unit, folder, warning_script = names.sentinel, names.folder, names.script("warned")
     peers = [peer.address for peer in context.peers]
-    values = {"host": context.host, "warned": warning_script, **_template_variables(context)}
+    replicas = _addresses(context.spec, context.layer.hosts)
+    # The sentinel runs this script for each of its warnings.
+    script_text = render(__package__, "warned.sh.j2", names=names, own=context.host.address, replicas=replicas)
     return (
         Package("valkey-sentinel"),
         *_certificate_files(context, f"{folder}/sentinel-tls", unit),
-        File(warning_script, _render_warning_script(context), mode=0o755),
-        _private_file(
-            f"{folder}/sentinel.acl", "sentinel.acl.j2", unit, Effect.RELOAD, **_template_variables(context)
-        ),
-        _private_file(names.sentinel_settings, "sentinel.conf.j2", unit, Effect.RELOAD, **values),
+        File(warning_script, script_text, mode=0o755),
+        _config_file(context, f"{folder}/sentinel.acl", "sentinel.acl.j2", unit, Effect.RELOAD),
+        _config_file(context, names.sentinel_settings, "sentinel.conf.j2", unit, Effect.RELOAD),
         systemd_drop_in(unit, render(__package__, "sentinel.service.j2", names=names, peers=peers)),
         Unit(unit),
     )
 
 
-def _template_variables(context: Context) -> dict[str, object]:
+def _config_file(context: Context, path: str, template: str, unit: str, effect: Effect) -> File:
+    """Return a configuration file that contains passwords."""
     names, rotation = names_of(context.layer), context.spec.rotation
     accepted_passwords = {
         user: " ".join(f">{password}" for password in rotation.accepted_passwords(names.secret(user)))
         for user in USERS
     }
-    passwords = {user: value_mark(names.secret(user)) for user in USERS}
-    return {"names": names, "password": passwords, "accepted": accepted_passwords, "check_key": CHECK_KEY}
-
-
-def _private_file(path: str, template: str, unit: str, effect: Effect, **values: object) -> File:
-    content = render(__package__, template, **values)
+    content = render(
+        __package__,
+        template,
+        names=names,
+        host=context.host,
+        options=ValkeyOptions.of(context.layer),
+        min_replicas=min_replicas(context.layer),
+        password={user: value_mark(names.secret(user)) for user in USERS},
+        accepted=accepted_passwords,
+        check_key=CHECK_KEY,
+    )
     return File(path, content, group=USER, mode=0o640, unit=unit, effect=effect, sensitive=True)
 
 

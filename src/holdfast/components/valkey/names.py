@@ -20,7 +20,7 @@ class CacheNames:
     - ``folder``: the folder of the configuration.
     - ``state``: the folder of the server's and the sentinel's data.
     - ``settings_file``: the settings of Holdfast's programs. It contains the operator's password, so it lies outside
-      ``folder``, which the engine's user may write to.
+      ``folder``, because Valkey's own user may write to that folder.
     - ``library``: the folder of the cache's scripts.
     - ``secret_prefix``: the prefix of the names of its secrets.
     """

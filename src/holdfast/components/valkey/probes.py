@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from functools import partial
 
-from holdfast.components.valkey.names import DEFAULT_NAMES, names_of
+from holdfast.components.valkey.names import names_of
 from holdfast.components.valkey.readings import PRIMARY, read_sentinel, read_sentinel_only, read_server
 from holdfast.components.valkey.spec import sentinel_hosts
 from holdfast.model.component import Context
@@ -32,19 +32,8 @@ def watches(context: Context) -> tuple[Watch, ...]:
     """Return the watch that reports whether this host's server is a primary that accepts writes."""
     if context.host.name not in context.layer.hosts:
         return ()
-    return (
-        Watch(
-            role=f"{_cache_name(context)} primary",
-            activity="accepts the cache's writes",
-            argv=names_of(context.layer).program("watch"),
-            question="?",
-            read=read_accepts_writes,
-        ),
-    )
-
-
-def _cache_name(context: Context) -> str:
-    return context.layer.name or DEFAULT_NAMES.group
+    names, activity = names_of(context.layer), "accepts the cache's writes"
+    return (Watch(f"{names.group} primary", activity, names.program("watch"), "?", read_accepts_writes),)
 
 
 def read_accepts_writes(answer: str) -> WatchSample | None:

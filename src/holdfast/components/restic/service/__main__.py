@@ -30,7 +30,6 @@ import sys
 from pathlib import Path
 
 from holdfast.host import locks, records
-from holdfast.host.errors import HostError
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .backups import list_backups, start_upkeep, stop_upkeep, verify_if_due
@@ -48,7 +47,7 @@ ARGUMENTS = {
     **dict.fromkeys(("mend", "serve"), ("folder",)),
     "first": ("application",),
     "restore": ("application", "target"),
-    "keep": ("repository", "owner", "what", "name"),
+    "keep": ("repository", "owner", "kind", "name"),
     "kept": ("owner",),
     "bring": ("repository", "id", "name"),
 }
@@ -65,7 +64,7 @@ def parse_arguments(argv: list[str]) -> argparse.Namespace:
     verbs.choices["run"].add_argument("--shared", action="store_true")
     verbs.choices["first"].add_argument("--empty", action="store_true")
     verbs.choices["restore"].add_argument("--missing", action="store_true")
-    verbs.choices["keep"].add_argument("words", nargs="*")
+    verbs.choices["keep"].add_argument("tags", nargs="*")
     for name in ("list", "kept", "bring"):
         verbs.choices[name].add_argument("--from", dest="folder", default="")
     end = argv.index("--") if "--" in argv else len(argv)
@@ -75,7 +74,7 @@ def parse_arguments(argv: list[str]) -> argparse.Namespace:
 def main(args: argparse.Namespace) -> None:
     """Run the subcommand. Raises HostError."""
     if args.verb == "keep":
-        upload(args.repository, args.owner, args.what, args.name, args.words, args.command)
+        upload(args.repository, args.owner, args.kind, args.name, args.tags, args.command)
     elif args.verb == "kept":
         print(records.to_json(list_streams(args.owner, args.folder)))
     elif args.verb == "bring":
@@ -107,7 +106,4 @@ def main(args: argparse.Namespace) -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main(parse_arguments(sys.argv[1:]))
-    except HostError as error:
-        sys.exit(str(error))
+    main(parse_arguments(sys.argv[1:]))

@@ -19,8 +19,8 @@ from . import local_copy, receipts
 from .placing import BULK_LOAD_FOLDER
 from .progress import ROOT
 from .repository import (
+    FALLBACK_SUFFIX,
     INCOMPLETE,
-    STANDBY_SUFFIX,
     Snapshot,
     check_data,
     check_result,
@@ -82,8 +82,8 @@ def back_up_to(
     for repository in repositories:
         try:
             back_up_one(application, read_settings().host, repository, lock_wait, (name, *tags))
-            if application.standby_folders and overdue_after_s is not None:
-                back_up_as_standby(name, repository, lock_wait, overdue_after_s)
+            if application.fallback_folders and overdue_after_s is not None:
+                back_up_as_fallback(name, repository, lock_wait, overdue_after_s)
         except HostError as error:
             failures[repository.label] = error
     return failures
@@ -222,20 +222,21 @@ def no_symlinks_wrapper(application: Application) -> tuple[str, ...]:
     return ("unshare", "--mount", "sh", "-ec", NO_SYMLINKS_SCRIPT, "-", *writable, "--")
 
 
-def back_up_as_standby(name: str, repository: Repository, lock_wait: str, overdue_after_s: float) -> None:
+def back_up_as_fallback(name: str, repository: Repository, lock_wait: str, overdue_after_s: float) -> None:
     """Back up an application's shared folders if their usual host has not done so for ``overdue_after_s``.
 
     The usual host is the application's first host. It must have backed up these same folders at least once. Until
     then they may be newly created, and still empty or half restored.
 
-    Raises HostError, also if ``overdue_after_s`` is 0, which demands a backup now, and the usual host has made none.
+    An ``overdue_after_s`` of 0 demands a backup now; it is then an error if the usual host has never made one.
+    Raises HostError.
     """
     application = read_settings().applications[name]
-    shared_folders_only = Application(application.standby_folders, application.user, application.standby_folders)
+    shared_folders_only = Application(application.fallback_folders, application.user, application.fallback_folders)
     end_times = [
         backup.ended_at
         for backup in select_file_backups(list_snapshots(repository))
-        if backup.application == name and not backup.is_undo and not backup.is_standby_backup
+        if backup.application == name and not backup.is_undo and not backup.is_fallback_backup
         if backup.tags.get(INODES) == inode_fingerprint(shared_folders_only)
     ]
     if not end_times and not overdue_after_s:
@@ -243,7 +244,7 @@ def back_up_as_standby(name: str, repository: Repository, lock_wait: str, overdu
             f"{repository.label}: only the first host of {name} can make the first backup of its shared files"
         )
     if end_times and max(end_times) <= time.time() - overdue_after_s:
-        back_up_one(shared_folders_only, read_settings().host + STANDBY_SUFFIX, repository, lock_wait, (name,))
+        back_up_one(shared_folders_only, read_settings().host + FALLBACK_SUFFIX, repository, lock_wait, (name,))
 
 
 def inode_fingerprint(application: Application) -> str:
@@ -337,31 +338,22 @@ def list_backups(folder: str = "") -> list[dict[str, object]]:
     """
     checks = {} if folder else read_checks()
     repositories = repositories_in_folder(read_settings().file_repositories, folder)
-    damage = {
-        repository.label: checks[repository.name].failure_reason
+    database_damage = {
+        repository.label: checks.get(repository.name, RestoreTest()).failure_reason
         for repository in read_settings().database_repositories
-        if repository.name in checks
     }
-    checked_listings = (
-        (listing, checks.get(listing.repository.label, RestoreTest())) for listing in list_repositories(repositories)
-    )
-    return [
-        {
-            "place": listing.repository.label,
-            "backups": select_file_backups(listing.snapshots),
-            "error": listing.error or check.failure_reason or damage.get(listing.repository.label, ""),
-            "proven": check.last_passed_at,
-        }
-        for listing, check in checked_listings
-    ]
+    results = list[dict[str, object]]()
+    for listing in list_repositories(repositories):
+        label, backups = listing.repository.label, select_file_backups(listing.snapshots)
+        check = checks.get(label, RestoreTest())
+        error = listing.error or check.failure_reason or database_damage.get(label, "")
+        results.append({"place": label, "backups": backups, "error": error, "proven": check.last_passed_at})
+    return results
 
 
 def snapshots_differ(repository: Repository, current_files: Snapshot, backup: Snapshot) -> bool:
     """Return whether two snapshots differ in their set of files or in a file's content."""
-    summary = json.loads(
-        restic(repository, "diff", "--json", "--no-lock", current_files.id, backup.id).splitlines()[-1]
-    )
-    kinds = ("files", "dirs", "others")
-    return bool(summary["changed_files"]) or any(
-        summary[change][kind] for change in ("added", "removed") for kind in kinds
-    )
+    stdout = restic(repository, "diff", "--json", "--no-lock", current_files.id, backup.id)
+    summary = json.loads(stdout.splitlines()[-1])
+    counts = (summary[change][kind] for change in ("added", "removed") for kind in ("files", "dirs", "others"))
+    return bool(summary["changed_files"]) or any(counts)

@@ -8,7 +8,6 @@ import stat
 import sys
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
@@ -225,9 +224,11 @@ def move_into_folder(folder: Path, deleted_paths: list[str], only_missing: bool)
                 folders.remove(name)
                 continue
             remove_path(target)
-            if try_rename(Path(directory, name), target):
+            try:
+                Path(directory, name).rename(target)
                 folders.remove(name)
-            else:
+            except OSError:
+                # A directory cannot be renamed to another disk. The walk then moves its contents one by one.
                 target.mkdir(mode=stat.S_IMODE(Path(directory, name).stat().st_mode))
         for name in (*files, *links):
             target = folder / directory / name
@@ -236,14 +237,6 @@ def move_into_folder(folder: Path, deleted_paths: list[str], only_missing: bool)
                 if target.is_dir():
                     remove_path(target)
                 shutil.move(Path(directory, name), target)
-
-
-def try_rename(source: Path, target: Path) -> bool:
-    """Move a whole directory in one step; return False if that is not possible, as between two disks."""
-    with suppress(OSError):
-        source.rename(target)
-        return True
-    return False
 
 
 def is_folder(path: Path) -> bool:

@@ -13,7 +13,7 @@ ROOT = Path("/var/lib/restic")
 PROGRESS, LOCK = ROOT / "note.json", ROOT / "lock"
 # Holds one file per application, which records whether its files are known to be on this host.
 RESTORE_STATUS_FOLDER = ROOT / "known"
-# The first line of such a file while a new server restores the files. The other lines name the folders.
+# While a new server restores the files, the status file holds this word, followed by one folder on each line.
 BEGUN = "begun"
 
 

@@ -35,7 +35,7 @@ NO_REPOSITORY, LOCKED, INCOMPLETE = 10, 11, 3
 # The tag of a backup that saves the current files just before a restore replaces them.
 UNDO = "undo"
 # Appended to the name of a host that backs up shared folders on behalf of their usual host.
-STANDBY_SUFFIX = " (shared)"
+FALLBACK_SUFFIX = " (shared)"
 VANISHED_FILE_ERROR = "no such file or directory"
 # Matches an ESTALE error, and captures its path. Paths with U+FFFD do not match: restic has replaced bytes that are
 # not UTF-8 in them, so the file would wrongly seem to be deleted.
@@ -103,9 +103,9 @@ class Snapshot:
     attachments: tuple[str, ...] = ()
 
     @property
-    def is_standby_backup(self) -> bool:
+    def is_fallback_backup(self) -> bool:
         """Whether a host made this backup of shared folders on behalf of the host that usually backs them up."""
-        return self.host.endswith(STANDBY_SUFFIX)
+        return self.host.endswith(FALLBACK_SUFFIX)
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +132,10 @@ def run(
     key = f"--password-file={DATABASE_KEY if repository.holds_databases else KEY}"
     # The sealed repository holds the cluster's state, which is encrypted already; see `cluster_state.py`.
     key = "--insecure-no-password" if repository.is_sealed else key
-    tls = map("{}={}".format, ("--cacert", "--tls-client-cert"), repository.certificates or ())
+    tls = []
+    if repository.certificates:
+        ca_file, client_pem = repository.certificates
+        tls = [f"--cacert={ca_file}", f"--tls-client-cert={client_pem}"]
     # Each repository has its own cache. A copied repository has the same id as its original, so in a common cache
     # each would evict the files of the other.
     flags = (key, f"--cache-dir={CACHE}/{repository.label}", *tls, *repository.options)
@@ -211,9 +214,9 @@ def is_harmless(error: str) -> bool:
 
 
 def parent_file(repository: Repository, application: str, host: str) -> Path:
-    """Return the file that holds the id of the next backup's parent snapshot, which supplies the unchanged files.
+    """Return the file that holds the id of the last snapshot of ``application`` under the host name ``host``.
 
-    The parent is the last snapshot that this host made of ``application`` under the host name ``host``.
+    That snapshot is the parent of the next backup: restic skips the files that have not changed since.
     """
     return Path(CACHE, repository.label, f"parent {application} {host}")
 
@@ -268,9 +271,8 @@ def remove_stale_locks(repository: Repository) -> None:
     So restic runs in a new PID namespace, where every lock of this host seems to belong to a dead process. The
     namespace is not used while another restic is running on this host, because that one's lock must stay.
     """
-    wrapper = (
-        () if ENGINE in map(read_process_name, Path("/proc").glob("[0-9]*/comm")) else ("unshare", "--pid", "--fork")
-    )
+    is_running = ENGINE in map(read_process_name, Path("/proc").glob("[0-9]*/comm"))
+    wrapper = () if is_running else ("unshare", "--pid", "--fork")
     restic(repository, "unlock", timeout_s=QUERY_TIMEOUT_S, wrapper=wrapper)
 
 
@@ -305,6 +307,7 @@ def list_snapshots(repository: Repository) -> list[Snapshot]:
     for entry in entries:
         if all(entry.get(key) for key in ("tags", "summary", "paths")):
             snapshot = parse_snapshot(entry)
+            # A receipt names its backup by the full id, and a test result by the short id of 8 digits.
             if backup_id := snapshot.tags.get("receipt", snapshot.name[:8] if snapshot.kind == "test" else ""):
                 attachments[backup_id].append(snapshot)
             else:
@@ -319,7 +322,7 @@ def list_snapshots(repository: Repository) -> list[Snapshot]:
 
 
 def with_receipts(backup: Snapshot, attachments: Sequence[Snapshot], repository: Repository) -> Snapshot:
-    """Return a backup of files with the fault that its receipt, or the lack of one, shows."""
+    """Return a backup of files with its ``fault`` set: unsigned, incomplete or none, according to its receipts."""
     fault = backup.fault or receipts.UNSIGNED
     for receipt in attachments:
         # A host without the signing key trusts the receipts of a remote repository. It only lists those snapshots, or
@@ -370,19 +373,14 @@ def parse_snapshot(entry: dict[str, Any]) -> Snapshot:
     snapshot = Snapshot(
         entry["short_id"], entry.get("hostname", ""), started_at, ended_at, paths, *sizes, fault=fault
     )
-    tag_values = dict(tag.partition("=")[::2] for tag in tags if "=" in tag)
+    tag_values = dict(tag.split("=", 1) for tag in tags if "=" in tag)
     if "=" not in tags[0]:
         file_count = summary.get("total_files_processed", 0)
         return replace(
             snapshot, application=tags[0], is_undo=UNDO in tags[1:], file_count=file_count, tags=tag_values
         )
-    return replace(
-        snapshot,
-        database=tag_values.pop("of", ""),
-        kind=tag_values.pop("what", ""),
-        name=paths[0].lstrip("/"),
-        tags=tag_values,
-    )
+    database, kind = tag_values.pop("of", ""), tag_values.pop("what", "")
+    return replace(snapshot, database=database, kind=kind, name=paths[0].lstrip("/"), tags=tag_values)
 
 
 def list_repositories(repositories: Sequence[Repository]) -> list[Listing]:

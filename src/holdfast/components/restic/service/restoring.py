@@ -69,15 +69,12 @@ def find_newest_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snaps
     Raises HostError if a repository does not answer, unless ``may_be_empty`` is set.
     """
     for _ in polls(UNREACHABLE_TIMEOUT_S, 1.0):
-        repository_listings = list_repositories(read_settings().file_repositories)
-        errors = [listing.error for listing in repository_listings if listing.error]
+        listings = list_repositories(read_settings().file_repositories)
+        errors = [listing.error for listing in listings if listing.error]
         if not errors or may_be_empty:
-            # Also consider backups that seem to lie in the future, because the clock of a new server may be behind.
-            # Such a backup must be more trustworthy than the best one of the past; being newer is not enough. So the
-            # comparison drops the last element of the rank, which is the time.
-            choices = filter(
-                None, (find_best_backup(name, repository_listings, before) for before in (time.time(), math.inf))
-            )
+            # A new server's clock may be behind, so backups dated in the future count too. Such a backup wins only if
+            # it is more trustworthy, so the ranks are compared without their last element, the time.
+            choices = filter(None, (find_best_backup(name, listings, before) for before in (time.time(), math.inf)))
             best = max(choices, key=lambda choice: backup_rank(choice[1])[:-1], default=None)
             return None if best and (ROOT / f"reject-{best[1].id}").exists() else best
     hint = f"to use only the other repositories, run this on {read_settings().host}: {PROGRAM} first {name} --empty"
@@ -86,11 +83,9 @@ def find_newest_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snaps
 
 def backup_rank(backup: Snapshot) -> tuple[bool, bool, float]:
     """Return the sort key for choosing a backup: signed over unsigned, complete over incomplete, then the newest."""
-    return (
-        backup.fault not in (UNSIGNED, REPAIRED),
-        backup.is_undo or backup.fault in ("", UNSIGNED),
-        backup.started_at,
-    )
+    is_signed = backup.fault not in (UNSIGNED, REPAIRED)
+    is_complete = backup.is_undo or backup.fault in ("", UNSIGNED)
+    return is_signed, is_complete, backup.started_at
 
 
 def is_unverified(backup: Snapshot) -> bool:
@@ -136,7 +131,7 @@ def add_newer_files(
 
 def find_best_backup(
     name: str,
-    repository_listings: Iterable[Listing],
+    listings: Iterable[Listing],
     latest_time: float,
     undo: bool = False,
     only_this_host: bool = False,
@@ -150,7 +145,7 @@ def find_best_backup(
     shared = set(application.shared_folders if application else ())
     candidates = (
         (listing.repository, snapshot)
-        for listing in repository_listings
+        for listing in listings
         for snapshot in listing.snapshots
         if (snapshot.application, snapshot.is_undo) == (name, undo) and snapshot.started_at <= latest_time
         if snapshot.host == host or (not only_this_host and shared.intersection(snapshot.paths))
@@ -174,10 +169,8 @@ def split_by_source(
     local_folders = tuple(folder for folder in application.folders if folder not in application.shared_folders)
     if not local_folders:
         return
-    repository_listings = list_repositories(read_settings().file_repositories)
-    if local_choice := find_best_backup(
-        name, repository_listings, latest_time, choice[1].is_undo, only_this_host=True
-    ):
+    listings = list_repositories(read_settings().file_repositories)
+    if local_choice := find_best_backup(name, listings, latest_time, choice[1].is_undo, only_this_host=True):
         yield (*local_choice, replace(application, folders=local_folders))
 
 
@@ -234,13 +227,12 @@ def restore(name: str, target: str, only_missing: bool) -> None:
 
 def resolve_target(name: str, target: str, latest_time: float, site_folder: str) -> tuple[Repository, Snapshot]:
     """Return the backup for a target. A time may also select a backup made before a restore. Raises HostError."""
-    repository_listings = list_repositories(repositories_in_folder(read_settings().file_repositories, site_folder))
-    undo_flags = {"latest": (False,), UNDO: (True,)}.get(target, (False, True))
-    if choices := [
-        choice for undo in undo_flags if (choice := find_best_backup(name, repository_listings, latest_time, undo))
-    ]:
+    listings = list_repositories(repositories_in_folder(read_settings().file_repositories, site_folder))
+    regular_backup = target != UNDO and find_best_backup(name, listings, latest_time)
+    undo_backup = target != "latest" and find_best_backup(name, listings, latest_time, undo=True)
+    if choices := [choice for choice in (regular_backup, undo_backup) if choice]:
         return max(choices, key=lambda pair: backup_rank(pair[1]))
-    errors = "".join(f"; {listing.error}" for listing in repository_listings if listing.error)
+    errors = "".join(f"; {listing.error}" for listing in listings if listing.error)
     raise HostError(f"no backup of this host's files of {name} is that old{errors}")
 
 
@@ -334,7 +326,7 @@ def restore_folders(
         if state_dir.exists() and (owner := state_dir.lstat()).st_uid:
             restore_via_staging(repository, restore_args, Path(folder), options, owner, bulk_load, backup.data_bytes)
             continue
-        # From here on, the application has never run on this host. But its other hosts may be writing to a shared
+        # The application has never run on this host. But its other hosts may be writing to a shared
         # folder, so such a folder is still restored through a staging folder, if there is space for that.
         if bulk_load:
             with suppress(NoSpaceError):

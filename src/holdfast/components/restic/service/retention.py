@@ -32,9 +32,9 @@ def expire(repository: Repository) -> None:
     now, all_snapshots, prune_times = time.time(), list_snapshots(repository), read_progress().pruned_at
     # Periods without backups usually do not count towards the retention. On a full disk they must count, because
     # backups can resume only after old ones have expired.
-    clean_times = (
-        [] if refusal_reason(repository) else [snapshot.ended_at for snapshot in all_snapshots if not snapshot.fault]
-    )
+    clean_times = [snapshot.ended_at for snapshot in all_snapshots if not snapshot.fault]
+    if refusal_reason(repository):
+        clean_times = []
     keep_s = now - retention_start(clean_times, now, read_settings().retention_days * DAY_S)
     expired_ids = find_expired(
         all_snapshots, arrival_times(repository), now, keep_s, holds_databases=repository.holds_databases
@@ -122,7 +122,7 @@ def expired_files(all_snapshots: Iterable[Snapshot], keep_s: float) -> list[str]
     newest_by_series |= {
         series_key(backup): min(newest_by_folder.get(path, 0) for path in backup.paths)
         for backup in backups
-        if backup.is_standby_backup
+        if backup.is_fallback_backup
     }
     last_of_day = {(series_key(backup), backup.ended_at // DAY_S): backup.id for backup in backups}
     return [

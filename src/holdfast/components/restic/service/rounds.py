@@ -67,9 +67,8 @@ def start_backup(name: str, repositories: Sequence[Repository], overdue_after_s:
                 failures = back_up_to(name, repositories, lock_wait=LONG_LOCK_WAIT, overdue_after_s=overdue_after_s)
             backup.outcome.set_result(BackupOutcome(failures, excluded_file))
         except Exception as error:
-            backup.outcome.set_result(
-                BackupOutcome({repository.label: HostError(f"{name}: {error}") for repository in repositories}, "")
-            )
+            failures = {repository.label: HostError(f"{name}: {error}") for repository in repositories}
+            backup.outcome.set_result(BackupOutcome(failures, ""))
 
     run_in_background(work)
     return backup
@@ -105,12 +104,12 @@ def run_round(
         name: begun_at for name, begun_at in previous.running_since.items() if name in applications - outcomes.keys()
     }
     excluded_files = previous.excluded_files | {name: result.excluded_file for name, result in outcomes.items()}
+    current_starts = {name: slow_backup.started_at for name, slow_backup in running_backups.items()}
     update_progress(
         round_started_at=started_at,
         newest_backup_at=previous.newest_backup_at | succeeded,
         errors={label: reason for label, reason in previous.errors.items() if label in not_succeeded} | failures,
-        running_since={name: slow_backup.started_at for name, slow_backup in running_backups.items()}
-        | earlier_starts,
+        running_since=current_starts | earlier_starts,
         excluded_files={name: path for name, path in excluded_files.items() if path and name in applications},
         folders=folders if len(repositories) == len(read_settings().file_repositories) else previous.folders,
     )

@@ -55,7 +55,7 @@ class Repository:
 
 @stored_keys(
     shared_folders="shared",
-    standby_folders="standby",
+    fallback_folders="standby",
     has_untrusted_writers="has_outsiders",
     bulk_load_command="bulk_load",
 )
@@ -64,7 +64,7 @@ class Application:
     """An application whose ``folders`` are backed up. They belong to the system user ``user``.
 
     - ``shared_folders``: the subset of ``folders`` that all hosts of the application share.
-    - ``standby_folders``: shared folders that this host backs up only while their usual host does not.
+    - ``fallback_folders``: shared folders that this host backs up only while their usual host does not.
     - ``has_untrusted_writers``: some host that lacks the application's signing key can write to the repositories, and
       so could forge a backup of these files.
     - ``bulk_load_command``: copies a whole directory into a shared folder; see `SharedFolderTerms`.
@@ -73,7 +73,7 @@ class Application:
     folders: tuple[str, ...]
     user: str
     shared_folders: tuple[str, ...] = ()
-    standby_folders: tuple[str, ...] = ()
+    fallback_folders: tuple[str, ...] = ()
     has_untrusted_writers: bool = False
     bulk_load_command: tuple[str, ...] = ()
 

@@ -1,1 +1,1 @@
-"""The program that keeps the term on every host of a cluster with two sites."""
+"""The program that tells every host which of two sites is in charge."""

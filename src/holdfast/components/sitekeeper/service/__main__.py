@@ -1,4 +1,6 @@
-"""Maintain the term, and this host's gate: the flag file that exists while the host may serve.
+"""Track which site is in charge, and let this host serve only if its own site is.
+
+A *term* is a numbered period in which one site is in charge. The *gate* is the flag file `IN_CHARGE`.
 
 - site-tool SETTINGS runs the service.
 - site-tool SETTINGS TERM gives the service a new term, as JSON, on behalf of an operator.

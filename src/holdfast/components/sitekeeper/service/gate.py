@@ -1,4 +1,4 @@
-"""Whether a host may serve. `tests/components/test_sites_model.py` checks this rule in every order of events."""
+"""Decide whether a host may serve. A *term* is a numbered period in which one site is in charge."""
 
 from collections.abc import Mapping, Sequence
 

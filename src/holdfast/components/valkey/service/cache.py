@@ -3,7 +3,6 @@
 import grp
 import pwd
 import re
-import sys
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
@@ -189,12 +188,3 @@ def query_all(function: Callable[[str], ResultT], addresses: Sequence[str]) -> d
 def read_cache(path: str) -> Cache:
     """Return the cache that a settings file describes."""
     return Cache(records.parse(CacheSettings, Path(path).read_text()))
-
-
-def run_action(action: Callable[..., None], path: str, *arguments: str) -> None:
-    """Call ``action`` with the cache of a settings file. If it raises HostError, print the error and exit with 1."""
-    try:
-        action(read_cache(path), *arguments)
-    except HostError as error:
-        print(error)
-        sys.exit(1)

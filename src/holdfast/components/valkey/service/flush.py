@@ -2,7 +2,7 @@
 
 import sys
 
-from .cache import Cache, run_action
+from .cache import Cache, read_cache
 
 
 def flush(cache: Cache) -> None:
@@ -11,4 +11,4 @@ def flush(cache: Cache) -> None:
 
 
 if __name__ == "__main__":
-    run_action(flush, *sys.argv[1:])
+    flush(read_cache(sys.argv[1]))

@@ -8,7 +8,7 @@ import re
 import sys
 from pathlib import Path
 
-from .cache import Cache, CacheSettings, run_action
+from .cache import Cache, CacheSettings, read_cache
 
 # The state that a sentinel must keep across restarts: its id, the epochs, and the known replicas and sentinels.
 SAVED_STATE_LINE = re.compile(
@@ -18,14 +18,14 @@ SAVED_STATE_LINE = re.compile(
 # The sentinel's polling and reconnect intervals (ms). The engine cannot read them from a configuration file.
 # - ping-period: the interval of liveness checks. A replica is promoted only if it replied within five such periods.
 #   Once the primary is gone, sentinels poll replicas once a second, so five periods must be well over a second.
-# - info-period: the interval of role checks, by which a sentinel sees a promotion. Once the primary is gone, the
-#   engine ignores this option, and makes the next check one second after the previous one. The value is
-#   deliberately not lower: more frequent checks would move that next check, which sees the promotion, further ahead.
+# - info-period: the interval of role checks, by which a sentinel sees a promotion. A lower value would slow a
+#   failover down. Once the primary is gone, the next check always comes one second after the previous one, so the
+#   more recent the previous check, the longer the wait.
 # - min-link-reconnect-period: the value is so large that the sentinel never replaces a silent connection. If the
 #   primary's machine pauses briefly, the kernel retransmits the pings on the old connection until they arrive. It
 #   would retry a new connection only after a second, and the primary would count as down by then (DOWN_AFTER_MS).
 TIMING_OPTIONS = ("ping-period", "260", "info-period", "500", "min-link-reconnect-period", "2000000000")
-# The time (ms) without a reply after which the primary counts as down. So short a time is safe only with the
+# The time (ms) without a reply after which the primary counts as down. This value is safe only with the
 # intervals above, so the configuration file has a longer one.
 DOWN_AFTER_MS = "1150"
 
@@ -42,8 +42,7 @@ def start(cache: Cache) -> None:
         state_lines = [line for line in lines if SAVED_STATE_LINE.match(line) and is_still_member(settings, line)]
     else:
         leadership, reason = cache.find_primary()
-        primary = leadership.primary
-        epoch = leadership.epoch
+        epoch, primary = leadership
         state_lines = [f"sentinel config-epoch {settings.group} {epoch}", f"sentinel current-epoch {epoch}"]
     monitor_line = f"sentinel monitor {settings.group} {primary} {settings.port} {settings.quorum}"
     base_config = Path(settings.sentinel_settings).read_text()
@@ -69,4 +68,5 @@ def set_timing(cache: Cache) -> None:
 
 
 if __name__ == "__main__":
-    run_action({"start": start, "timing": set_timing}[sys.argv[2]], sys.argv[1])
+    action = {"start": start, "timing": set_timing}[sys.argv[2]]
+    action(read_cache(sys.argv[1]))

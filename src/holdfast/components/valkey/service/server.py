@@ -19,7 +19,7 @@ from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import polls
 
-from .cache import USER, Cache, query_all, run_action
+from .cache import USER, Cache, query_all, read_cache
 
 # Log messages which show that the previous start could not read the data.
 DAMAGE_PATTERN = (
@@ -190,4 +190,5 @@ def reload(cache: Cache) -> None:
 
 
 if __name__ == "__main__":
-    run_action({"start": start, "await-copy": await_copy, "reload": reload}[sys.argv[2]], sys.argv[1])
+    action = {"start": start, "await-copy": await_copy, "reload": reload}[sys.argv[2]]
+    action(read_cache(sys.argv[1]))

@@ -14,7 +14,7 @@ from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.memory_budget import divide_memory
 
-from .cache import Cache, CacheSettings, query_all, run_action
+from .cache import Cache, CacheSettings, query_all, read_cache
 
 POLL_S, TIMEOUT_S = 5.0, 5.0
 # The memory that INFO reports ignores a container's limit. So each server publishes its host's memory in its process
@@ -79,4 +79,4 @@ def resize(cache: Cache) -> None:
 
 
 if __name__ == "__main__":
-    run_action(resize, sys.argv[1])
+    resize(read_cache(sys.argv[1]))

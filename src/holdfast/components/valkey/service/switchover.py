@@ -7,7 +7,7 @@ from functools import partial
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import wait_until
 
-from .cache import Cache, query_all, run_action
+from .cache import Cache, query_all, read_cache
 
 POLL_S = 0.05
 # The timeout for replies that the switchover depends on. It is long, so that a busy host does not count as dead.
@@ -111,4 +111,4 @@ def ask_any_sentinel(cache: Cache, *command: str) -> str:
 
 
 if __name__ == "__main__":
-    run_action(switch_over, *sys.argv[1:])
+    switch_over(read_cache(sys.argv[1]), *sys.argv[2:])
