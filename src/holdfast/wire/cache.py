@@ -5,7 +5,7 @@ import contextlib
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 
@@ -26,55 +26,40 @@ class CacheAddress:
     ca: Path
 
 
-class CacheSession(Protocol):
-    """An open session; one command at a time.
+class CacheSession:
+    """An open session, which runs one command at a time.
 
-    Every method raises RefusedError if the server returns an error (``state`` is the error's first word), and
+    A command raises RefusedError if the server returns an error (``state`` is the error's first word), and
     UnansweredError if no complete response arrives in time.
     """
 
-    async def put(self, key: str, value: str, expire_s: int, *, timeout_s: float) -> None:
-        """Set a key that expires after ``expire_s``."""
-
-    async def keys(self, prefix: str, *, timeout_s: float) -> frozenset[str]:
-        """Return all keys that begin with ``prefix``, which may contain only letters, digits and ``:_-``."""
-
-    async def remove(self, keys: frozenset[str], *, timeout_s: float) -> None:
-        """Delete keys."""
-
-    def hang_up(self) -> None:
-        """Abort the session immediately."""
-
-    async def close(self) -> None:
-        """End the session."""
-
-
-class _Session:
     def __init__(self, connection: "SSLConnection") -> None:
         self._connection = connection
         self._pending_command: asyncio.Task[Any] | None = None
         self._is_aborted = False
 
     async def put(self, key: str, value: str, expire_s: int, *, timeout_s: float) -> None:
-        """Set a key; see `CacheSession.put`."""
-        await self._ask(timeout_s, "SET", key, value, "EX", expire_s)
+        """Set a key that expires after ``expire_s``."""
+        await self._run_command(timeout_s, "SET", key, value, "EX", expire_s)
 
     async def keys(self, prefix: str, *, timeout_s: float) -> frozenset[str]:
-        """Return all keys with a prefix; see `CacheSession.keys`."""
+        """Return all keys that begin with ``prefix``, which may contain only letters, digits and ``:_-``."""
         keys: set[str] = set()
         cursor = b"0"
         while True:
-            cursor, page = await self._ask(timeout_s, "SCAN", cursor, "MATCH", f"{prefix}*", "COUNT", SCAN_BATCH_SIZE)
+            cursor, page = await self._run_command(
+                timeout_s, "SCAN", cursor, "MATCH", f"{prefix}*", "COUNT", SCAN_BATCH_SIZE
+            )
             keys |= {key.decode() for key in page}
             if int(cursor) == 0:
                 return frozenset(keys)
 
     async def remove(self, keys: frozenset[str], *, timeout_s: float) -> None:
-        """Delete keys; see `CacheSession.remove`."""
+        """Delete keys."""
         if keys:
-            await self._ask(timeout_s, "UNLINK", *sorted(keys))
+            await self._run_command(timeout_s, "UNLINK", *sorted(keys))
 
-    async def _ask(self, timeout_s: float, *command: str | bytes | int) -> Any:
+    async def _run_command(self, timeout_s: float, *command: str | bytes | int) -> Any:
         self._pending_command = asyncio.create_task(self._exchange(command))
         try:
             done, _ = await asyncio.wait({self._pending_command}, timeout=timeout_s)
@@ -93,7 +78,7 @@ class _Session:
         return await self._connection.read_response()
 
     def hang_up(self) -> None:
-        """Abort the session; see `CacheSession.hang_up`."""
+        """Abort the session immediately."""
         self._is_aborted = True
         if self._pending_command:
             self._pending_command.cancel()
@@ -133,7 +118,7 @@ async def open_cache(address: CacheAddress, timeout_s: float) -> CacheSession:
         if (wire_error := translate_error(error)) is None:
             raise
         raise NotSentError(str(wire_error)) from error
-    return _Session(connection)
+    return CacheSession(connection)
 
 
 @cache
@@ -144,13 +129,11 @@ def _tls_context(ca: str) -> Any:
     return SSLConnection(ssl_ca_certs=ca).ssl_context
 
 
-def translate_error(error: Exception) -> NotSentError | RefusedError | UnansweredError | None:
+def translate_error(error: Exception) -> RefusedError | UnansweredError | None:
     """Convert an error of the client library into a wire error. Returns None for unrelated errors."""
     from redis.exceptions import RedisError, ResponseError
 
     message = str(error) or type(error).__name__
-    if isinstance(error, UnansweredError):
-        return error
     if isinstance(error, RedisError) and error.status_code:
         return RefusedError(error.status_code, message)
     if isinstance(error, ResponseError):

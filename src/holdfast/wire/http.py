@@ -16,6 +16,10 @@ if TYPE_CHECKING:
     import aiohttp
 
 
+class ConnectTimeoutError(UnansweredError):
+    """No connection was established in time."""
+
+
 @dataclass(frozen=True, slots=True)
 class HttpResponse:
     """A complete HTTP response. Header names are in lower case."""
@@ -42,7 +46,7 @@ class HttpRequester(Protocol):
 
 @dataclass(slots=True)
 class _Pool:
-    """A pool of connections. Once retired, it is closed as soon as its last request ends."""
+    """A pool of connections. A retired pool takes no new requests, and is closed when its last request ends."""
 
     session: "aiohttp.ClientSession"
     created_s: float
@@ -87,6 +91,8 @@ class HttpClient:
         headers: Mapping[str, str] | None = None,
     ) -> HttpResponse:
         """Send one request; see `HttpRequester.ask`. ``timeout_s`` covers the whole exchange."""
+        import aiohttp
+
         async with self._borrow_session() as session:
             try:
                 # The timeout includes reading the body: a partial response counts as no response.
@@ -95,14 +101,14 @@ class HttpClient:
                     session.request(method, path, json=data, headers=headers, allow_redirects=False) as response,
                 ):
                     body = await response.read()
+            except aiohttp.ConnectionTimeoutError as error:
+                raise ConnectTimeoutError(f"no connection within {self.connect_timeout_s:g} s") from error
             except TimeoutError as error:
-                if isinstance(translate_error(error), NotSentError):
-                    raise UnansweredError(f"no connection within {self.connect_timeout_s:g} s") from error
                 raise UnansweredError(f"no answer within {timeout_s:g} s") from error
-            except Exception as error:
-                if (wire_error := translate_error(error)) is None:
-                    raise
-                raise wire_error from error
+            except aiohttp.ClientConnectorError as error:
+                raise NotSentError(str(error)) from error
+            except aiohttp.ClientError as error:
+                raise UnansweredError(str(error) or type(error).__name__) from error
         return HttpResponse(response.status, {name.lower(): value for name, value in response.headers.items()}, body)
 
     async def close(self) -> None:
@@ -170,26 +176,8 @@ class FailoverHttpClient:
         index = self._current
         try:
             return await self.clients[index].ask(method, path, timeout_s=timeout_s, data=data, headers=headers)
-        except (NotSentError, UnansweredError) as error:
-            if index == self._current and _is_connect_failure(error):
+        except (NotSentError, ConnectTimeoutError):
+            # A concurrent request may have moved on to the next address already.
+            if index == self._current:
                 self._current = (index + 1) % len(self.clients)
             raise
-
-
-def _is_connect_failure(error: Exception) -> bool:
-    """Return whether a request failed because no connection could be established.
-
-    The type of ``error`` does not tell, because `HttpClient.ask` reports a timeout while connecting as an
-    UnansweredError. So this function examines the library's original error, which is the ``__cause__``.
-    """
-    return isinstance(error.__cause__, Exception) and isinstance(translate_error(error.__cause__), NotSentError)
-
-
-def translate_error(error: Exception) -> NotSentError | UnansweredError | None:
-    """Convert an error of the HTTP library into a wire error. Returns None for unrelated errors."""
-    import aiohttp
-
-    reason = str(error) or type(error).__name__
-    if isinstance(error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError):
-        return NotSentError(reason)
-    return UnansweredError(reason) if isinstance(error, aiohttp.ClientError) else None

@@ -14,11 +14,9 @@ class KnownKeys:
 
     def accepts(self, address: str, key: str) -> bool:
         """Return whether ``key`` matches the stored key. The first key seen at an address is stored and accepted."""
-        keys = self._read()
-        if address not in keys:
-            self._write(keys | {address: key})
-            return True
-        return keys[address] == key
+        if not self.get(address):
+            self.store(address, key)
+        return self.get(address) == key
 
     def get(self, address: str) -> str:
         """Return the stored key of an address, or "" if there is none."""
@@ -40,7 +38,6 @@ class KnownKeys:
 
     def _read(self) -> dict[str, str]:
         try:
-            keys: dict[str, str] = json.loads(self._path.read_text())
+            return dict(json.loads(self._path.read_text()))
         except FileNotFoundError:
             return {}
-        return keys

@@ -88,8 +88,8 @@ class _Session:
             return await asyncio.shield(task)
         except asyncio.CancelledError:
             # Drop the connection instead of cancelling the task, because the driver would then send a cancel request.
-            # Such a request ends a commit's wait for its standby, and so exposes data that may yet be lost. The
-            # client would thus cause the very anomaly that a drill looks for.
+            # That request would make a commit visible before the standby has confirmed it. If the commit were then
+            # lost, a drill would report an anomaly that its own client had caused.
             self.hang_up()
             await asyncio.gather(task, return_exceptions=True)
             raise
