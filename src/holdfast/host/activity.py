@@ -76,8 +76,10 @@ def process_tree(pid: int) -> list[int]:
     children: dict[int, list[int]] = {}
     for folder in PROC.glob("[0-9]*"):
         with suppress(OSError, IndexError):
-            children.setdefault(int(_read_stat_fields(folder)[1]), []).append(int(folder.name))
+            parent_pid = int(_read_stat_fields(folder)[1])
+            children.setdefault(parent_pid, []).append(int(folder.name))
     tree = [pid]
+    # The loop also visits the children that it appends.
     for parent in tree:
         tree += children.pop(parent, [])
     return tree

@@ -25,12 +25,12 @@ def certificate_paths(name: str) -> tuple[Path, Path]:
     return FOLDER / f"{name}.pem", FOLDER / f"{name}.issuer.pem"
 
 
-def read_mark_value(mark: str) -> str:
+def read_placeholder_value(placeholder: str) -> str:
     """Return the PEM text that replaces a placeholder in a file of the design. Raises HostError.
 
-    ``mark`` is the placeholder's name: ``NAME.crt`` for the certificate chain, or ``NAME.key`` for the private key.
+    ``placeholder`` is ``NAME.crt`` for the certificate chain, or ``NAME.key`` for the private key.
     """
-    name, _, kind = mark.rpartition(".")
+    name, _, kind = placeholder.rpartition(".")
     return read_pem_blocks(certificate_paths(name)[0], private_keys=kind == "key")
 
 

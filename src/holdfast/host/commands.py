@@ -232,7 +232,7 @@ def _wait_with_timeout(
             limit_s = max(limit_s, timeout_s * measure_slowness()) if scale_timeout else limit_s
         else:
             return Result(program, process.returncode, _decode(stdout), _decode(stderr))
-    kill_tree(process.pid)
+    _kill(process)
     return Result(program, TIMED_OUT, stderr=f"timed out after {round(limit_s, 1):g} s")
 
 
@@ -249,7 +249,7 @@ def _wait_unless_stalled(
             stdout, stderr = process.communicate(timeout=watch.interval_s)
         except subprocess.TimeoutExpired:
             if watch.has_stalled():
-                kill_tree(process.pid)
+                _kill(process)
                 return Result(program, TIMED_OUT, stderr=_describe_expiry(stall))
         else:
             return Result(program, process.returncode, _decode(stdout), _decode(stderr))
@@ -274,7 +274,7 @@ def _enforce_limit(process: "subprocess.Popen[bytes]", limit: Limit) -> Iterator
             ended.wait(limit)
         if not ended.is_set() and process.poll() is None:
             expired.set()
-            kill_tree(process.pid)
+            _kill(process)
 
     if limit != math.inf:
         threading.Thread(target=enforce, daemon=True).start()
@@ -298,12 +298,16 @@ def _reap_on_exit(process: "subprocess.Popen[bytes]") -> Iterator[None]:
         yield
     finally:
         if process.poll() is None:
-            kill_tree(process.pid)
+            _kill(process)
         for stream in filter(None, (process.stdin, process.stdout, process.stderr)):
             with suppress(OSError):
                 stream.close()
         with suppress(subprocess.TimeoutExpired):
             process.wait(REAP_TIMEOUT_S)
+
+
+def _kill(process: "subprocess.Popen[bytes]") -> None:
+    kill_tree(process.pid)
 
 
 def kill_tree(pid: int) -> None:

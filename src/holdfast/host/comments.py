@@ -1,4 +1,4 @@
-"""Tell the comment lines of a configuration file from its settings, so that a changed comment restarts nothing.
+"""Distinguish comments from settings in configuration files, so that a changed comment causes no restart.
 
 Engines have many formats, and users add text of their own, so the distinction is not always certain. In case of
 doubt, a line counts as a setting.
@@ -8,11 +8,11 @@ import re
 
 from holdfast.host.ledger import text_digest
 
-# Only Holdfast's own files have this header, which shows how their format begins a comment.
+# The header of the files that Holdfast writes. The group captures the comment marker of the file's format.
 _HEADER = re.compile(r"(?:#!.*\n|<\?php\n)?(#|--|//|;) Written by Holdfast\.")
-# A backslash continues a line.
+# A line break, unless a backslash continues the line.
 _LINE_END = re.compile(r"(?<!\\)\n")
-# A line that closes all its quotes. An apostrophe within a word, as in a unit's description, is no quote.
+# A line in which every opening quote is closed. The apostrophe in a word such as "host's" is not a quote.
 _CLOSED_LINE = re.compile(r"""(?:[^"'`\\]++|\\.|(?<=[a-z])'(?=s )|"(?:[^"\\]|\\.)*+"|'[^']*+')*+""", re.DOTALL)
 # The start of a here-document, of a long string in Lua, or of a block of text in YAML.
 _TEXT_BLOCK = re.compile(r"<<|\[=*\[(?![ :])|[:-] +[|>][-+0-9]*\s*$")
@@ -33,9 +33,10 @@ def strip_comment_lines(text: str) -> str:
     header = _HEADER.match(text)
     if not header:
         return text
+    comment_marker = header[1]
     lines, kept_lines = _LINE_END.split(text), list[str]()
     for index, line in enumerate(lines):
-        is_comment = f"{line.strip()} ".startswith(f"{header[1]} ") and "\n" not in line
+        is_comment = line.strip().partition(" ")[0] == comment_marker and "\n" not in line
         if is_comment or not line.strip():
             continue
         if _TEXT_BLOCK.search(line) or not _CLOSED_LINE.fullmatch(line):

@@ -19,10 +19,11 @@ from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, UPLOADS_REFUSED_PERCENT
 
 MIB = 2**20
-# With less than FULL_MIB of free space, a database is about to get stuck. To avoid flapping, a database that has
-# stopped may start again only when START_FREE_MIB are free. A dcs member that crashes on a full disk releases 61 MiB
-# of that disk. START_FREE_MIB must be larger, or such a crash would look as if someone had freed enough space.
-FULL_MIB, START_FREE_MIB = 16, 128
+# With less free space than this, a database will soon be unable to write.
+FULL_MIB = 16
+# The free space that a stopped database needs to start again. It must exceed the 61 MiB that a dcs member releases
+# when it crashes on a full disk. Otherwise such a crash would look as if someone had freed enough space.
+START_FREE_MIB = 128
 FULL_INODES = 100
 # A small write is flushed every WRITE_EVERY_S, and counts as quick if it takes less than QUICK_WRITE_S.
 WRITE_EVERY_S, QUICK_WRITE_S = 2.0, 1.0

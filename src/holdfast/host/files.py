@@ -1,12 +1,14 @@
-"""The only place that creates, replaces, moves and removes files: durably, and without following untrusted links.
+"""Create, replace, move and remove files durably, without following untrusted links.
 
 **Durability.** When a function here returns, its change survives a power cut. A power cut before that leaves the old
 file or the new one, never a partial file. A rename alone gives neither of these guarantees, because it may reach the
 disk before the data, or not at all. So the file is flushed first, then renamed, and then its folder is flushed.
 
-**Links.** A service can write to its own folders, and so can third-party code that a build runs: at any moment a name
-there can become a link to /etc. So a path is opened one folder at a time, and each operation is relative to the open
-folder. A link is followed only if root (or the caller) owns it and nobody else can write to its folder. Debian has
+**Links.** A service can write to its own folders, and so can third-party code that a build runs. Either could replace
+an entry with a link to /etc at any moment. A path is therefore opened one folder at a time, and each operation is
+relative to the open folder.
+
+A link is followed only if root (or the caller) owns it and nobody else can write to its folder. Debian has
 such links (/var/run), and an administrator may create one to keep data on another disk. On the operator's computer
 every link can be trusted, so callers there pass ``path.resolve()``.
 """

@@ -1,4 +1,4 @@
-"""Support for user-defined commands that receive a key, such as a provider's token."""
+"""Mask secrets in the output of user-defined commands (hooks) that receive a key, such as an API token."""
 
 import re
 

@@ -62,13 +62,14 @@ def has_working_directory(pid: int, folder: Path) -> bool:
 def _suspend(pid: int, pidfd: int) -> None:
     """Suspend a process, so that it cannot fork while its children are listed."""
     _send_signal(pidfd, signal.SIGSTOP)
+    # The states mean stopped, stopped by a debugger, zombie, and gone.
     holds_within(
         lambda: _read_status_field(pid, "State:")[:1] in ("T", "t", "Z", ""), SUSPEND_TIMEOUT_S, interval_s=0.002
     )
 
 
 def _open_children(pid: int) -> dict[int, int]:
-    """Return pid → pidfd for the children of a process. Unlike a pid, a pidfd cannot pass to another process."""
+    """Return a pidfd for each child of a process, by pid. Unlike a pid, a pidfd is never reused."""
     children = {}
     for folder in Path("/proc").iterdir():
         if folder.name.isdigit() and read_parent_pid(int(folder.name)) == pid:
@@ -76,6 +77,7 @@ def _open_children(pid: int) -> dict[int, int]:
                 pidfd = os.pidfd_open(int(folder.name))
             except OSError:
                 continue
+            # Check again: the pid may have been reused before the pidfd was opened.
             if read_parent_pid(int(folder.name)) == pid:
                 children[int(folder.name)] = pidfd
             else:

@@ -22,9 +22,9 @@ def parse_file_systems(mounts_text: str) -> dict[str, str]:
 
 
 def parse_mount_points(mounts_text: str) -> dict[str, str]:
-    """Return the file system type of each mount point.
+    """Return the file system type of each mount point, including the bind mounts that `parse_file_systems` omits.
 
-    Unlike `parse_file_systems`, this keeps bind mounts from the same device, unless they have ``nosymfollow`` set.
+    Such a bind mount is still omitted if it has the option ``nosymfollow``.
     """
     real_mounts, lines = parse_file_systems(mounts_text), (line.split() for line in mounts_text.splitlines())
     return {

@@ -15,7 +15,7 @@ from holdfast.model.stored_keys import stored_keys
 NO_REPOSITORY = "0"
 ON_LEADER_MESSAGE = "this host is the leader, so the backups are tested on a replica instead"
 NO_BACKUP_YET = "there is no backup to test yet"
-# Like every description of a backup's defect, this completes the sentence "backup LABEL …".
+# A defect of a backup. The text completes the sentence "backup LABEL …".
 FAILED_TEST = "failed its restore test"
 
 
@@ -86,9 +86,9 @@ def run_next_test(
 ) -> dict[str, RestoreTest]:
     """Test the least recently tested of ``repositories``; return the last test of every repository.
 
-    ``repositories`` are those that may have a backup. If there are none, a failure is recorded, unless no repository
-    has ever been tested. The reason for this exception is that the weekly timer may fire before the first backup has
-    finished, and the failure would then be reported for a week, until the next test.
+    ``repositories`` are those that may have a backup. If there are none, a failure is recorded. The exception is a
+    cluster in which no repository has ever been tested: its first backup may still be running, and a failure would be
+    reported until the next weekly test.
     """
     if not repositories and last_tests.keys() <= {NO_REPOSITORY}:
         print(NO_BACKUP_YET)

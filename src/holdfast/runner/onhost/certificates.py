@@ -79,7 +79,7 @@ def fill_server_values(part: Data) -> str:
     text: str = part["content"]
     for name in part.get("certificates", []):
         text = text.replace(
-            f"@@{name}@@", local_host_lines(text) if name == OWN_NAMES else certificates.read_mark_value(name)
+            f"@@{name}@@", local_host_lines(text) if name == OWN_NAMES else certificates.read_placeholder_value(name)
         )
     return text
 
