@@ -4,11 +4,12 @@
 """
 
 import asyncio
-from collections.abc import Awaitable, Iterable, Mapping
+from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any
 
 from holdfast import __version__
+from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Part, Program, key_of
 from holdfast.runner import agent, gate, send_archive
@@ -19,13 +20,10 @@ from holdfast.runner.manifest import serialize_for_act, serialize_for_look
 from holdfast.runner.releases import pieces_of
 from holdfast.wire.base import Wire, WireError
 
-# For each host, its members and the parts to apply for each member.
-Requests = dict[str, list[tuple[Member, list[Part]]]]
-
 
 async def act_on_hosts(
     ctx: RunContext,
-    requests: Requests,
+    parts_by_member: Mapping[Member, Sequence[Part]],
     units_to_restart: Mapping[Member, list[str]] = MappingProxyType({}),
 ) -> None:
     """Apply parts on several hosts concurrently, and restart each member's units in ``units_to_restart``.
@@ -33,7 +31,7 @@ async def act_on_hosts(
     If any host fails, RunError is raised after all hosts have finished.
     """
 
-    async def act_on_host(host: str, members: list[tuple[Member, list[Part]]]) -> None:
+    async def act_on_host(host: str, members: list[tuple[Member, Sequence[Part]]]) -> None:
         for archive in [part for _, parts in members for part in parts if isinstance(part, Archive)]:
             await _unpack(ctx, host, archive)
         member_requests = [
@@ -47,24 +45,22 @@ async def act_on_hosts(
         if any(request["parts"] or request["restart"] for request in member_requests):
             await act(ctx, host, ctx.fleet.wires[host], {"members": member_requests})
 
-    await run_concurrently({host: act_on_host(host, members) for host, members in requests.items()})
+    by_host = group_by_key((member.host, (member, parts)) for member, parts in parts_by_member.items() if parts)
+    await run_concurrently({host: act_on_host(host, members) for host, members in by_host.items()})
 
 
 async def install_program(ctx: RunContext, hosts: Iterable[str]) -> None:
-    """Install this version of Holdfast's program on those of the reachable ``hosts`` that lack it. Raises RunError.
+    """Install this version of Holdfast's program on ``hosts``, skipping unreachable ones. Raises RunError.
 
-    Each host is asked whether it has this version. The plan cannot be used for that, because a plan that is limited
-    to one component does not include the program.
+    Each host is first asked whether it already has this version. The plan does not always show that, because a plan
+    for a single component does not include the program.
     """
 
     async def install_on_host(member: Member, program: Program) -> None:
         request = {"parts": [serialize_for_look(program, {})], "partial": True}
-        try:
-            answer = await agent.ask(ctx.fleet.wires[member.host], "look", request)
-        except (HelperError, WireError) as error:
-            raise RunError(f"{member.host}: {error}") from error
+        answer = await ctx.ask(member.host, "look", request)
         if answer["states"][key_of(program)]["state"] != "same":
-            await act_on_hosts(ctx, {member.host: [(member, [program])]})
+            await act_on_hosts(ctx, {member: [program]})
 
     reachable_hosts = ctx.fleet.wires.keys() & hosts
     await run_concurrently(
@@ -120,6 +116,7 @@ async def act(ctx: RunContext, host: str, wire: Wire, request: dict[str, Any]) -
         async for event in agent.events(wire, "act", full_request):
             starting_unit = event.get("unit", "")
             if event["event"] in ("unit", "step", "note"):
+                # A note has a text, a unit has an action such as "restart", and a step has a name.
                 action = f"{event.get('action', 'step')} {event.get('unit') or event.get('name')}"
                 ctx.report(f"{host}: {event.get('text') or action}")
     except HelperError as error:

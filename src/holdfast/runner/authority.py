@@ -40,8 +40,8 @@ def new_authority(cluster: str, now: datetime, purpose: str = "") -> CertifiedKe
 
     The key uses the curve P-256, which keeps the TLS handshakes of frequent health checks cheap.
     """
-    name = f"Holdfast CA of {cluster}{purpose and f' for {purpose}'}"
-    return _self_signed_ca(_x509_name(name), ec.generate_private_key(ec.SECP256R1()), now)
+    name = f"Holdfast CA of {cluster}" + (f" for {purpose}" if purpose else "")
+    return _make_self_signed_ca(_x509_name(name), ec.generate_private_key(ec.SECP256R1()), now)
 
 
 def new_successor_authority(authority: CertifiedKey, now: datetime) -> CertifiedKey:
@@ -52,7 +52,7 @@ def new_successor_authority(authority: CertifiedKey, now: datetime) -> Certified
     subject = _load_certificate(authority.certificate).subject
     number = x509.NameAttribute(NameOID.SERIAL_NUMBER, f"{x509.random_serial_number():x}"[:8])
     name = x509.Name([*subject.get_attributes_for_oid(NameOID.COMMON_NAME), number])
-    return _self_signed_ca(name, ec.generate_private_key(ec.SECP256R1()), now)
+    return _make_self_signed_ca(name, ec.generate_private_key(ec.SECP256R1()), now)
 
 
 def renew_authority(authority: CertifiedKey, now: datetime) -> CertifiedKey:
@@ -64,16 +64,16 @@ def renew_authority(authority: CertifiedKey, now: datetime) -> CertifiedKey:
     ca = _load_certificate(authority.certificate)
     if ca.not_valid_after_utc - now > AUTHORITY_RENEW_BEFORE:
         return authority
-    return _self_signed_ca(ca.subject, _private_key(authority), now)
+    return _make_self_signed_ca(ca.subject, _load_private_key(authority), now)
 
 
-def _self_signed_ca(
+def _make_self_signed_ca(
     name: x509.Name, key: ec.EllipticCurvePrivateKey, now: datetime, constraints: x509.NameConstraints | None = None
 ) -> CertifiedKey:
     builder = (
-        _builder(name, name, key.public_key(), now, AUTHORITY_LIFETIME)
+        _prepare_certificate(name, name, key.public_key(), now, AUTHORITY_LIFETIME)
         .add_extension(x509.BasicConstraints(ca=True, path_length=1), critical=True)
-        .add_extension(_key_usage(authority=True), critical=True)
+        .add_extension(_key_usage(is_ca=True), critical=True)
     )
     builder = builder.add_extension(constraints, critical=True) if constraints else builder
     return CertifiedKey(_certificate_pem(builder.sign(key, hashes.SHA256())), _key_pem(key))
@@ -94,7 +94,7 @@ def constrain_authority(
         same_key = current.public_key() == ca.public_key()
         if same_constraints and same_key and current.not_valid_after_utc >= ca.not_valid_after_utc:
             return current_pem
-    return _self_signed_ca(ca.subject, _private_key(authority), now, constraints).certificate
+    return _make_self_signed_ca(ca.subject, _load_private_key(authority), now, constraints).certificate
 
 
 def cross_sign(newer: CertifiedKey, authority: CertifiedKey, now: datetime) -> str:
@@ -102,8 +102,8 @@ def cross_sign(newer: CertifiedKey, authority: CertifiedKey, now: datetime) -> s
 
     With it in the chain, clients that trust only the older CA accept the newer CA's certificates.
     """
-    builder = _builder_under(
-        authority, _load_certificate(newer.certificate).subject, _private_key(newer), now, LIFETIME, is_ca=True
+    builder = _prepare_child_certificate(
+        authority, _load_certificate(newer.certificate).subject, _load_private_key(newer), now, LIFETIME, is_ca=True
     )
     return _sign(builder, authority)
 
@@ -111,7 +111,7 @@ def cross_sign(newer: CertifiedKey, authority: CertifiedKey, now: datetime) -> s
 def new_issuer(authority: CertifiedKey, requested: Certificate, now: datetime) -> CertifiedKey:
     """Return an intermediate CA that can sign only the names and addresses of the ``requested`` certificate."""
     key = ec.generate_private_key(ec.SECP256R1())
-    builder = _builder_under(
+    builder = _prepare_child_certificate(
         authority, _x509_name(f"Holdfast issuer of {requested.name}"), key, now, AUTHORITY_LIFETIME, is_ca=True
     )
     return CertifiedKey(
@@ -141,14 +141,14 @@ def issue_certificate(authority: CertifiedKey, requested: Certificate, now: date
     key = ec.generate_private_key(ec.SECP256R1())
     uses = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
     builder = (
-        _builder_under(authority, _x509_name(requested.common_name), key, now, LIFETIME, is_ca=False)
+        _prepare_child_certificate(authority, _x509_name(requested.common_name), key, now, LIFETIME, is_ca=False)
         .add_extension(uses, critical=False)
         .add_extension(x509.SubjectAlternativeName(_subject_alt_names(requested)), critical=False)
     )
     return CertifiedKey(_sign(builder, authority), _key_pem(key))
 
 
-def _builder_under(
+def _prepare_child_certificate(
     authority: CertifiedKey,
     subject: x509.Name,
     key: ec.EllipticCurvePrivateKey,
@@ -156,25 +156,30 @@ def _builder_under(
     lifetime: timedelta,
     is_ca: bool,
 ) -> x509.CertificateBuilder:
-    """Return a builder for a certificate under ``authority``. With ``is_ca`` it is a CA that can sign no other CA."""
-    signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(_private_key(authority).public_key())
+    """Return an unsigned certificate that ``authority`` is to sign.
+
+    With ``is_ca``, the certificate is an intermediate CA that cannot sign further CAs.
+    """
+    signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(_load_private_key(authority).public_key())
     return (
-        _builder(subject, _load_certificate(authority.certificate).subject, key.public_key(), now, lifetime)
+        _prepare_certificate(
+            subject, _load_certificate(authority.certificate).subject, key.public_key(), now, lifetime
+        )
         .add_extension(x509.BasicConstraints(ca=is_ca, path_length=0 if is_ca else None), critical=True)
-        .add_extension(_key_usage(authority=is_ca), critical=True)
+        .add_extension(_key_usage(is_ca=is_ca), critical=True)
         .add_extension(signer, critical=False)
     )
 
 
 def _sign(builder: x509.CertificateBuilder, authority: CertifiedKey) -> str:
-    return _certificate_pem(builder.sign(_private_key(authority), hashes.SHA256()))
+    return _certificate_pem(builder.sign(_load_private_key(authority), hashes.SHA256()))
 
 
 def _load_certificate(pem: str) -> x509.Certificate:
     return x509.load_pem_x509_certificate(pem.encode())
 
 
-def _builder(
+def _prepare_certificate(
     subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, now: datetime, lifetime: timedelta
 ) -> x509.CertificateBuilder:
     return (
@@ -189,7 +194,7 @@ def _builder(
     )
 
 
-def _private_key(pair: CertifiedKey) -> ec.EllipticCurvePrivateKey:
+def _load_private_key(pair: CertifiedKey) -> ec.EllipticCurvePrivateKey:
     key = serialization.load_pem_private_key(pair.key.encode(), None)
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise ValueError("the authority's key is not an elliptic-curve key")
@@ -215,15 +220,15 @@ def _name_constraints(*certificates: Certificate) -> x509.NameConstraints:
     return x509.NameConstraints([*dns, *(x509.IPAddress(ip_network(address)) for address in sorted(addresses))], None)
 
 
-def _key_usage(authority: bool) -> x509.KeyUsage:
+def _key_usage(is_ca: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
         digital_signature=True,
         content_commitment=False,
         key_encipherment=False,
         data_encipherment=False,
         key_agreement=False,
-        key_cert_sign=authority,
-        crl_sign=authority,
+        key_cert_sign=is_ca,
+        crl_sign=is_ca,
         encipher_only=False,
         decipher_only=False,
     )

@@ -71,6 +71,7 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
             request |= {"source": source_folder, "pieces": split_source.names, "size_bytes": len(source_archive)}
             async for event in agent.events(wire, "build", request, single_chunk(source_archive)):
                 if event["event"] == "data":
+                    # The name of an output or of a piece.
                     name: str = event["part"]
                     if name not in files:
                         may_be_piece = name not in digests.values() and _is_valid_piece_name(name, releases)
@@ -86,10 +87,10 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
         for output_name, file in files.items():
             file.flush()
             path = Path(file.name)
-            # A release may list only its application's earlier pieces and those just received. Every host that runs
-            # the release, including the build server, is sent the listed pieces. Without this check, a compromised
-            # build server could obtain another application's files by listing their pieces.
-            allowed_pieces = job.known_pieces | files.keys() if output_name == "release" else frozenset()
+            # The pieces that a release lists are later sent to its hosts, including the build server. A compromised
+            # build server could thus obtain another application's files by listing their pieces. So allow only this
+            # application's earlier pieces and those just received.
+            allowed_pieces = (job.known_pieces | files.keys()) if output_name == "release" else frozenset()
             is_valid = pieces_of(path) <= allowed_pieces if output_name in digests else is_piece(output_name, path)
             if not is_valid:
                 raise RunError(f"{host} sent {output_name} with invalid content: {COMPROMISE_WARNING}")

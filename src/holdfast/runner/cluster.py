@@ -1,4 +1,4 @@
-"""The operator's handle on a cluster: its file, design and vault, and the operations on them."""
+"""`Cluster`: the entry point for all queries and operations on a cluster."""
 
 import asyncio
 import time
@@ -21,6 +21,7 @@ from holdfast.model.parts import PICTURE, RUNBOOK, Effect
 from holdfast.model.probes import Output, Reading
 from holdfast.model.recipe import Recipe
 from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget
+from holdfast.model.spec import Host
 from holdfast.runner import (
     authority,
     builds,
@@ -50,6 +51,7 @@ from holdfast.runner.site_transition import transition_to
 from holdfast.runner.transition import ConnectFormerHost, Transition, forget_layout, refuse_layout
 from holdfast.runner.vault import Vault
 from holdfast.runner.version import OBSOLETE_VERSION, refuse_newer
+from holdfast.wire.base import Wire
 
 NO_ALERTS = "this cluster sends no alerts: add `metrics: {}` under `layers`, then run holdfast apply"
 NO_ALERT_RECEIVER = "alerts have no receiver: add one under `alerts` in the metrics layer, then run holdfast apply"
@@ -113,7 +115,7 @@ class Cluster:
         """
         # Rendering the console's diagram and runbook is slow. A status does not need their contents, because it finds
         # drift by the digests in each server's ledger, which records the files that Holdfast wrote there.
-        values = replace(self, render_local_values=lambda: {PICTURE: "", RUNBOOK: ""})._values
+        values = replace(self, render_local_values=lambda: {PICTURE: "", RUNBOOK: ""})._placeholder_values
         async with self.open_fleet() as fleet:
             readings = await survey(self.design, fleet)
             return derive_status(self.design, await with_root_causes(self.design, fleet, values, readings, thorough))
@@ -288,11 +290,14 @@ class Cluster:
         # Save the new secrets before the servers use them: they must not exist only on this computer.
         await self.save_state(ctx, command)
         push_state = partial(self.save_state, command=command)
-        await self._transition().carry_out(ctx, plan, command, self._values, push_state)
+        await self._transition().carry_out(ctx, plan, command, self._placeholder_values, push_state)
         self.vault.store_public_keys(await fetch_public_keys(self.design, ctx.fleet, self.vault.public_keys))
 
     async def save_state(self, ctx: RunContext, command: str, interim: bool = True) -> None:
-        """Save the vault, and update the servers' copies of the state. ``interim``: the command has not succeeded."""
+        """Save the vault, and update the servers' copies of the state.
+
+        ``interim`` marks the state as that of a command which has not succeeded yet.
+        """
         key = self.vault.recovery_key
         self.vault.save()
         failures = await state.push(self.design, ctx.fleet, self.vault.path.parent, key, command, interim)
@@ -313,24 +318,27 @@ class Cluster:
                     "; ".join(fleet.unreachable.values()) + "; nothing was changed (see --without)"
                 )
             # Refuse to work from an outdated state, because every operation ends by overwriting the servers' copies.
-            stamps = [listing["stamp"] for listing in (await state.list_server_states(fleet)).values()]
-            state.refuse_stale(stamps, self.vault.path.parent)
-            values = self._values()
-            archive_path = Releases.beside(self.file).archive_path
-            secret_names = self.vault.secret_names()
-            ctx = RunContext(
-                self.design, fleet, values, self.vault.id, archive_path, report, self.gate_timeout_s, secret_names
-            )
+            servers_have_state = await state.check_up_to_date(fleet, self.vault.path.parent)
+            # Compute the values first: that may generate secrets, which the context must know to redact them.
+            values = self._placeholder_values()
+            ctx = replace(self.make_context(fleet), values=values, on_event=report)
             for host, task in running_tasks.items():
                 await remote_tasks.follow(ctx, host, task)
             try:
                 yield ctx
             except RunError as error:
-                if stamps:
+                if servers_have_state:
                     # Save the failed run on the servers, so that other operators see it in the history.
                     run.end(f"failed: {error}")
                     await self.save_state(ctx, command)
                 raise
+
+    def make_context(self, fleet: Fleet) -> RunContext:
+        """Return a context without values for placeholders, whose events are shown but not recorded."""
+        archive_path, secret_names = Releases.beside(self.file).archive_path, self.vault.secret_names()
+        return RunContext(
+            self.design, fleet, {}, self.vault.id, archive_path, self.on_event, self.gate_timeout_s, secret_names
+        )
 
     @asynccontextmanager
     async def hold_lock(self, command: str) -> AsyncIterator[Fleet]:
@@ -351,7 +359,7 @@ class Cluster:
 
     async def _plan_on(self, fleet: Fleet) -> Plan:
         self.vault.store_public_keys(await fetch_public_keys(self.design, fleet, self.vault.public_keys))
-        host_states, unreachable = await inspect_hosts(self.design, fleet, self._values())
+        host_states, unreachable = await inspect_hosts(self.design, fleet, self._placeholder_values())
         Fleet({host: fleet.wires[host] for host in host_states}, unreachable).require_any()
         self._refuse_incompatible_hosts(host_states)
         state.refuse_stale((host.ledger["state"] for host in host_states.values()), self.vault.path.parent)
@@ -363,11 +371,14 @@ class Cluster:
             return plan
         return with_roles(plan, self.design, await observe_roles(self.design, fleet, restarted_members))
 
-    def _transition(self) -> Transition:
-        connect = self.connect_former_host or (lambda host: self.connect(host.name))
-        return transition_to(self.design, self.vault.path.parent, self.excluded_hosts, connect)
+    async def connect_any_host(self, host: Host) -> Wire:
+        """Connect to a host, which may no longer be in the cluster file. Raises WireError."""
+        return await (self.connect_former_host(host) if self.connect_former_host else self.connect(host.name))
 
-    def _values(self, design: Design | None = None) -> dict[str, str]:
+    def _transition(self) -> Transition:
+        return transition_to(self.design, self.vault.path.parent, self.excluded_hosts, self.connect_any_host)
+
+    def _placeholder_values(self, design: Design | None = None) -> dict[str, str]:
         return {**self.vault.values_for(design or self.design, authority.now()), **self.render_local_values()}
 
     def _refuse_incompatible_hosts(self, host_states: Mapping[str, HostState]) -> None:

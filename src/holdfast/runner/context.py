@@ -6,7 +6,12 @@ from pathlib import Path
 
 from holdfast.design.design import Design
 from holdfast.model.event import Event
+from holdfast.model.member import Member
+from holdfast.runner import agent
+from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
+from holdfast.runner.plan import redact_secrets
+from holdfast.wire.base import WireError
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +36,22 @@ class RunContext:
     secret_names: Mapping[str, str] = field(default_factory=dict)
     successors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
-    def report(self, text: str, **facts: str | float) -> None:
-        """Report an event with a text and optional facts."""
-        self.on_event(Event(text, facts))
+    def report(self, text: str) -> None:
+        """Show a message to the operator."""
+        self.on_event(Event(text))
+
+    def redact(self, text: str) -> str:
+        """Return a program's output without secrets, so that it can be shown and logged."""
+        return redact_secrets(text, self.secret_names)
+
+    def reachable_members(self, *components: str) -> tuple[Member, ...]:
+        """Return the members of the given components whose hosts are connected."""
+        members = (member for name in components for member in self.design.members_of(name))
+        return tuple(member for member in members if member.host in self.fleet.wires)
+
+    async def ask(self, host: str, helper: str, request: agent.Data) -> agent.Data:
+        """Send a request to a host and return the answer; see `agent.ask`. Raises RunError."""
+        try:
+            return await agent.ask(self.fleet.wires[host], helper, request)
+        except (agent.HelperError, WireError) as error:
+            raise RunError(f"{host}: {error}") from error

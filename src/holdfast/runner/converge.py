@@ -1,17 +1,22 @@
-"""Bring the servers to the design, stage by stage, with health gates in between."""
+"""Apply a plan to the servers, stage by stage.
 
-from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+A *stage* is a group of components that start together. Its changed members must be healthy before the next stage
+begins; see `gate.py`.
+"""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from itertools import dropwhile
+from itertools import chain, dropwhile
 from typing import Any
 
 from holdfast.design.design import Design
+from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Directory, Effect, File, Once, Package, Part, Step, Unit, User, key_of
 from holdfast.model.probes import Reading, State
 from holdfast.runner import gate
-from holdfast.runner.acting import Requests, act, act_on_hosts, install_program, run_concurrently
+from holdfast.runner.acting import act, act_on_hosts, install_program, run_concurrently
 from holdfast.runner.context import RunContext
 from holdfast.runner.drain import drained, undrain_member
 from holdfast.runner.errors import GateError, RunError
@@ -26,11 +31,9 @@ from holdfast.runner.gate import (
     wait_until_idle,
 )
 from holdfast.runner.key_pairs import ensure_key_pairs
-from holdfast.runner.plan import FOREIGN_KEY_PREFIX, Change, HostState, Plan, member_changes
+from holdfast.runner.plan import FOREIGN_KEY_PREFIX, Change, Plan, member_changes
 from holdfast.runner.remote_tasks import carry_out, run_once
 
-# The `Once` parts (commands that run on only one host) that have already run, as pairs of component and key.
-DoneOnceKeys = Set[tuple[str, str]]
 # A stage that still has changes after this many rounds will never converge.
 MAX_ROUNDS = 5
 
@@ -42,9 +45,7 @@ async def apply(ctx: RunContext, plan: Plan) -> None:
     await stop_foreign_services(ctx, plan)
     await _deliver_releases(ctx, plan)
     stages = stages_from_first_change(ctx.design, plan)
-    readings = await observe_members(
-        ctx, tuple(member for stage in stages for member in _reachable_members(ctx, stage))
-    )
+    readings = await observe_members(ctx, ctx.reachable_members(*chain(*stages)))
     for stage in stages:
         await _apply_stage(ctx, stage, readings)
     await _finish(ctx, plan)
@@ -58,7 +59,7 @@ def stages_from_first_change(design: Design, plan: Plan) -> tuple[tuple[str, ...
 
 async def apply_component(ctx: RunContext, *stage: str) -> None:
     """Bring the named components, which must all belong to the same stage, to the design. Raises RunError."""
-    members = _reachable_members(ctx, stage)
+    members = ctx.reachable_members(*stage)
     changes = (change for pending in (await fetch_current_changes(ctx, members)).values() for change in pending)
     plan = Plan(ctx.design.spec.name, ctx.design.digest, tuple(changes))
     await install_prerequisites(ctx, plan)
@@ -66,20 +67,23 @@ async def apply_component(ctx: RunContext, *stage: str) -> None:
     await _apply_stage(ctx, stage, await observe_members(ctx, members))
 
 
+async def apply_system_components(ctx: RunContext) -> None:
+    """Bring the system components, such as the firewall, to the design. Raises RunError."""
+    for stage in ctx.design.stages:
+        # Apply those of a stage together: one may become healthy only after another has set up the WireGuard tunnel.
+        if names := [name for name in stage if ctx.design.components[name].system]:
+            await apply_component(ctx, *names)
+
+
 async def install_prerequisites(ctx: RunContext, plan: Plan) -> None:
     """Install Holdfast's program, the files marked ``early`` and all packages, before any engine is configured."""
     await install_program(ctx, {change.member.host for change in plan.changes})
-    requests = _select_changed_parts(
+    parts = _select_changed_parts(
         ctx, plan, lambda part: isinstance(part, Package) or (isinstance(part, File) and part.early)
     )
-    hosts = [
-        host
-        for host, entries in requests.items()
-        if any(isinstance(part, Package) for _, parts in entries for part in parts)
-    ]
-    if hosts:
+    if hosts := sorted({member.host for member in parts for part in parts[member] if isinstance(part, Package)}):
         ctx.report(f"installing packages on {', '.join(hosts)}")
-    await act_on_hosts(ctx, requests)
+    await act_on_hosts(ctx, parts)
 
 
 async def _deliver_releases(ctx: RunContext, plan: Plan) -> None:
@@ -93,23 +97,16 @@ async def _deliver_releases(ctx: RunContext, plan: Plan) -> None:
     await act_on_hosts(ctx, _select_changed_parts(ctx, non_interrupting_plan, lambda part: isinstance(part, Archive)))
 
 
-def _select_changed_parts(ctx: RunContext, plan: Plan, is_selected: Callable[[Part], bool]) -> Requests:
-    """Return the parts that a plan changes and that ``is_selected`` accepts, by host."""
+def _select_changed_parts(
+    ctx: RunContext, plan: Plan, is_selected: Callable[[Part], bool]
+) -> dict[Member, list[Part]]:
+    """Return the parts that a plan changes and that ``is_selected`` accepts, by member."""
     changed = {(change.member, change.key) for change in plan.changes}
-    parts = {
+    return {
         member: [part for part in member_parts if is_selected(part) and (member, key_of(part)) in changed]
         for member, member_parts in ctx.design.parts.items()
         if member.host in ctx.fleet.wires
     }
-    return _group_by_host(parts)
-
-
-def _group_by_host(parts: Mapping[Member, list[Part]]) -> Requests:
-    requests: Requests = {}
-    for member, member_parts in parts.items():
-        if member_parts:
-            requests.setdefault(member.host, []).append((member, member_parts))
-    return requests
 
 
 async def stop_foreign_services(ctx: RunContext, plan: Plan) -> None:
@@ -129,7 +126,7 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: 
     For example, an engine reports that a new parameter needs a restart only after it has loaded that parameter.
     Changes that interrupt nobody go first. ``initial_readings`` were taken before the first change.
     """
-    members = _reachable_members(ctx, stage)
+    members = ctx.reachable_members(*stage)
     changed_members: dict[Member, None] = {}
     readings = dict(initial_readings)
     for _ in range(MAX_ROUNDS):
@@ -139,8 +136,7 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: 
             return
         # Wait for members that are copying their data, because they defer their steps until the copy is complete.
         await wait_for(ctx, changed_members, members_receiving_copy)
-        completed_keys = find_completed_once_keys(ctx.design, members, changes)
-        if pending_once := find_pending_once_parts(ctx.design, changes, completed_keys):
+        if pending_once := find_pending_once_parts(ctx.design, members, changes):
             await _run_once_parts(ctx, pending_once, changes)
             continue
         due_changes = {member: select_due_changes(ctx.design, member, pending) for member, pending in changes.items()}
@@ -165,53 +161,34 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: 
     raise GateError(f"{', '.join(stage)} does not converge; these changes keep coming back: {recurring}")
 
 
-def _reachable_members(ctx: RunContext, stage: Iterable[str]) -> tuple[Member, ...]:
-    return tuple(member for name in stage for member in ctx.design.members_of(name) if member.host in ctx.fleet.wires)
-
-
 async def fetch_current_changes(ctx: RunContext, members: tuple[Member, ...]) -> dict[Member, tuple[Change, ...]]:
     """Return the current changes by member; the plan may be out of date by the time they are made."""
-    host_states = await _fetch_host_states(ctx, members)
+    hosts = {member.host for member in members}
+    fleet = Fleet({host: wire for host, wire in ctx.fleet.wires.items() if host in hosts}, {})
+    host_states, failures = await inspect_hosts(ctx.design, fleet, ctx.values, frozenset(members))
+    if failures:
+        raise RunError("; ".join(f"{host}: {reason}" for host, reason in failures.items()))
     by_member = {
         member: member_changes(member, ctx.design.parts[member], host_states[member.host], {}) for member in members
     }
     return {member: changes for member, changes in by_member.items() if changes}
 
 
-async def _fetch_host_states(ctx: RunContext, members: tuple[Member, ...]) -> dict[str, HostState]:
-    hosts = {member.host for member in members}
-    fleet = Fleet({host: wire for host, wire in ctx.fleet.wires.items() if host in hosts}, {})
-    host_states, failures = await inspect_hosts(ctx.design, fleet, ctx.values, frozenset(members))
-    if failures:
-        raise RunError("; ".join(f"{host}: {reason}" for host, reason in failures.items()))
-    return host_states
-
-
-def find_completed_once_keys(
-    design: Design, members: Iterable[Member], changes: Mapping[Member, Iterable[Change]]
-) -> DoneOnceKeys:
-    """Return the `Once` parts that have already run. A part has run if any member has no change for it."""
-    return {
-        (member.component, key_of(part))
-        for member in members
-        for part in design.parts[member]
-        if isinstance(part, Once) and key_of(part) not in {change.key for change in changes.get(member, ())}
-    }
-
-
 def find_pending_once_parts(
-    design: Design, changes: Mapping[Member, Iterable[Change]], completed_keys: DoneOnceKeys
+    design: Design, members: Iterable[Member], changes: Mapping[Member, Iterable[Change]]
 ) -> dict[Member, list[Once]]:
-    """Return the `Once` parts that still have to run, each assigned to the first member that needs it."""
-    first_member: dict[str, Member] = {}
-    pending: dict[Member, list[Once]] = {}
-    for member in sorted(changes):
-        keys = {change.key for change in changes[member]}
-        changed = [part for part in design.parts[member] if isinstance(part, Once) and key_of(part) in keys]
-        remaining = [part for part in changed if (member.component, key_of(part)) not in completed_keys]
-        if remaining and first_member.setdefault(member.component, member) == member:
-            pending[member] = remaining
-    return pending
+    """Return the `Once` parts that still have to run, each assigned to the first member that needs it.
+
+    A `Once` part is a command that runs on only one host. It has already run if any member has no change for it.
+    """
+    changed = {(member, change.key) for member in changes for change in changes[member]}
+    parts = [(member, part) for member in sorted(members) for part in design.parts[member] if isinstance(part, Once)]
+    completed = {(member.component, key_of(part)) for member, part in parts if (member, key_of(part)) not in changed}
+    pending = group_by_key(
+        (member, part) for member, part in parts if (member.component, key_of(part)) not in completed
+    )
+    candidates = group_by_key((member.component, member) for member in pending)
+    return {first_member: pending[first_member] for first_member, *_ in candidates.values()}
 
 
 async def _run_once_parts(
@@ -223,13 +200,13 @@ async def _run_once_parts(
         member: [
             part
             for part in ctx.design.parts[member]
-            if (member, key_of(part)) in keys and _is_needed_before_once(part, member_once)
+            if (member, key_of(part)) in keys and _is_needed_before_once(part, once_parts)
         ]
-        for member, member_once in pending_once.items()
+        for member, once_parts in pending_once.items()
     }
-    await act_on_hosts(ctx, _group_by_host(parts))
-    for member, member_once in pending_once.items():
-        for part in member_once:
+    await act_on_hosts(ctx, parts)
+    for member, once_parts in pending_once.items():
+        for part in once_parts:
             await run_once(ctx, member, part)
 
 
@@ -245,11 +222,11 @@ def select_due_changes(design: Design, member: Member, changes: tuple[Change, ..
     A step that interrupts the member is deferred until all other changes have been made, because they may make the
     step unnecessary or harmless. For example, they may fix a parameter that prevents a start.
     """
-    deferred_keys = {key_of(part) for part in design.parts[member] if _is_interrupting(part)}
+    deferred_keys = {key_of(part) for part in design.parts[member] if _is_interrupting_step(part)}
     return tuple(change for change in changes if change.key not in deferred_keys) or changes
 
 
-def _is_interrupting(part: Part) -> bool:
+def _is_interrupting_step(part: Part) -> bool:
     return isinstance(part, Step) and part.effect >= Effect.RESTART
 
 
@@ -270,7 +247,8 @@ def split_by_interruption(
 
 def _change_order(design: Design, member: Member, readings: Mapping[Member, Reading]) -> tuple[bool, bool, Member]:
     """Return a sort key that puts idle members first, then members with running jobs, and the leader last."""
-    return is_leader(design, member, readings), member in readings and bool(readings[member].restart_waits_s), member
+    has_running_jobs = member in readings and bool(readings[member].restart_waits_s)
+    return is_leader(design, member, readings), has_running_jobs, member
 
 
 def _interrupts(changes: Iterable[Change]) -> bool:
@@ -288,16 +266,14 @@ async def _change_together(
     ctx.report(f"changing {', '.join(member.name for member in members)}")
     parts = {member: _select_parts_to_apply(ctx.design, member, changes[member]) for member in members}
     # A step may affect all members, so steps run only after every host has accepted its files.
-    for is_step_pass in (False, True):
-        selected = {
-            member: [
-                part
-                for part in member_parts
-                if (isinstance(part, Step) and not part.needs_only_packages) is is_step_pass
-            ]
-            for member, member_parts in parts.items()
-        }
-        await act_on_hosts(ctx, _group_by_host(selected), {} if is_step_pass else find_units_to_restart(changes))
+    steps = {member: [part for part in parts[member] if _is_step_after_files(part)] for member in members}
+    other_parts = {member: [part for part in parts[member] if not _is_step_after_files(part)] for member in members}
+    await act_on_hosts(ctx, other_parts, find_units_to_restart(changes))
+    await act_on_hosts(ctx, steps)
+
+
+def _is_step_after_files(part: Part) -> bool:
+    return isinstance(part, Step) and not part.needs_only_packages
 
 
 async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
@@ -309,7 +285,7 @@ async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Chang
     async with drained(ctx, member):
         parts = _select_parts_to_apply(ctx.design, member, changes)
         try:
-            await act_on_hosts(ctx, {member.host: [(member, parts)]}, find_units_to_restart({member: changes}))
+            await act_on_hosts(ctx, {member: parts}, find_units_to_restart({member: changes}))
         except RunError:
             with suppress(RunError):
                 await _undrain_if_unchanged(ctx, member, changes)
@@ -317,10 +293,10 @@ async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Chang
         if await gate.needs_steps(ctx, member):
             # The member is waiting for a step that `select_due_changes` has deferred, such as the restart for a
             # parameter that has just changed.
-            steps = [part for part in ctx.design.parts[member] if _is_interrupting(part)]
-            await act_on_hosts(ctx, _group_by_host({member: steps}))
-            # Do not wait for a member that still needs a step, as it does if the step depends on the other site. The
-            # next round of `_apply_stage` runs that step again.
+            steps = [part for part in ctx.design.parts[member] if _is_interrupting_step(part)]
+            await act_on_hosts(ctx, {member: steps})
+            # A step that depends on the other site may still be needed afterwards. Do not wait for that step here:
+            # the next round of `_apply_stage` runs it again.
             await wait_for(ctx, (member,), gate.recovering_members)
     await wait_for_standbys(ctx, member.component, standby_count)
 
@@ -335,7 +311,7 @@ async def _undrain_if_unchanged(ctx: RunContext, member: Member, changes: Iterab
 
 async def restart(ctx: RunContext, component: str) -> None:
     """Restart all units of a component, one member after the other, the leader last. Raises RunError."""
-    members = _reachable_members(ctx, (component,))
+    members = ctx.reachable_members(component)
     readings = await observe_members(ctx, members)
     for member in sorted(members, key=lambda member: _change_order(ctx.design, member, readings)):
         units = [part for part in ctx.design.parts[member] if isinstance(part, Unit) and part.running]
@@ -358,7 +334,9 @@ def _select_parts_to_apply(design: Design, member: Member, changes: Iterable[Cha
     return [
         part
         for part in design.parts[member]
-        if key_of(part) in keys or isinstance(part, Unit) or (isinstance(part, Step) and not _is_interrupting(part))
+        if key_of(part) in keys
+        or isinstance(part, Unit)
+        or (isinstance(part, Step) and not _is_interrupting_step(part))
     ]
 
 
@@ -376,14 +354,10 @@ async def _finish(ctx: RunContext, plan: Plan) -> None:
     """Remove files and units that the design no longer has, and record the design's digest on every host."""
 
     def request(host: str) -> dict[str, Any]:
-        removed = [
-            change.key.partition(":")
-            for change in plan.changes
-            if change.action == "-" and change.member.host == host
-        ]
+        keys = [change.key for change in plan.changes if change.action == "-" and change.member.host == host]
         return {
-            "remove": [name for kind, _, name in removed if kind == "file"],
-            "stop": [name for kind, _, name in removed if kind == "unit"],
+            "remove": [key.removeprefix("file:") for key in keys if key.startswith("file:")],
+            "stop": [key.removeprefix("unit:") for key in keys if key.startswith("unit:")],
             "design": ctx.design.digest,
         }
 

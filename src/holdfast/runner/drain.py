@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from dataclasses import dataclass
 
 from holdfast.design.design import Design
 from holdfast.model.component import Drain
@@ -18,41 +17,31 @@ from holdfast.wire.base import WireError
 COMMAND_TIMEOUT_S = 30.0
 
 
-@dataclass(frozen=True, slots=True)
-class Drainer:
-    """A client that can drain and undrain a member, with the commands for both."""
-
-    client: Member
-    drain: Drain
-
-
-def find_drainers(ctx: RunContext, member: Member) -> tuple[Drainer, ...]:
-    """Return every reachable client that can drain a member."""
-    clients: list[Drainer] = []
-    for binding in ctx.design.bindings:
-        make_drain = ctx.design.components[binding.client.component].drain
-        if binding.server == member and make_drain is not None and binding.client.host in ctx.fleet.wires:
-            drain = make_drain(ctx.design.contexts[binding.client], member)
-            clients += [Drainer(binding.client, drain)] if drain else []
-    return tuple(dict.fromkeys(clients))
+def find_drains(ctx: RunContext, member: Member) -> dict[Member, Drain]:
+    """Return the commands that drain and undrain a member, for each reachable client that has such commands."""
+    drains = {}
+    for client in (binding.client for binding in ctx.design.bindings if binding.server == member):
+        make_drain = ctx.design.components[client.component].drain
+        if make_drain and client.host in ctx.fleet.wires:
+            drains[client] = make_drain(ctx.design.contexts[client], member)
+    return {client: drain for client, drain in drains.items() if drain}
 
 
 async def drain_member(ctx: RunContext, member: Member) -> None:
     """Make all clients stop using a member. Raises RunError."""
-    clients = find_drainers(ctx, member)
-    if clients:
+    if drains := find_drains(ctx, member):
         ctx.report(f"draining {member.name}")
         await asyncio.gather(
-            *(ctx.fleet.run(drainer.client.host, drainer.drain.drain_argv, COMMAND_TIMEOUT_S) for drainer in clients)
+            *(ctx.fleet.run(client.host, drain.drain_argv, COMMAND_TIMEOUT_S) for client, drain in drains.items())
         )
-        await asyncio.sleep(max(drainer.drain.settle_s for drainer in clients))
+        await asyncio.sleep(max(drain.settle_s for drain in drains.values()))
 
 
 async def undrain_member(ctx: RunContext, member: Member) -> None:
     """Make all clients use a member again. Raises RunError."""
-    clients = find_drainers(ctx, member)
+    drains = find_drains(ctx, member)
     await asyncio.gather(
-        *(ctx.fleet.run(drainer.client.host, drainer.drain.undrain_argv, COMMAND_TIMEOUT_S) for drainer in clients)
+        *(ctx.fleet.run(client.host, drain.undrain_argv, COMMAND_TIMEOUT_S) for client, drain in drains.items())
     )
 
 
@@ -81,9 +70,7 @@ async def _drained_if_redundant(ctx: RunContext, member: Member) -> AsyncIterato
     not running yet. If the member stays drained by mistake, `holdfast status` shows that, and the drain expires.
     """
     peers = (Member(member.component, host.name) for host in ctx.design.contexts[member].peers)
-    readings = await observe_members(
-        ctx, tuple(peer for peer in peers if peer != member and find_drainers(ctx, peer))
-    )
+    readings = await observe_members(ctx, tuple(peer for peer in peers if peer != member and find_drains(ctx, peer)))
     healthy_peer = next((peer for peer, reading in readings.items() if reading.state is State.OK), None)
     try:
         if healthy_peer:

@@ -20,14 +20,13 @@ from holdfast.runner.errors import GateError, UnreachableError
 from holdfast.runner.fleet import Fleet, observe, probes_of
 from holdfast.runner.journals import search_journal
 from holdfast.runner.log_excerpts import JournalLine, failure_line
-from holdfast.runner.plan import redact_secrets
 from holdfast.wire.base import WireError
 
 # How long a changed member may stay unhealthy without making progress, unless `--timeout` is given.
 TIMEOUT_S = 180.0
 # Restarts and switchovers use RESTART_TIMEOUT_S instead, and a switch to the other site SITE_SWITCH_TIMEOUT_S.
 RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 60.0, 120.0
-# Most members are back within a second or two, so a gate polls more often at first.
+# The pause between polls. Most members are back quickly, so FIRST_PAUSE_S applies during the first FAST_POLLING_S.
 PAUSE_S, FIRST_PAUSE_S, FAST_POLLING_S = 0.5, 0.1, 2.0
 # If a member stays unhealthy, the last LAST_LINES lines of its journal are shown, each cut to LINE_LENGTH characters.
 # The last SEARCHED_LINES lines are searched for an error.
@@ -169,7 +168,7 @@ async def wait_until_idle(ctx: RunContext, member: Member) -> None:
 
 
 async def count_standbys(ctx: RunContext, component: str) -> int:
-    """Return the number of a component's standbys, which are the members that its leader relies on."""
+    """Return the number of a component's standbys: the replicas that acknowledge its leader's commits."""
     roles = ctx.design.components[component].leading.standby_roles
     return len(members_in_roles(await observe_members(ctx, ctx.design.members_of(component)), roles)) if roles else 0
 
@@ -182,14 +181,14 @@ async def wait_for_standbys(ctx: RunContext, component: str, count: int) -> None
     """
     leading = ctx.design.components[component].leading
 
-    def pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
+    def select_pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
         if len(members_in_roles(readings, leading.standby_roles)) >= count:
             return ()
         leader_and_standbys = members_in_roles(readings, leading.standby_roles + leading.roles)
         return tuple(member for member in readings if member not in leader_and_standbys)
 
     if count:
-        await wait_for(ctx, ctx.design.members_of(component), pending)
+        await wait_for(ctx, ctx.design.members_of(component), select_pending)
 
 
 async def observe_members(ctx: RunContext, members: tuple[Member, ...]) -> dict[Member, Reading]:
@@ -232,16 +231,16 @@ async def _explain_timeout(ctx: RunContext, pending: Mapping[Member, Reading], h
             "\n".join(f"{line.at.astimezone():%H:%M:%S} {line.text}" for line in log_lines[-LAST_LINES:]) or "(none)"
         )
         texts.append(f"last journal lines of {member.name}:\n{excerpt}")
-        # The error goes last, where it is noticed: a stack trace has often pushed it out of the lines above.
+        # Show the error separately, because the last lines often contain only the end of a stack trace.
         if error := _find_error_line(log_lines):
             texts.append(f"last error of {member.name}: {error}")
-    details = redact_secrets("\n".join(texts[1:]), ctx.secret_names)
+    details = ctx.redact("\n".join(texts[1:]))
     return "\n".join((texts[0], *(line[:LINE_LENGTH] for line in details.split("\n"))))
 
 
 async def fetch_last_error(ctx: RunContext, host: str, unit: str) -> str:
     """Return the journal line that best explains why a unit failed; "" if there is none."""
-    return redact_secrets(_find_error_line(await _read_journal(ctx, host, (unit,))), ctx.secret_names)[:LINE_LENGTH]
+    return ctx.redact(_find_error_line(await _read_journal(ctx, host, (unit,))))[:LINE_LENGTH]
 
 
 def _find_error_line(log_lines: Iterable[LogLine]) -> str:

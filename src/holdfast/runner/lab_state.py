@@ -1,7 +1,8 @@
-"""A state folder (``.holdfast``) belongs either to a lab or to real servers, and never passes from one to the other.
+"""Keep the state of a lab apart from the state of real servers.
 
-The folder belongs to a lab while it holds the lab's SSH key. The history shows where the state came from: every run
-records whether its hosts were lab machines, and runs are part of the encrypted copy that ``join`` fetches.
+A state folder (``.holdfast``) belongs to a lab while it holds the lab's SSH key. In addition, every run in the
+history records whether its hosts were lab machines. This reveals the origin even of a state that ``holdfast join``
+has fetched.
 """
 
 from pathlib import Path
@@ -40,7 +41,7 @@ def knows_real_servers(folder: Path) -> bool:
 
 
 def is_left_by_lab(folder: Path) -> bool:
-    """Return whether a state folder still has the secrets of a removed lab, as Holdfast 1.0.0 left them behind."""
+    """Return whether a state folder still has the secrets of a removed lab. Holdfast 1.0.0 did not remove them."""
     if has_lab(folder) or (folder / LAYOUT).exists() or not (folder / "ca.crt").exists():
         return False
     return any(folder.glob("runs/*/run.json")) and not has_changed_real_servers(folder)
@@ -67,7 +68,7 @@ def retire_lab_state(folder: Path) -> bool:
     key = folder / LAB_KEY_FILE
     if not has_lab(folder) and not is_left_by_lab(folder):
         return False
-    # Host keys that were learned after the lab had gone are those of real servers.
+    # If the lab was removed earlier, any stored host keys belong to real servers and must stay.
     kept_names = (*_OUTLIVES_LAB, key.parent.name, *(() if has_lab(folder) else (HOST_KEYS,)))
     is_real = has_changed_real_servers(folder)
     entries = [] if is_real else [path for path in folder.resolve().iterdir() if path.name not in kept_names]

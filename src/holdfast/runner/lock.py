@@ -6,7 +6,7 @@ import getpass
 import json
 import socket
 from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -48,14 +48,11 @@ async def locked(fleet: Fleet, command: str) -> AsyncIterator[dict[str, Data]]:
 async def _hold_lock(host: str, wire: Wire, command: str) -> AsyncIterator[Data]:
     lines = wire.lines(agent.ARGV, heartbeats(agent.encode_request("hold", {"owner": _owner_record(command)})))
     answer = agent.parse_event(await anext(lines))["answer"]
-    if not answer["held"]:
-        await lines.aclose()
-        raise LockedError(f"{host}: {_describe_owner(answer['holder'])}")
-    try:
+    async with aclosing(lines):
+        if not answer["held"]:
+            raise LockedError(f"{host}: {_describe_owner(answer['holder'])}")
         refuse_newer(host, answer.get("version", ""))
         yield answer["running_task"]
-    finally:
-        await lines.aclose()
 
 
 @contextmanager
@@ -95,16 +92,16 @@ def _owner_record(command: str) -> dict[str, str]:
 
 
 def _describe_owner(owner: str) -> str:
+    """Explain why a server is locked. ``owner`` is JSON that describes a patch run, a task or an operator."""
     try:
         record = json.loads(owner)
         if "patching" in record:
             return "locked: this host is being patched; run holdfast host patch to follow its progress"
         operator = f"{record['user']} on {record['machine']}"
         activity = f"'holdfast {respell_command(record['command'])}' since {record['since']}"
-        if "what" in record:
+        if task := record.get("what"):
             advice = "run the same command to follow the step, or stop it with systemctl stop holdfast-task there"
-            step = record["what"]
-            return f"locked: {operator} began {activity}, and its last step is still running ({step}): {advice}"
+            return f"locked: {operator} began {activity}, and its last step is still running ({task}): {advice}"
         return f"locked: {operator} runs {activity}"
     except (ValueError, KeyError):
         return "locked by another operator"

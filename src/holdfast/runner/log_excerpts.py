@@ -44,6 +44,8 @@ _KEY_VALUE = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S*)')
 # Lines this much older than the newest line are unrelated to the current failure.
 RECENT_S = 300.0
 MAX_REASON_LENGTH = 240
+# The severities of a line.
+_IRRELEVANT, _ERROR, _FATAL = range(3)
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,30 +68,29 @@ def failure_reason(lines: Sequence[JournalLine], since_s: float = 0.0, only_fata
 def failure_line(lines: Sequence[JournalLine], since_s: float = 0.0, only_fatal: bool = False) -> str:
     """Return the untrimmed line that `failure_reason` selects."""
     begin_s = max(since_s, max((line.at_s for line in lines), default=0.0) - RECENT_S)
-    min_severity = 2 if only_fatal else 1
+    min_severity = _FATAL if only_fatal else _ERROR
     candidates = [line for line in lines if line.at_s >= begin_s and _severity(line) >= min_severity]
     return max(candidates, key=lambda line: (_severity(line), line.at_s)).text if candidates else ""
 
 
 def _severity(line: JournalLine) -> int:
-    """Return 2 for a fatal error, 1 for any other error, and 0 for a line that explains no failure."""
+    """Return the severity of a line. A line that explains no failure is `_IRRELEVANT`."""
     if (
         (line.program == _SYSTEMD and _ROUTINE.search(line.text))
         or _CONSEQUENCE.search(line.text)
         or _STACK_FRAME.search(line.text)
     ):
-        return 0
+        return _IRRELEVANT
     if _FATAL_WORDS.search(line.text):
-        return 2
-    return 1 if _ERROR_WORDS.search(line.text) else 0
+        return _FATAL
+    return _ERROR if _ERROR_WORDS.search(line.text) else _IRRELEVANT
 
 
 def was_stopped(lines: Sequence[JournalLine]) -> bool:
     """Return whether systemd has stopped a unit since its last start, as opposed to the unit exiting by itself."""
     events = [line.text.split(" ", 1)[0] for line in lines if line.program == _SYSTEMD]
-    return next(
-        (event == "Stopping" for event in reversed(events) if event in ("Started", "Starting", "Stopping")), False
-    )
+    starts_and_stops = [event for event in events if event in ("Started", "Starting", "Stopping")]
+    return starts_and_stops[-1:] == ["Stopping"]
 
 
 def plain_text(line: str) -> str:

@@ -19,29 +19,29 @@ from holdfast.wire.base import Wire, WireError
 
 TIMEOUT_S = 70.0
 PAUSE_S = 1.0
-# Lines of different hosts do not arrive in the order of their times.
+# Lines may arrive late, so each poll of `follow` searches this far back.
 REORDER_WINDOW = timedelta(seconds=15)
 
 
 async def search(
-    design: Design, fleet: Fleet, query: LogQuery, on_event: Callable[[Event], None]
+    design: Design, fleet: Fleet, query: LogQuery, on_event: Callable[[Event], None] | None
 ) -> tuple[LogLine, ...]:
     """Return the newest lines that match a query, oldest first. Raises RunError if no server answers.
 
     ``on_event`` receives an event for each host whose lines are missing.
     """
-    searches = design.hook_results_by_host(lambda engine: engine.monitoring.log_search)
-    queried_hosts = set(searches or query.hosts or (host.name for host in design.spec.hosts))
+    log_servers = design.hook_results_by_host(lambda engine: engine.monitoring.log_search)
+    queried_hosts = set(log_servers or query.hosts or (host.name for host in design.spec.hosts))
 
     async def search_host(host: str, wire: Wire) -> tuple[LogLine, ...]:
         if host not in queried_hosts:
             return ()
-        if not searches:
+        if not log_servers:
             return await search_journal(host, wire, query, TIMEOUT_S)
-        answer = await wire.run(searches[host].search(query), timeout_s=TIMEOUT_S)
+        answer = await wire.run(log_servers[host].search(query), timeout_s=TIMEOUT_S)
         if answer.exit_code:
             raise WireError(f"{host}: {answer.stdout.strip() or answer.stderr.strip()}")
-        return searches[host].read(answer.stdout)
+        return log_servers[host].read(answer.stdout)
 
     answers, failures = await run_on_hosts(fleet, search_host)
     failed_hosts = {
@@ -49,7 +49,7 @@ async def search(
     }
     if not answers.keys() & queried_hosts:
         raise RunError("; ".join(failed_hosts.values()))
-    if not searches:
+    if on_event and not log_servers:
         for host, reason in failed_hosts.items():
             on_event(Event(f"the log lines of {host} are missing: {reason}"))
     # The set also removes lines that a log server has stored twice, after a host had to resend them.
@@ -57,7 +57,7 @@ async def search(
 
 
 async def follow(
-    design: Design, fleet: Fleet, query: LogQuery, on_event: Callable[[Event], None]
+    design: Design, fleet: Fleet, query: LogQuery, on_event: Callable[[Event], None] | None
 ) -> AsyncGenerator[LogLine]:
     """Yield the lines that match a query, then new ones as they arrive. Raises RunError if no server answers."""
     shown: set[LogLine] = set()
@@ -68,6 +68,7 @@ async def follow(
                 yield line
         since = datetime.now(UTC) - REORDER_WINDOW
         shown = {line for line in shown if line.at >= since}
+        query = replace(query, since=since, limit=10_000)
         # Report missing hosts only once.
-        query, on_event = replace(query, since=since, limit=10_000), lambda _event: None
+        on_event = None
         await asyncio.sleep(PAUSE_S)

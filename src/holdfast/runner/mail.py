@@ -63,6 +63,7 @@ class Relays:
         return "".join(_require_success(await self._run((verb,), ids)).values())
 
     async def _run(self, args: tuple[str, ...], ids: Mapping[str, Iterable[str]]) -> dict[str, Output]:
+        """Run the mail program on each host in ``ids``, passing that host's mail IDs on standard input."""
         wires = {host: wire for host, wire in self.fleet.wires.items() if host in ids}
         calls = (wire.run((PROGRAM, *args), " ".join(ids[host]).encode(), TIMEOUT_S) for host, wire in wires.items())
         return dict(zip(wires, await asyncio.gather(*calls), strict=True))

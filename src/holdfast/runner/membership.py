@@ -35,14 +35,8 @@ async def join(ctx: RunContext, phase: Phase) -> None:
     """
     design = ctx.design
     start_order = [name for stage in design.stages for name in stage]
-    for stage in design.stages:
-        # A stage is a group of components in the start order. Its system components are applied together, because
-        # one of them may become healthy only after another has set up the WireGuard tunnel.
-        if system_components := [name for name in stage if design.components[name].system]:
-            await converge.apply_component(ctx, *system_components)
-    running_members = (
-        member for name in start_order for member in design.members_of(name) if member not in phase.joining
-    )
+    await converge.apply_system_components(ctx)
+    running_members = tuple(member for member in ctx.reachable_members(*start_order) if member not in phase.joining)
     await _announce_new_members(ctx, running_members, phase.regrouped_components)
     # If backups, logs or metrics move to other hosts, set up those hosts first. The former hosts no longer receive
     # data, so the new ones must not wait for a database, which may take hours to join.
@@ -64,23 +58,21 @@ async def join(ctx: RunContext, phase: Phase) -> None:
 
 
 async def _announce_new_members(
-    ctx: RunContext, members: Iterable[Member], regrouped_components: tuple[str, ...]
+    ctx: RunContext, members: tuple[Member, ...], regrouped_components: tuple[str, ...]
 ) -> None:
     """Tell the running ``members`` about the new ones, so that peers admit them and routers find them.
 
     Only the changes that need at most a reload are applied.
     """
     ctx.report("introducing the new members to the running ones")
-    changes = await converge.fetch_current_changes(
-        ctx, tuple(member for member in members if member.host in ctx.fleet.wires)
-    )
+    changes = await converge.fetch_current_changes(ctx, members)
     # Host by host, so that the others keep serving while one reloads.
     for host in ctx.fleet.wires:
-        member_parts = []
+        parts = {}
         for member in (member for member in changes if member.host == host):
             is_growing = member.component in regrouped_components
-            member_parts.append((member, non_interrupting_parts(ctx.design, member, changes[member], is_growing)))
-        await act_on_hosts(ctx, {host: member_parts})
+            parts[member] = non_interrupting_parts(ctx.design, member, changes[member], is_growing)
+        await act_on_hosts(ctx, parts)
 
 
 def non_interrupting_parts(
@@ -142,10 +134,10 @@ async def leave(ctx: RunContext, phase: Phase) -> None:
 
 
 def list_forget_commands(phase: Phase) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Yield the (host, argv) of commands that make leaving members forget the hosts that leave the cluster.
+    """Yield (host, argv) for each command that lifts the fencing of a host which leaves the cluster.
 
-    Such a command undoes what a member has done to keep a host out, such as fencing it. Members that stay need no
-    such command, because they get new settings.
+    The commands undo whatever a leaving member has done to keep that host out. Members that stay need no such
+    command, because they get new settings.
     """
     for member in sorted(phase.leaving):
         if make_argv := phase.before.components[member.component].membership.forget:
@@ -166,18 +158,18 @@ async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Readin
     # Do not wait for a leader at a standby site, because the leader may be at the other site.
     needs_leader = engine.leading.switchover and not await is_standby_site(ctx.design, ctx.fleet)
 
-    def pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
+    def select_pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
         has_leader = not needs_leader or members_in_roles(readings, engine.leading.roles)
         return unhealthy_members(readings) if has_leader else tuple(readings)
 
-    await wait_for(ctx, staying_members, pending)
+    await wait_for(ctx, staying_members, select_pending)
     ctx.report(f"{member.name} leaves")
     expel_command = engine.membership.expel if staying_members and data_folders_of(ctx.design, member) else None
     # A member that is expelled while it runs returns errors to its clients, so it is normally stopped first. In a
     # group of two, however, stopping it would leave no quorum to expel it.
     stops_first = group_size >= MIN_QUORUM_GROUP
     if expel_command and not stops_first:
-        await _run_host_command(ctx, staying_members[0], expel_command, member)
+        await _expel(ctx, staying_members[0], expel_command, member)
     if member.host in ctx.fleet.wires:
         if reading.state is not State.DOWN:
             await wait_until_idle(ctx, member)
@@ -189,9 +181,10 @@ async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Readin
                 ctx, member, [part.name for part in remaining_parts if isinstance(part, Unit)], disposable_folders
             )
     if expel_command and stops_first:
-        await _run_host_command(ctx, staying_members[0], expel_command, member)
+        await _expel(ctx, staying_members[0], expel_command, member)
 
 
-async def _run_host_command(ctx: RunContext, executor: Member, command: HostCommand, member: Member) -> None:
+async def _expel(ctx: RunContext, executor: Member, command: HostCommand, member: Member) -> None:
+    """Run the ``command`` that expels ``member`` from its group, on the host of the remaining member ``executor``."""
     argv = command(ctx.design.contexts[executor], ctx.design.spec.host(member.host))
     await ctx.fleet.run(executor.host, argv, COMMAND_TIMEOUT_S)

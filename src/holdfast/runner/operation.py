@@ -1,4 +1,4 @@
-"""Operations: changes to a running cluster, as values that are shown to the operator before they are carried out."""
+"""Plan operations: lists of steps that change a running cluster, and that the operator sees beforehand."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -99,7 +99,7 @@ def make_switchover_operation(
 
 def switchover_command(layer: str, to_host: str) -> str:
     """Return the command line by which a second run recognises a switchover."""
-    return f"switchover --layer {layer}" + (to_host and f" --to {to_host}")
+    return f"switchover --layer {layer}" + (f" --to {to_host}" if to_host else "")
 
 
 def plan_backup(
@@ -251,11 +251,11 @@ def plan_restore(
     excluded_hosts: frozenset[str],
     release_steps: tuple[MatchRelease, ...] = (),
 ) -> tuple[RecoveryTarget, Operation]:
-    """Return the chosen target, and the operation that restores all members of a component and then backs them up.
+    """Choose a recovery target, and return it with the operation that restores a component and then backs it up.
 
-    ``release_steps`` adjust the applications that use the data. The first of ``targets`` whose restore or backup is
-    not finished yet is chosen. The caller lists the target of an interrupted restore first, so that it takes
-    precedence over a new one.
+    The ``targets`` are tried in order, skipping any whose restore and backup have both finished. The caller lists the
+    target of an interrupted restore first, so that it is resumed. ``release_steps`` adjust the applications that use
+    the data.
     """
     recovery = design.components[component].recovery
     contexts = tuple(

@@ -20,7 +20,6 @@ from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Connect, Fleet, run_on_hosts
 from holdfast.runner.operation import Patch
-from holdfast.runner.remote_tasks import without_secrets
 from holdfast.wire.base import Wire, WireError, single_chunk
 
 # A server with much memory spends minutes in its firmware's self-test when it reboots.
@@ -52,14 +51,14 @@ def plan_patch_steps(
     """
     due_hosts = [host for host, status in status_by_host.items() if status.is_due]
     hosts = find_hosts_to_roll_back(status_by_host) if order.roll_back else due_hosts
-    # A turn is one host's share of a patch run. If a turn is unfinished, its run is resumed under the same ID, so
-    # that a later rollback covers all hosts of that run.
+    # A host's ``last_turn`` records its latest patching. If that is unfinished, reuse the ID of the interrupted run,
+    # so that a later rollback covers all hosts of that run.
     run_id = next(
         (status.last_turn.run_id for status in status_by_host.values() if status.last_turn.unfinished), order.run_id
     )
     interruptions = {host: _list_interruptions(design, host, readings) for host in hosts}
 
-    def step(host: str) -> Patch:
+    def make_step(host: str) -> Patch:
         status = status_by_host[host]
         package_versions = tuple(update.apt_argument for update in status.updates if update.new)
         if order.roll_back:
@@ -74,7 +73,7 @@ def plan_patch_steps(
     def sort_key(host: str) -> tuple[bool, int, str]:
         return not status_by_host[host].last_turn.unfinished, len(interruptions[host]), host
 
-    return tuple(map(step, sorted(hosts, key=sort_key)))
+    return tuple(map(make_step, sorted(hosts, key=sort_key)))
 
 
 def find_hosts_to_roll_back(status_by_host: Mapping[str, PendingUpdates]) -> list[str]:
@@ -131,14 +130,14 @@ async def carry_out(ctx: RunContext, step: Patch, connect: Connect) -> None:
     """Send a host its order and follow its progress. Raises RunError, WireError."""
 
     def report(event: Event) -> None:
-        ctx.on_event(replace(event, text=without_secrets(ctx, event.text)))
+        ctx.on_event(replace(event, text=ctx.redact(event.text)))
 
     try:
         await call_patch_tool(ctx.fleet.wires[step.host], "begin", records.dump(step.order))
     except HelperError as error:
         raise RunError(f"{step.host}: {error}") from error
     if failure := await follow(ctx.fleet, step.host, connect, report):
-        raise RunError(without_secrets(ctx, failure))
+        raise RunError(ctx.redact(failure))
 
 
 async def find_patching_hosts(fleet: Fleet) -> list[str]:

@@ -1,7 +1,7 @@
 """Planning: work out the changes that the servers need, and the effect of each. All functions are pure."""
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from difflib import unified_diff
 from hashlib import sha256
@@ -77,14 +77,16 @@ class Change:
 
     def as_json(self) -> dict[str, Any]:
         """Return the change as plain data."""
-        details = {
+        return {
+            "member": self.member.name,
+            "host": self.member.host,
+            "effect": self.effect.label,
             "key": self.key,
             "action": self.action,
             "what": self.description,
             "diff": self.diff,
             "drift": self.drift,
         }
-        return {"member": self.member.name, "host": self.member.host, "effect": self.effect.label} | details
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,17 +160,13 @@ def make_plan(
             parts = design.parts[member]
             changes_of_member = member_changes(member, parts, host_states[host], secret_names)
             part_order = {key_of(part): number for number, part in enumerate(parts)}
-            changes_of_member += _dependent_step_changes(member, parts, host_states[host], changes_of_member)
+            changes_of_member += tuple(_dependent_step_changes(member, parts, host_states[host], changes_of_member))
             changes += sorted(changes_of_member, key=lambda change: part_order[change.key])
     ordered = sorted(changes, key=lambda change: (change.effect is not Effect.TAKEOVER, _stage_index(design, change)))
-    new_hosts = tuple(
-        sorted(
-            host
-            for host, host_state in host_states.items()
-            if not (host_state.ledger["vault"] or host_state.ledger["design"])
-        )
-    )
-    unfinished = any(host_state.ledger.get("state", {}).get("interim") for host_state in host_states.values())
+    ledgers = {host: host_state.ledger for host, host_state in host_states.items()}
+    new_hosts = tuple(sorted(host for host, ledger in ledgers.items() if not (ledger["vault"] or ledger["design"])))
+    # A command marks the state as interim until it has succeeded.
+    unfinished = any(ledger.get("state", {}).get("interim") for ledger in ledgers.values())
     return Plan(
         design.spec.name,
         design.digest,
@@ -191,49 +189,28 @@ def member_changes(
     member: Member, parts: Iterable[Part], host_state: HostState, secret_names: Mapping[str, str]
 ) -> tuple[Change, ...]:
     """Return the changes of one member, including reloads and restarts left pending by an interrupted apply."""
-    server_parts = tuple(part for part in parts if is_on_servers(part))
-    part_changes = tuple(
-        _make_change(member, part, host_state, secret_names)
-        for part in server_parts
-        if host_state.states[key_of(part)]["state"] != "same"
-    )
-    changed_keys = {change.key for change in part_changes}
-    update_restarts = tuple(
-        Change(member, key_of(part), "~", Effect.RESTART, f"restart {part.name}: an update has replaced {file}")
-        for part in server_parts
-        if isinstance(part, Unit) and (file := host_state.states[key_of(part)].get("outdated"))
-    )
-    changed_keys |= {change.key for change in update_restarts}
-    leftover_actions = tuple(
-        Change(
-            member,
-            key_of(part),
-            "~",
-            Effect[pending_action.upper()],
-            f"{pending_action} {part.name}: left over from an interrupted apply",
-        )
-        for part in server_parts
-        if isinstance(part, Unit)
-        and key_of(part) not in changed_keys
-        and (pending_action := host_state.ledger["owed"].get(part.name, "none")) != "none"
-    )
-    return part_changes + update_restarts + leftover_actions
+    part_changes, update_restarts, leftover_actions = [], [], []
+    for part in filter(is_on_servers, parts):
+        key = key_of(part)
+        state = host_state.states[key]
+        if state["state"] != "same":
+            part_changes.append(_make_change(member, part, host_state, secret_names))
+        elif isinstance(part, Unit) and state.get("outdated"):
+            description = f"restart {part.name}: an update has replaced {state['outdated']}"
+            update_restarts.append(Change(member, key, "~", Effect.RESTART, description))
+        elif isinstance(part, Unit) and (action := host_state.ledger["owed"].get(part.name, "none")) != "none":
+            description = f"{action} {part.name}: left over from an interrupted apply"
+            leftover_actions.append(Change(member, key, "~", Effect[action.upper()], description))
+    return (*part_changes, *update_restarts, *leftover_actions)
 
 
 def _make_change(member: Member, part: Part, host_state: HostState, secret_names: Mapping[str, str]) -> Change:
     state = host_state.states[key_of(part)]
-    absent = state["state"] == "absent"
+    action = "+" if state["state"] == "absent" else "~"
     description = describe_part(part) + (f" ({state['reason']})" if state.get("reason") else "")
     diff = _diff_file(part, state, secret_names) if isinstance(part, File) else ""
-    return Change(
-        member,
-        key_of(part),
-        "+" if absent else "~",
-        _effect_of_change(member, part, host_state),
-        description,
-        diff,
-        _has_drifted(part, host_state),
-    )
+    effect = _effect_of_change(member, part, host_state)
+    return Change(member, key_of(part), action, effect, description, diff, _has_drifted(part, host_state))
 
 
 def _effect_of_change(member: Member, part: Part, host_state: HostState) -> Effect:
@@ -250,21 +227,14 @@ def _effect_of_change(member: Member, part: Part, host_state: HostState) -> Effe
 
 def _dependent_step_changes(
     member: Member, parts: Iterable[Part], host_state: HostState, direct_changes: tuple[Change, ...]
-) -> tuple[Change, ...]:
-    """Return changes for steps that are up to date now, but must run because a file they read will change."""
+) -> Iterator[Change]:
+    """Yield changes for steps that are up to date now, but must run because a file they read will change."""
     changed = {change.key for change in direct_changes}
     steps = [part for part in parts if isinstance(part, Step) and key_of(part) not in changed]
-    return tuple(
-        Change(
-            member,
-            key_of(step),
-            "~",
-            _effect_of_change(member, step, host_state),
-            f"{describe_part(step)} (its input {changed_inputs[0]} changes)",
-        )
-        for step in steps
-        if (changed_inputs := [argument for argument in step.argv[1:] if f"file:{argument}" in changed])
-    )
+    for step in steps:
+        if changed_inputs := [argument for argument in step.argv[1:] if f"file:{argument}" in changed]:
+            description = f"{describe_part(step)} (its input {changed_inputs[0]} changes)"
+            yield Change(member, key_of(step), "~", _effect_of_change(member, step, host_state), description)
 
 
 def _is_running(member: Member, host_state: HostState) -> bool:
@@ -365,20 +335,16 @@ def with_roles(plan: Plan, design: Design, readings: Mapping[Member, Reading]) -
 def _with_role(change: Change, plan: Plan, design: Design, readings: Mapping[Member, Reading]) -> Change:
     component = design.components.get(change.member.component)
     role = readings[change.member].role if change.member in readings else ""
-    if component and role in component.leading.roles and change.effect is Effect.RESTART:
-        if change.member in design.contexts and len(design.contexts[change.member].peers) < 2:
-            return replace(change, description=f"{change.description}; no other member can take over meanwhile")
-        diffs = "".join(other.diff for other in plan.changes if other.member == change.member)
-        if change.key.startswith("step:") and (reason := component.leading.in_place_reason(diffs)):
-            consequence = "restarts without a switchover, so writes stop until it is back"
-            return replace(
-                change,
-                description=f"{change.description}; {change.member.name} is {role} and {consequence}: {reason}",
-            )
-        return replace(
-            change, effect=Effect.FAILOVER, description=f"{change.description}; {change.member.name} is {role}"
-        )
-    return change
+    if not component or role not in component.leading.roles or change.effect is not Effect.RESTART:
+        return change
+    if change.member in design.contexts and len(design.contexts[change.member].peers) < 2:
+        return replace(change, description=f"{change.description}; no other member can take over meanwhile")
+    description = f"{change.description}; {change.member.name} is {role}"
+    diffs = "".join(other.diff for other in plan.changes if other.member == change.member)
+    if change.key.startswith("step:") and (reason := component.leading.in_place_reason(diffs)):
+        description += f" and restarts without a switchover, so writes stop until it is back: {reason}"
+        return replace(change, description=description)
+    return replace(change, effect=Effect.FAILOVER, description=description)
 
 
 def describe_stale_plan(old_plan: Plan, new_plan: Plan) -> str:

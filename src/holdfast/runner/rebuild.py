@@ -1,4 +1,4 @@
-"""Rebuilding one member from the others, for every engine that replicates its data."""
+"""Rebuild a member by replacing its data with a copy from the other members."""
 
 from collections.abc import Mapping
 from dataclasses import replace

@@ -10,11 +10,12 @@ import gzip
 import io
 import json
 import os
+import stat
 import tarfile
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from hashlib import file_digest, sha256
+from hashlib import file_digest
 from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
 from typing import Any, BinaryIO
@@ -36,7 +37,6 @@ RELEASES_KEPT = 5
 # During a rollback, a file holds the release history that the layer had before. The file's name is this prefix,
 # followed by the layer's name.
 ROLLBACK_PREFIX = "rollback-"
-_BLOCK_BYTES = 2**20
 # A source of at least this size is transferred in pieces, so that later releases send only the changed ones.
 _SPLIT_THRESHOLD_BYTES = 32 * 2**20
 # Twice as fast as the default level, for archives a few per cent larger.
@@ -163,10 +163,9 @@ class Releases:
         Afterwards, the archives that no layer needs are removed, so all layers must be passed in one call. If the
         mapping is empty, nothing is removed.
         """
-        for layer, digest in release_by_layer.items():
-            self.set_history(
-                layer, (*(release for release in self.history(layer) if release != digest), digest)[-RELEASES_KEPT:]
-            )
+        for layer, selected in release_by_layer.items():
+            earlier_releases = [release for release in self.history(layer) if release != selected]
+            self.set_history(layer, (*earlier_releases, selected)[-RELEASES_KEPT:])
         if release_by_layer:
             self.prune()
 
@@ -228,10 +227,9 @@ class Releases:
 
 def _read_record(path: Path) -> dict[str, Any]:
     try:
-        record: dict[str, Any] = json.loads(path.read_text())
+        return dict(json.loads(path.read_text()))
     except FileNotFoundError:
         return {}
-    return record
 
 
 def _history_of(record: dict[str, Any]) -> tuple[str, ...]:
@@ -242,9 +240,8 @@ def pieces_of(archive_path: Path) -> frozenset[str]:
     """Return the names of the pieces that a release's archive refers to. Raises RunError for an invalid name."""
     with tarfile.open(archive_path) as tar:
         first_entry = tar.next()
-        file = (
-            tar.extractfile(first_entry) if first_entry and PurePath(first_entry.name) == PurePath(PIECES) else None
-        )
+        has_index = first_entry and PurePath(first_entry.name) == PurePath(PIECES)
+        file = tar.extractfile(first_entry) if first_entry and has_index else None
         names = frozenset(json.load(file).values()) if file else frozenset()
     # The piece index may come from a build on a server, so check its entries before they become local paths.
     if invalid_name := next((name for name in names if not PIECE_NAME_PATTERN.fullmatch(str(name))), ""):
@@ -258,9 +255,9 @@ def is_piece(name: str, archive_path: Path) -> bool:
         members = [member for member in tar if not member.isdir()]
         if [(PurePath(member.name), member.isfile()) for member in members] != [(PurePath(name), True)]:
             return False
-        file, content_hash = tar.extractfile(members[0]), sha256()
-        while file and (block := file.read(_BLOCK_BYTES)):
-            content_hash.update(block)
+        content = tar.extractfile(members[0])
+        assert isinstance(content, io.BufferedReader)
+        content_hash = file_digest(content, "sha256")
     return piece_name(content_hash.hexdigest(), members[0].mode) == name
 
 
@@ -296,13 +293,14 @@ def pack(tree: Tree, file: BinaryIO) -> None:
     """Write a reproducible gzipped tar of files, given as (name, path, mode)."""
     gzip_file = gzip.GzipFile(filename="", fileobj=file, mode="wb", compresslevel=_GZIP_LEVEL, mtime=0)
     with gzip_file, tarfile.open(fileobj=gzip_file, mode="w") as tar:
+        # The piece index goes first, so that `pieces_of` need not read the whole archive.
         _add_to_tar(sorted(tree, key=lambda entry: entry[0] != PIECES), tar)
 
 
 def _add_to_tar(tree: Tree, tar: tarfile.TarFile) -> None:
     for name, path, mode in tree:
         info = tarfile.TarInfo(name)
-        info.mode = 0o755 if mode & 0o100 else 0o644
+        info.mode = 0o755 if mode & stat.S_IXUSR else 0o644
         if path.is_symlink():
             info.type, info.linkname = tarfile.SYMTYPE, str(path.readlink())
             tar.addfile(info)

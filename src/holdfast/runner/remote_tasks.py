@@ -1,4 +1,7 @@
-"""Run tasks on servers, skipping those that are already done and never starting a running one a second time."""
+"""Run tasks on servers. A *task* is a command that continues even if the operator disconnects.
+
+A task that is already done is skipped, and one that is still running is not started again.
+"""
 
 import time
 
@@ -13,7 +16,6 @@ from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.gate import observe_members, wait_for
 from holdfast.runner.onhost.task import RESET_FAILED_ARGV
-from holdfast.runner.plan import redact_secrets
 from holdfast.wire.base import WireError
 
 
@@ -56,15 +58,12 @@ async def _run_task(ctx: RunContext, host: str, description: str, argv: tuple[st
     try:
         async for event in agent.events(ctx.fleet.wires[host], "task", request):
             if event["event"] == "note":
-                ctx.report(f"{host}: {without_secrets(ctx, event['text'])}")
+                ctx.report(f"{host}: {ctx.redact(event['text'])}")
             elif event["event"] == "progress":
                 is_working = meter.record_sample(Progress(event.get("disk_bytes")), time.monotonic())
                 rate = f"  ({pace} on disk)" if is_working and (pace := meter.format_pace()) else ""
-                ctx.on_event(
-                    Event(
-                        f"{host}: {without_secrets(ctx, event['text'])}{rate}", is_progress=event["replaces_progress"]
-                    )
-                )
+                text = f"{host}: {ctx.redact(event['text'])}{rate}"
+                ctx.on_event(Event(text, is_progress=event["replaces_progress"]))
             answer = event.get("answer", answer)
     except HelperError as error:
         raise RunError(f"{host}: {error}") from error
@@ -73,12 +72,7 @@ async def _run_task(ctx: RunContext, host: str, description: str, argv: tuple[st
         raise WireError(f"{error}\n{description}: still running on {host}. {hint}") from error
     if answer["exit_code"]:
         await ctx.fleet.wires[host].run(RESET_FAILED_ARGV)
-        raise RunError(f"{description} failed: {without_secrets(ctx, answer['summary'])}")
+        raise RunError(f"{description} failed: {ctx.redact(answer['summary'])}")
     if not options.get("stream_output"):
         for line in answer["last_lines"]:
-            ctx.report(f"{host}: {without_secrets(ctx, line)}")
-
-
-def without_secrets(ctx: RunContext, text: str) -> str:
-    """Redact secrets from a program's output, which is shown to the operator and kept in the journal."""
-    return redact_secrets(text, ctx.secret_names)
+            ctx.report(f"{host}: {ctx.redact(line)}")

@@ -6,12 +6,8 @@ from collections.abc import Iterable
 from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.model.parts import Unit
-from holdfast.runner import agent
-from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.context import RunContext
-from holdfast.runner.errors import RunError
 from holdfast.runner.gate import members_in_roles, observe_members
-from holdfast.wire.base import WireError
 
 
 def stop_order(design: Design) -> list[str]:
@@ -27,7 +23,7 @@ async def remove_cluster(ctx: RunContext) -> None:
     """Stop all members, each leader after its replicas, and clear all hosts. Raises RunError."""
     for name in stop_order(ctx.design):
         engine = ctx.design.components[name]
-        members = tuple(member for member in ctx.design.members_of(name) if member.host in ctx.fleet.wires)
+        members = ctx.reachable_members(name)
         readings = await observe_members(ctx, members) if engine.leading.roles else {}
         leaders = members_in_roles(readings, engine.leading.roles)
         for member in sorted(members, key=lambda member: member in leaders):
@@ -41,9 +37,7 @@ async def remove_cluster(ctx: RunContext) -> None:
 async def remove_site(ctx: RunContext) -> None:
     """Stop the members of a standby site, and clear those of its hosts that are alive. Raises RunError."""
     for name in stop_order(ctx.design):
-        await asyncio.gather(
-            *(stop_member(ctx, member) for member in ctx.design.members_of(name) if member.host in ctx.fleet.wires)
-        )
+        await asyncio.gather(*(stop_member(ctx, member) for member in ctx.reachable_members(name)))
     for host in ctx.fleet.wires:
         await release_host(ctx, host)
 
@@ -55,13 +49,12 @@ async def stop_member(
 
     Raises RunError.
     """
-    await _request_retire(
-        ctx, member.host, {"member": member.name, "keep": list(kept_units), "discard": list(folders_to_delete)}
-    )
+    request = {"member": member.name, "keep": list(kept_units), "discard": list(folders_to_delete)}
+    await ctx.ask(member.host, "retire", {"vault": ctx.vault_id, **request})
 
 
 async def release_host(ctx: RunContext, host: str) -> None:
-    """Clear a host whose members have left, while the cluster keeps running. Raises RunError."""
+    """Remove Holdfast from a host that leaves a running cluster, after its members have stopped. Raises RunError."""
     for member in ctx.design.members_on(host):
         engine = ctx.design.components[member.component]
         if engine.system and (discard := engine.membership.disposable_folders(ctx.design.contexts[member])):
@@ -77,15 +70,7 @@ async def clear_host(ctx: RunContext, host: str) -> None:
     ]
     units = [part for member in system_members for part in ctx.design.parts[member] if isinstance(part, Unit)]
     masked = [unit.name for unit in units if not unit.running]
-    answer = await _request_retire(
-        ctx, host, {"system": [member.name for member in system_members], "unmask": masked}
-    )
+    request = {"vault": ctx.vault_id, "system": [member.name for member in system_members], "unmask": masked}
+    answer = await ctx.ask(host, "retire", request)
     for path in answer["kept_files"]:
         ctx.report(f"{host}: {path} was changed by hand; it is left alone")
-
-
-async def _request_retire(ctx: RunContext, host: str, request: Data) -> Data:
-    try:
-        return await agent.ask(ctx.fleet.wires[host], "retire", request | {"vault": ctx.vault_id})
-    except (HelperError, WireError) as error:
-        raise RunError(f"{host}: {error}") from error

@@ -77,7 +77,7 @@ def describe_release_match(
         f"{release[:12]} ({migration_times[release].astimezone():%Y-%m-%d %H:%M:%S})" for release in later_releases
     )
     prefix = f"release {later_text} of {layer} went live after that moment"
-    if history[-1:] and history[-1] in earlier_releases:
+    if history and history[-1] in earlier_releases:
         return f"{prefix}; the current one, {history[-1][:12]}, matches the data"
     if keep_release or matching_release not in history:
         return f"{prefix}: {migration_note}"

@@ -102,8 +102,8 @@ def build_evidence_request(
         for flow in design.flows
         # The host tests each port by connecting to it. Flows that name a ``sender`` are not tested. Transient ports
         # are not tested either, because their service would mistake the test connection for a peer.
-        if flow.source == host != flow.target and flow.protocol == "tcp" and not (flow.sender or flow.transient)
-        if flow.target in reachable_hosts
+        if flow.protocol == "tcp" and not (flow.sender or flow.transient)
+        if flow.source == host and flow.target in reachable_hosts - {host}
     }
     units = sorted({name for member in members for name in units_of(design, member)})
     return {"units": units, "folders": folders, "ports": sorted(ports)}
@@ -134,7 +134,7 @@ def causes_of(design: Design, member: Member, look_answer: Data, evidence: Data)
             causes.append(Finding(f"the disk of {path} is read-only", remedy="check that disk"))
     causes += _find_drift_causes(design, member, look_answer)
     # A service may have files owned by root on purpose; ownership matters only after a permission error.
-    if any(keyword in log_reason for keyword in ("denied", "owner", "permi")):
+    if any(keyword in log_reason for keyword in ("denied", "owner", "permission", "permit")):
         for problems in problem_folders.values():
             if "wrong_owner" not in problems:
                 continue
@@ -276,6 +276,7 @@ def describe_blocked_connections(blocked: Iterable[BlockedConnection]) -> tuple[
 
 
 def _format_list(items: Iterable[object]) -> str:
+    """Format items as "a, b and c", shortening a long list."""
     names = [str(item) for item in items]
     if len(names) > 5:
         names = [*names[:4], f"{len(names) - 4} more"]

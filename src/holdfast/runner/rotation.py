@@ -13,11 +13,9 @@ from holdfast.model.parts import Effect, File, values_in
 from holdfast.model.rotation import Phase
 from holdfast.runner import authority
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.context import RunContext
 from holdfast.runner.gate import wait_for
 from holdfast.runner.operation import Operation
 from holdfast.runner.plan import Plan
-from holdfast.runner.releases import Releases
 
 COMMAND = "rotate"
 PHASE_DESCRIPTIONS = {
@@ -53,9 +51,9 @@ async def rotate(cluster: Cluster, remaining_plan: Plan, cluster_for: Callable[[
 
 
 async def _wait_until_healthy(cluster: Cluster) -> None:
-    design, archive_path = cluster.design, Releases.beside(cluster.file).archive_path
+    design = cluster.design
     async with cluster.hold_lock(COMMAND) as fleet:
-        ctx = RunContext(design, fleet, {}, cluster.vault.id, archive_path, cluster.on_event, cluster.gate_timeout_s)
+        ctx = cluster.make_context(fleet)
         await wait_for(ctx, (member for member in design.members if not design.components[member.component].system))
 
 

@@ -74,7 +74,7 @@ class Run:
 
     def append_event(self, event: Event) -> None:
         """Append an event to the journal."""
-        data = {"at": datetime.now(UTC).isoformat(timespec="milliseconds"), "text": event.text} | dict(event.facts)
+        data = {"at": datetime.now(UTC).isoformat(timespec="milliseconds"), "text": event.text}
         with (self.folder / "journal.jsonl").open("a") as file:
             file.write(json.dumps(data) + "\n")
 
@@ -129,7 +129,6 @@ def past_runs(cluster_file: Path) -> tuple[RunSummary, ...]:
 def read_json(path: Path) -> dict[str, Any]:
     """Return the content of a run's JSON file, or {} if the file is missing or was only partly written."""
     try:
-        data: dict[str, Any] = json.loads(path.read_text())
-    except (OSError, ValueError):
+        return dict(json.loads(path.read_text()))
+    except (OSError, ValueError, TypeError):
         return {}
-    return data

@@ -27,11 +27,11 @@ async def send_pieces(
     ``path`` is the directory on the host into which the archive will be unpacked; the host stores the pieces beside
     it. ``piece_path`` returns the local file of a piece.
     """
-    piece_names = sorted(pieces)
-    missing = (
-        (await agent.ask(wire, "unpack", {"path": path, "pieces": piece_names}))["missing"] if piece_names else ()
-    )
-    to_send, sent_bytes = [piece for piece in piece_names if piece in missing], 0
+    if not (piece_names := sorted(pieces)):
+        return
+    answer = await agent.ask(wire, "unpack", {"path": path, "pieces": piece_names})
+    to_send = [piece for piece in piece_names if piece in answer["missing"]]
+    sent_bytes = 0
     for number, piece in enumerate(to_send, 1):
         file = piece_path(piece)
         await send_for_unpacking(wire, file, path=path, piece=piece)

@@ -1,4 +1,8 @@
-"""Switch to the other site. The operator only begins a new term; the servers do the rest by themselves."""
+"""Switch to the other site.
+
+A *term* is a numbered period during which one site is in charge. The members that store it are the *term keepers*. A
+switch only begins a new term; the servers then do the rest by themselves.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
@@ -43,7 +47,7 @@ def plan_site_switch(
     target_site: str,
     is_other_lost: bool,
     readings: Readings,
-    on_milestone: Callable[[str], object] = str,
+    on_milestone: Callable[[str], object] = lambda _milestone: None,
 ) -> Operation:
     """Return the operation that puts site ``target_site`` in charge. Raises RunError if that is not possible.
 
@@ -69,16 +73,17 @@ def plan_site_switch(
     if not is_resuming and not is_other_lost and (reasons := list(_list_switch_obstacles(design, keeper_readings))):
         hint = f"Nothing was changed. If {other_site} is gone: holdfast site switch {target_site} --lost {other_site}"
         raise RunError("\n  ".join((f"{target_site} cannot take over without loss now:", *reasons)) + f"\n{hint}")
-    make_argv = design.components[min(new_site).component].leading.begin_term
+    first_keeper = min(new_site)
+    make_argv = design.components[first_keeper.component].leading.begin_term
     assert make_argv
 
     def pending(current: Readings) -> list[Member]:
-        for milestone in _milestones(current[min(new_site)], term):
+        for milestone in _list_milestones(current[first_keeper], term):
             on_milestone(milestone)
         return [member for member in new_site if not _is_serving(current[member], term)]
 
     promote_task = Task(
-        min(new_site),
+        first_keeper,
         make_argv(term),
         description=f"term {term.number}: {target_site} takes over from {other_site}",
         reason=_describe_data_loss(new_site, old_site, target_site, other_site)
@@ -144,19 +149,19 @@ def _make_fence_task(old_site: Readings, argv: tuple[str, ...], term: Term, old_
     )
 
 
-def _milestones(reading: Reading, term: Term) -> Iterator[str]:
-    if _has_entered(reading, term):
+def _list_milestones(reading: Reading, term: Term) -> Iterator[str]:
+    if _is_in_term(reading, term):
         yield "new term agreed"
         yield from (f"{layer} writable" for layer in reading.facts[site_state.WRITING_FACT].split(", ") if layer)
 
 
-def _has_entered(reading: Reading, term: Term) -> bool:
+def _is_in_term(reading: Reading, term: Term) -> bool:
     """Return whether a member is healthy and reports that ``term`` is in force."""
     return reading.state is State.OK and reading.facts[site_state.TERM_FACT] == str(term.number)
 
 
 def _is_serving(reading: Reading, term: Term) -> bool:
-    return _has_entered(reading, term) and not reading.facts[site_state.NOT_WRITING_FACT]
+    return _is_in_term(reading, term) and not reading.facts[site_state.NOT_WRITING_FACT]
 
 
 def _list_switch_obstacles(design: Design, keeper_readings: Readings) -> Iterator[str]:
@@ -170,6 +175,7 @@ def _highest_by_layer(readings: Readings, prefix: str) -> dict[str, float]:
     """Return, for each layer, the highest number that any member reports as the fact ``prefix`` + layer."""
     facts = (fact for reading in readings.values() for fact in reading.facts.items())
     numbers = sorted((float(text), name.removeprefix(prefix)) for name, text in facts if name.startswith(prefix))
+    # The highest number comes last, so the dictionary keeps it.
     return {layer: number for number, layer in numbers}
 
 

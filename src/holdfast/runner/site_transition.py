@@ -4,7 +4,7 @@ Like every transition (see `transition.py`), this may be interrupted. Its progre
 stored record of which members run on which hosts.
 """
 
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -32,6 +32,7 @@ from holdfast.runner.site_switch import find_term_keepers, list_removal_obstacle
 from holdfast.runner.state import FORMER_LAYOUT
 from holdfast.runner.transition import (
     ConnectFormerHost,
+    GetValues,
     PushState,
     Transition,
     find_returning_hosts,
@@ -41,8 +42,6 @@ from holdfast.runner.transition import (
     write_layout,
 )
 from holdfast.wire.base import Wire
-
-Values = Callable[[Design], Mapping[str, str]]
 
 
 def transition_to(
@@ -105,7 +104,7 @@ class SiteAddition(Transition):
         return ()
 
     async def carry_out(
-        self, ctx: RunContext, plan: Plan, command: str, values: Values, push_state: PushState
+        self, ctx: RunContext, plan: Plan, command: str, values: GetValues, push_state: PushState
     ) -> None:
         """Make the changes of a plan. Raises RunError."""
         first_site, second_site = (ctx.design.at(site.name) for site in ctx.design.spec.sites)
@@ -169,7 +168,7 @@ class SiteRemoval(Transition):
         return Transition(self.folder, (phase, *self.phases), self.excluded_hosts, self.connect_former_host)
 
     async def carry_out(
-        self, ctx: RunContext, plan: Plan, command: str, values: Values, push_state: PushState
+        self, ctx: RunContext, plan: Plan, command: str, values: GetValues, push_state: PushState
     ) -> None:
         """Make the changes of a plan. Raises RunError."""
         phase, combined_transition = self.clearing_phase, self._combined_transition

@@ -67,7 +67,7 @@ class JoinResult:
 
 
 @dataclass(frozen=True, slots=True)
-class _Copy:
+class _SealedCopy:
     """The sealed files on one server, in one storage or in one folder.
 
     - ``current``: the opened file ``current``; None if the key does not decrypt it.
@@ -110,6 +110,13 @@ def refuse_stale(stamps: Iterable[Mapping[str, Any]], folder: Path) -> None:
         )
 
 
+async def check_up_to_date(fleet: Fleet, folder: Path) -> bool:
+    """Raise RunError if the operator's folder is behind the servers. Return whether any server has a state."""
+    stamps = [listing["stamp"] for listing in (await list_server_states(fleet)).values()]
+    refuse_stale(stamps, folder)
+    return bool(stamps)
+
+
 async def list_server_states(fleet: Fleet) -> dict[str, agent.Data]:
     """Return the state's ``stamp`` and file ``names`` for each reachable host that has a copy."""
     answers, _ = await run_on_hosts(fleet, lambda _host, wire: agent.ask(wire, "state", {"file_to_read": ""}))
@@ -142,13 +149,15 @@ async def push(design: Design, fleet: Fleet, folder: Path, key: str, command: st
             upload = {"file_to_store": name, "size_bytes": len(seal_release(name))}
             await agent.ask(wire, "state", upload, single_chunk(seal_release(name)))
         if missing:
+            # A server switches to the new state only when it has all files.
             await agent.ask(wire, "state", request)
 
-    return (await run_on_hosts(fleet, push_to_host))[1]
+    _, failures = await run_on_hosts(fleet, push_to_host)
+    return failures
 
 
 def _is_private(design: Design, host: str) -> bool:
-    """Return whether only root may read the state on a host, which is so unless a member there backs it up."""
+    """Return whether only root may read the state on a host. This is false if a member there backs the state up."""
     parts = (part for member in design.members_on(host) for part in design.parts[member])
     return not any(isinstance(part, Directory) and part.path == STATE_FOLDER for part in parts)
 
@@ -198,15 +207,15 @@ async def pull_runs(fleet: Fleet, key: str, folder: Path) -> None:
             _move(temp_dir.glob("runs/*/*"), temp_dir, folder)
 
 
-async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_Copy]:
+async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_SealedCopy]:
     """Return the hosts' copies. If there are none, raise NoStateError if all hosts answered, else RunError."""
 
-    async def fetch_copy(host: str, wire: Wire) -> _Copy | None:
+    async def fetch_copy(host: str, wire: Wire) -> _SealedCopy | None:
         answer = await agent.ask(wire, "state", {"file_to_read": CURRENT})
         if not answer["data"]:
             return None
         sealed = _decode_base64(answer["data"])
-        return _Copy(
+        return _SealedCopy(
             host,
             frozenset(map(str, answer["names"])),
             partial(_read_sealed_file, wire),
@@ -221,11 +230,8 @@ async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_Copy]:
     # After NoStateError the caller tries `pull_from_storage`, which gives a server the storage's credentials. That
     # must happen only if every server has confirmed that it has no state.
     if host_errors := {**fleet.unreachable, **failures}:
-        raise RunError(
-            "\n".join(
-                ("no reachable server has the cluster's state; these could not be asked:", *host_errors.values())
-            )
-        )
+        reasons = "\n".join(host_errors.values())
+        raise RunError(f"no reachable server has the cluster's state; these could not be asked:\n{reasons}")
     raise NoStateError("no server has the cluster's state: the cluster file was never applied to these servers")
 
 
@@ -280,30 +286,29 @@ async def pull_from_folder(source_folder: Path, key: str, folder: Path) -> JoinR
     return await _install_newest([_make_copy(str(source_folder), files, key)], key, folder, _SERVER_SPECIFIC_FILES)
 
 
-def _make_copy(location: str, files: Mapping[str, bytes], key: str) -> _Copy:
+def _make_copy(location: str, files: Mapping[str, bytes], key: str) -> _SealedCopy:
     async def read(name: str) -> bytes:
         return files[name]
 
     current = sealing.open_current(key, files[CURRENT])
-    return _Copy(location, frozenset(files), read, current, Stamp(), sealing.is_obsolete(key, files[CURRENT]))
+    return _SealedCopy(location, frozenset(files), read, current, Stamp(), sealing.is_obsolete(key, files[CURRENT]))
 
 
-def _select_newest(copies: Sequence[_Copy]) -> CurrentFile:
+def _select_newest(copies: Sequence[_SealedCopy]) -> CurrentFile:
     """Return the state with the highest sealed stamp. Raises WrongKeyError, or RunError for a state of 0.1.0."""
     if all(copy.is_obsolete for copy in copies):
         raise RunError(f"the cluster's state was written by {OBSOLETE_VERSION}")
     opened_states = [copy.current for copy in copies if copy.current]
     newest = max(opened_states, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
-    # A server that missed a change of the recovery key still has a state that the old key opens. A copy that the key
-    # does not open, and whose server claims a newer stamp, suggests that the key was replaced. So the key is accepted
-    # only if the opened copies outnumber such copies.
+    # The key may have been replaced: it then opens only the copies on servers that missed the replacement. To detect
+    # this, count the unopened copies that claim to be newer. The opened copies must outnumber them.
     claimed_stamps = [copy.claimed_stamp for copy in copies if not copy.current]
     if newest and sum(stamp.has_changes_beyond(newest.stamp) for stamp in claimed_stamps) < len(opened_states):
         return newest
     raise WrongKeyError("that is not this cluster's recovery key: it is mistyped, or it was replaced")
 
 
-def _warn_about_copies(copies: Sequence[_Copy], stamp: Stamp) -> Iterator[str]:
+def _warn_about_copies(copies: Sequence[_SealedCopy], stamp: Stamp) -> Iterator[str]:
     for copy in copies:
         if not copy.current:
             yield f"this recovery key does not open the state on {copy.location}: it needs another key or was altered"
@@ -312,7 +317,7 @@ def _warn_about_copies(copies: Sequence[_Copy], stamp: Stamp) -> Iterator[str]:
 
 
 async def _install_newest(
-    copies: Sequence[_Copy], key: str, folder: Path, excluded: tuple[str, ...] = ()
+    copies: Sequence[_SealedCopy], key: str, folder: Path, excluded: tuple[str, ...] = ()
 ) -> JoinResult:
     """Install the newest state in a folder, except the ``excluded`` files. Raises RunError if the folder is newer."""
     current = _select_newest(copies)
@@ -349,7 +354,7 @@ def _refuse_other_origin(current: CurrentFile, folder: Path) -> None:
         raise RunError(f"that is the state of a lab, and {folder} belongs to real servers: nothing was changed")
 
 
-async def _fetch_verified_release(copies: Sequence[_Copy], key: str, checksum: str) -> bytes | None:
+async def _fetch_verified_release(copies: Sequence[_SealedCopy], key: str, checksum: str) -> bytes | None:
     """Return the archive with this SHA-256 from any copy. Raises RunError if it is not found and a read failed."""
     name, reasons = sealing.sealed_name(key, checksum), []
     for copy in (candidate for candidate in copies if name in candidate.names):

@@ -27,11 +27,10 @@ from holdfast.model.storage import offsite_folder_of
 from holdfast.model.survivor import Survival
 from holdfast.model.task import Task
 from holdfast.runner import converge, membership, remote_tasks, removal, state
-from holdfast.runner.acting import Requests, act_on_hosts, install_program
+from holdfast.runner.acting import act_on_hosts, install_program
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
-from holdfast.runner.releases import Releases
 from holdfast.runner.runs import record_run
 from holdfast.runner.transition import write_layout
 from holdfast.wire.base import WireError
@@ -53,15 +52,13 @@ def make_departure_phase(layout: Layout, single_host_design: Design) -> Phase:
 
     The phase releases all the lost hosts.
     """
-    return plan_phases(
-        layout, single_host_design, frozenset(layout.host_names - {single_host_design.spec.hosts[0].name})
-    )[0]
+    lost_hosts = layout.host_names - {single_host_design.spec.hosts[0].name}
+    return plan_phases(layout, single_host_design, frozenset(lost_hosts))[0]
 
 
 def collect_survival_commands(design: Design) -> dict[Member, Survival]:
     """Return the `Survival` commands of every member whose engine defines them."""
-    hooks = {member: design.components[member.component].membership.survive for member in design.members}
-    return {member: hook(design.contexts[member]) for member, hook in hooks.items() if hook}
+    return design.hook_results(lambda engine: engine.membership.survive)
 
 
 def refuse_missing_copies(design: Design, phase: Phase) -> None:
@@ -85,11 +82,8 @@ async def assess_losses(cluster: Cluster, phase: Phase) -> list[str]:
     survivor = phase.after.spec.hosts[0].name
     async with cluster.hold_lock(format_command(survivor)) as fleet:
         fleet.require_any()
-        vault, archive_path = cluster.vault, Releases.beside(cluster.file).archive_path
-        state.refuse_stale(
-            [listing["stamp"] for listing in (await state.list_server_states(fleet)).values()], vault.path.parent
-        )
-        ctx = RunContext(cluster.design, fleet, {}, vault.id, archive_path, cluster.on_event, 0, vault.secret_names())
+        await state.check_up_to_date(fleet, cluster.vault.path.parent)
+        ctx = cluster.make_context(fleet)
         await _refuse_live_hosts(cluster, ctx, phase)
         await _update_programs(ctx, survivor)
 
@@ -97,9 +91,9 @@ async def assess_losses(cluster: Cluster, phase: Phase) -> list[str]:
             layer = phase.after.contexts[member].layer.name
             output = await ctx.fleet.wires[survivor].run(argv, timeout_s=ASSESS_TIMEOUT_S)
             if output.exit_code:
-                reason = remote_tasks.without_secrets(ctx, output.stderr.strip())
+                reason = ctx.redact(output.stderr.strip())
                 raise RunError(f"{survivor} cannot continue with layer {layer}: {reason}; nothing was changed")
-            return [f"{layer}: {line}" for line in remote_tasks.without_secrets(ctx, output.stdout).splitlines()]
+            return [f"{layer}: {line}" for line in ctx.redact(output.stdout).splitlines()]
 
         commands = {
             member: survival.assess_argv for member, survival in collect_survival_commands(phase.after).items()
@@ -130,9 +124,8 @@ async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host)
     if output.exit_code:
         raise RunError(f"cannot tell whether {host.name} answers: {output.stderr.strip()}")
     with suppress(WireError):
-        await (
-            await (cluster.connect_former_host(host) if cluster.connect_former_host else cluster.connect(host.name))
-        ).close()
+        direct_wire = await cluster.connect_any_host(host)
+        await direct_wire.close()
         return True
     return bool(output.stdout)
 
@@ -143,12 +136,12 @@ async def _update_programs(ctx: RunContext, survivor: str) -> None:
     An apply normally does this, but no apply can run while the cluster has no quorum.
     """
     await install_program(ctx, (survivor,))
-    requests: Requests = {survivor: []}
+    launchers = {}
     for member in ctx.design.members_on(survivor):
         # A file that is tied to a unit waits for the apply, which also writes the settings of that unit.
         files = [part for part in ctx.design.parts[member] if isinstance(part, File) and not part.unit]
-        requests[survivor].append((member, [file for file in files if is_launcher(file)]))
-    await act_on_hosts(ctx, requests)
+        launchers[member] = [file for file in files if is_launcher(file)]
+    await act_on_hosts(ctx, launchers)
 
 
 def give_up_lost_hosts(cluster: Cluster, phase: Phase) -> None:
@@ -173,17 +166,14 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
             await _update_programs(ctx, survivor)
             ctx.report(f"stopping the members on {survivor}")
             # The members are disabled too, so that none starts with its old configuration after a power cut.
-            for name in dict.fromkeys(
-                (*removal.stop_order(phase.before), *layout.members.keys() - design.components)
-            ):
+            removed_components = layout.members.keys() - design.components
+            for name in dict.fromkeys((*removal.stop_order(phase.before), *removed_components)):
                 await removal.stop_member(ctx, Member(name, survivor))
             # Applying the system components, such as the firewall, locks the lost hosts out. This must come after
             # the members have stopped, because it waits until the survivor is healthy. The survivor is not healthy
             # while its members are trying to start without a quorum.
             ctx.report(f"locking out {', '.join(host.name for host in phase.released)}")
-            for stage in design.stages:
-                if system_components := [name for name in stage if design.components[name].system]:
-                    await converge.apply_component(ctx, *system_components)
+            await converge.apply_system_components(ctx)
             for host, argv in membership.list_forget_commands(phase):
                 if host == survivor:
                     await ctx.fleet.run(host, argv, membership.COMMAND_TIMEOUT_S)

@@ -85,9 +85,8 @@ async def abandon_partial_copies(ctx: RunContext, start_layout: Layout, transfer
     for component, repositories in start_layout.archives.items():
         new_keepers = {transfer.target for transfer in transfers if transfer.component == component}
         hosts_with_history = new_keepers.union(repositories)
-        for host in sorted(
-            set(history_hosts(final_layout, component)).intersection(ctx.fleet.wires) - hosts_with_history
-        ):
+        reachable_keepers = ctx.fleet.wires.keys() & history_hosts(final_layout, component)
+        for host in sorted(reachable_keepers - hosts_with_history):
             for _, history in _list_histories(ctx, component, host):
                 store = HistoryStore(host, ctx.fleet.wires[host], history)
                 if moved_to := (await store.ask("abandon", patterns=history.files)).get("moved_to"):
@@ -127,7 +126,7 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
     for transfer in transfers:
         for member, history in _list_histories(ctx, transfer.component, transfer.target):
             users = [part for part in ctx.design.parts[member] if isinstance(part, User)]
-            await act_on_hosts(ctx, {transfer.target: [(member, [*users])]})
+            await act_on_hosts(ctx, {member: users})
             source, target = (
                 HistoryStore(host, ctx.fleet.wires[host], history) for host in (transfer.source, transfer.target)
             )
@@ -243,6 +242,7 @@ async def _copy(
             async for event in agent.events(source.wire, "transfer", source.request("send", names=[*listing])):
                 if event["event"] != "answer":
                     yield json.dumps(event).encode() + b"\n"
+                # Four characters of base64 encode three bytes.
                 sent_bytes += len(event.get("data", "")) * 3 // 4
                 if sent_bytes - reported_bytes >= REPORT_EVERY_BYTES:
                     reported_bytes = sent_bytes

@@ -42,6 +42,9 @@ from holdfast.wire.known_keys import KnownKeys
 
 # Opens a wire to a host that is no longer in the cluster file.
 ConnectFormerHost = Callable[[Host], Awaitable[Wire]]
+# Returns the values, such as passwords, for the placeholders of a design.
+GetValues = Callable[[Design], Mapping[str, str]]
+# Copies the operator's state to the servers.
 PushState = Callable[[RunContext], Awaitable[None]]
 
 
@@ -142,9 +145,9 @@ class Transition:
             async with self._connect_former_hosts(fleet) as former_wires:
                 old_fleet = make_phase_fleet(self.phases[0].before, fleet, former_wires)
                 for phases in phases_by_site(self.phases).values():
-                    site = replace(self, phases=phases)
-                    reasons += await site._find_unhealthy_members(old_fleet)
-                    reasons += await site._find_endangered_backups(old_fleet)
+                    site_transition = replace(self, phases=phases)
+                    reasons += await site_transition._find_unhealthy_members(old_fleet)
+                    reasons += await site_transition._find_endangered_backups(old_fleet)
                 reasons += await find_stranded_mail(self.phases[0].before, self.phases[-1].after, old_fleet)
         refuse_unsafe_change(reasons)
         return describe_transition(self.phases, self.excluded_hosts)
@@ -227,12 +230,7 @@ class Transition:
             yield wires
 
     async def carry_out(
-        self,
-        ctx: RunContext,
-        plan: Plan,
-        command: str,
-        values: Callable[[Design], Mapping[str, str]],
-        push_state: PushState,
+        self, ctx: RunContext, plan: Plan, command: str, values: GetValues, push_state: PushState
     ) -> None:
         """Apply a plan. ``push_state`` copies the operator's state to the servers. Raises RunError."""
         if not self.phases:
@@ -272,13 +270,15 @@ class Transition:
             yield
 
     async def _shrink(self, old_ctx: RunContext, phase: Phase, target_ctx: RunContext, push_state: PushState) -> None:
+        """Remove the members and hosts that leave in a phase. ``target_ctx`` has the design after the last phase."""
         if not phase.leaving and not phase.released:
             return
         self.record_layout(replace(phase.start, unsettled_members=phase.start.unsettled_members | phase.leaving))
         await push_state(target_ctx)
-        for (site,) in phases_by_site((phase,)).values():
+        for (site_phase,) in phases_by_site((phase,)).values():
             await membership.leave(
-                replace(old_ctx, design=site.before, successors=site.successors(target_ctx.design)), site
+                replace(old_ctx, design=site_phase.before, successors=site_phase.successors(target_ctx.design)),
+                site_phase,
             )
         for host in phase.released:
             if host.name in old_ctx.fleet.wires:
@@ -289,6 +289,7 @@ class Transition:
         await removal.release_host(ctx, host)
 
     async def _grow(self, ctx: RunContext, phase: Phase, push_state: PushState) -> None:
+        """Add the members that join in a phase, and move backups, logs and metrics to their new hosts."""
         final_layout = layout_of(phase.after)
         departed_members = (phase.leaving | phase.start.unsettled_members).difference(phase.after.members)
         interim_layout = replace(
@@ -296,14 +297,16 @@ class Transition:
             unsettled_members=phase.joining | departed_members,
         )
         lost_transfers = []
-        for (site,) in phases_by_site((phase,)).values():
-            site_ctx = replace(ctx, design=site.after)
-            started_transfers = (transfer for transfer in site.transfers if transfer in interim_layout.transfers)
+        for (site_phase,) in phases_by_site((phase,)).values():
+            site_ctx = replace(ctx, design=site_phase.after)
+            started_transfers = (
+                transfer for transfer in site_phase.transfers if transfer in interim_layout.transfers
+            )
             lost_transfers += [
                 transfer for transfer in started_transfers if await transfers.has_lost_copy(site_ctx, transfer)
             ]
-            await transfers.abandon_partial_copies(site_ctx, site.start, site.transfers)
-            transfers.warn_of_dead_targets(site_ctx, site.start, site.transfers)
+            await transfers.abandon_partial_copies(site_ctx, site_phase.start, site_phase.transfers)
+            transfers.warn_of_dead_targets(site_ctx, site_phase.start, site_phase.transfers)
         intact_transfers = tuple(transfer for transfer in interim_layout.transfers if transfer not in lost_transfers)
         interim_layout = replace(interim_layout, transfers=intact_transfers)
         self.record_layout(interim_layout)
@@ -323,8 +326,8 @@ class Transition:
             await converge.apply(
                 ctx, replace(plan, changes=tuple(change for change in plan.changes if change.action != "-"))
             )
-            for (site,) in phases_by_site((phase,)).values():
-                await transfers.catch_up(replace(ctx, design=site.after), site.transfers)
+            for (site_phase,) in phases_by_site((phase,)).values():
+                await transfers.catch_up(replace(ctx, design=site_phase.after), site_phase.transfers)
             self.record_layout(replace(final_layout, unsettled_members=departed_members))
             await push_state(ctx)
         await converge.apply(ctx, await _replan(ctx))

@@ -114,7 +114,7 @@ class Vault:
             )
         for secret in design.secrets():
             self._provide_secret(secret)
-        computed_values = {ID: self.id, OWN_NAMES: value_mark(OWN_NAMES)} | self._certificates(design, now)
+        computed_values = {ID: self.id, OWN_NAMES: value_mark(OWN_NAMES)} | self._ensure_certificates(design, now)
         computed_values[GENERATION] = self._values.get(GENERATION, "")
         computed_values |= {
             secret.name: systemd_value(self._values[secret.name])
@@ -139,14 +139,14 @@ class Vault:
         }
         return empty_key_pairs | stored_values | computed_values | filled_templates
 
-    def _certificates(self, design: Design, now: datetime) -> dict[str, str]:
+    def _ensure_certificates(self, design: Design, now: datetime) -> dict[str, str]:
         """Return the certificates and issuers that servers need, and the CAs that they trust."""
         if not self.is_new and SEPARATE_CAS not in self._values:
             raise VaultError(f"{self.path} was written by {OBSOLETE_VERSION}")
         self._values[SEPARATE_CAS] = "yes"
         certificates = design.certificates()
         purposes = {CA: "", **{certificate.authority: certificate.purpose for certificate in certificates}}
-        authorities = {name: self._authority(name, design.spec.name, purposes[name], now) for name in purposes}
+        authorities = {name: self._ensure_authority(name, design.spec.name, purposes[name], now) for name in purposes}
         main_ca, browser_ca_name = authorities[CA], f"{BROWSER_CA}.crt"
         general_certs = [certificate for certificate in certificates if not certificate.purpose]
         self._values[browser_ca_name] = constrain_authority(
@@ -159,7 +159,7 @@ class Vault:
             values[f"{name}.crt"] = old_ca.certificate + self._values[new_value_name(f"{name}.crt")]
         for certificate in certificates:
             authority = authorities[certificate.authority]
-            values[f"{certificate.issuer}.pem"] = self._issuer(certificate, authority, now).pem
+            values[f"{certificate.issuer}.pem"] = self._ensure_issuer(certificate, authority, now).pem
             values |= {name: value_mark(name) for name in (f"{certificate.name}.crt", f"{certificate.name}.key")}
             values[f"{certificate.name}.pem"] = issue_certificate(authority, certificate, now).pem
             if certificate.for_browsers and self.phase is Phase.SWITCH:
@@ -228,7 +228,8 @@ class Vault:
     def can_lock_out(self, host: str) -> bool:
         """Return whether a host has a lock-out token; Holdfast 1.0.0 created none.
 
-        The token is a secret that is published when the host is given up, and proves to the host that it is out.
+        The token stays secret until the operator gives the host up as lost. If that host returns and sees its token,
+        it knows that it has been removed from the cluster.
         """
         return f"{TOKEN_PREFIX}{host}" in self._saved
 
@@ -269,7 +270,7 @@ class Vault:
 
     def read_user_files(self, design: Design) -> dict[str, str]:
         """Return only the design's values that come from user-supplied files. Raises VaultError."""
-        return {secret.name: self._read(secret) for secret in design.secrets() if secret.file}
+        return {secret.name: self._read_user_file(secret) for secret in design.secrets() if secret.file}
 
     def secret_names(self) -> dict[str, str]:
         """Map every value that must never be printed to its name. Certificates are public, and are left out."""
@@ -311,24 +312,24 @@ class Vault:
         if secret.set_by_operator:
             return
         if secret.file:
-            self._values[secret.name] = self._read(secret)
+            self._values[secret.name] = self._read_user_file(secret)
         elif len(self._values.get(secret.name, "")) != secret.length:
             self._values[secret.name] = _generate_password(secret.length)
 
-    def _read(self, secret: Secret) -> str:
+    def _read_user_file(self, secret: Secret) -> str:
         path = self.path.parent.parent / secret.file
         try:
             return read_small_text(path)
         except SourceError as error:
             raise VaultError(f"{path} {error.message}") from error
 
-    def _authority(self, name: str, cluster: str, purpose: str, now: datetime) -> CertifiedKey:
+    def _ensure_authority(self, name: str, cluster: str, purpose: str, now: datetime) -> CertifiedKey:
         pair = self._stored_pair(name)
         authority = renew_authority(pair, now) if pair else new_authority(cluster, now, purpose)
         self._store_pair(name, authority)
         return authority
 
-    def _issuer(self, certificate: Certificate, authority: CertifiedKey, now: datetime) -> CertifiedKey:
+    def _ensure_issuer(self, certificate: Certificate, authority: CertifiedKey, now: datetime) -> CertifiedKey:
         pair = self._stored_pair(certificate.issuer)
         if pair is None or not can_renew(pair, certificate, authority):
             pair = new_issuer(authority, certificate, now)

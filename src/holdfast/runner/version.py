@@ -12,7 +12,7 @@ OBSOLETE_VERSION = (
 
 
 def refuse_newer(host: str, applied_by: str) -> None:
-    """Raise RunError if a newer Holdfast has applied a host. ``applied_by`` is empty if no version was recorded.
+    """Raise RunError if a newer version of Holdfast has changed a host. ``applied_by`` is that version, or "".
 
     An older version would reinstall older programs and remove parts that it does not recognize.
     """

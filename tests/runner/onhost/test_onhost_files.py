@@ -33,8 +33,6 @@ from tests.support.archives import let_everybody_in, packed
 ME, MINE = os.geteuid(), os.getegid()
 AS_ROOT = pytest.mark.skipif(ME != 0, reason="only root can make devices and give files away")
 READERS = {"open_path", "stat_path", "is_file", "is_folder", "open_for_reading", "digest_of", "link_mark", "flush"}
-# For the operator's side, where it unpacks into a directory that it has just made.
-ELSEWHERE = {"extract_here"}
 
 
 def entered(place: Any) -> None:
@@ -50,7 +48,7 @@ def a_source(place: Path) -> Path:
 
 def extracted(folder: Path) -> None:
     with tarfile.open(fileobj=packed(("in/file", "x"))) as tar:
-        archives.extract(tar, folder)
+        unpack.extract_with_bundles(tar, folder, {}, folder)
 
 
 # What writes, as it is called for one place.
@@ -72,7 +70,7 @@ WRITERS: dict[str, Callable[[Path], object]] = {
     "chown_tree": lambda place: archives.chown_tree(place, ME + 1 if ME == 0 else ME),
     "open_lock_file": lambda place: entered(files.open_lock_file(place)),
     "receive_stdin": lambda place: entered(archives.receive_stdin(place, 0)),
-    "extract": extracted,
+    "extract_here": extracted,
 }
 
 
@@ -80,7 +78,7 @@ def test_every_function_that_writes_is_tried_here() -> None:
     functions = (each for each in (vars(files) | vars(archives)).values() if inspect.isfunction(each))
     known = {each.__name__ for each in functions if each.__module__ in (files.__name__, archives.__name__)}
     tried = {name.split()[0] for name in WRITERS}
-    assert {name for name in known if not name.startswith("_")} == READERS | ELSEWHERE | tried
+    assert {name for name in known if not name.startswith("_")} == READERS | tried
 
 
 WRITING = re.compile(
@@ -245,7 +243,7 @@ def test_links_of_root_itself_are_followed(tmp_path: Path) -> None:
 )
 def test_no_archive_leads_out_of_its_folder(members: tuple[tuple[str, str], ...], tmp_path: Path) -> None:
     with pytest.raises((HostError, OSError)), tarfile.open(fileobj=packed(*members)) as tar:
-        archives.extract(tar, tmp_path)
+        archives.extract_here(tar, tmp_path)
     assert not Path("/usr/lib/evil").is_symlink()
     assert not Path("/usr/lib/evil").exists()
 
@@ -258,7 +256,7 @@ def test_no_rights_come_out_of_an_archive(tmp_path: Path) -> None:
         tar.addfile(info)
     buffer.seek(0)
     with tarfile.open(fileobj=buffer) as tar:
-        archives.extract(tar, tmp_path)
+        archives.extract_here(tar, tmp_path)
     assert (tmp_path / "program").stat().st_mode & 0o7777 == 0o755
 
 
@@ -267,7 +265,7 @@ def test_an_archive_that_does_not_fit_is_refused_before_it_fills_the_disk(
 ) -> None:
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=3))
     with tarfile.open(fileobj=packed(("film", "large"))) as tar, pytest.raises(HostError, match="GB are free"):
-        archives.extract(tar, tmp_path)
+        archives.extract_here(tar, tmp_path)
     assert not list(tmp_path.iterdir())
 
 

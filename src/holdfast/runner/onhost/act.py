@@ -68,6 +68,7 @@ def group_by_kind(parts: list[Data]) -> dict[str, list[Data]]:
 
 def install_program(ledger: Ledger, member: str, part: Data) -> None:
     """Switch to the wanted version of Holdfast's program, unless it is already in use and intact."""
+    # The result has a ``state`` only if the program is absent or differs.
     if "state" not in program.inspect_program(part, {}):
         return
     link = Path(part["path"])
@@ -92,15 +93,14 @@ def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data
     for part in [part for part in parts_by_kind["step"] if part["needs_only_packages"]]:
         run_step(part)
     regular_files = [part for part in parts_by_kind["file"] if not part["early"]]
-    snapshots = {part["path"]: snapshot(Path(part["path"])) for part in regular_files}
+    snapshots = {part["path"]: take_snapshot(Path(part["path"])) for part in regular_files}
     write_files(ledger, member, regular_files)
     try:
         needs_restart = any(ledger["owed"].get(part["name"]) == "restart" for part in parts_by_kind["unit"])
-        verify_configurations(
-            parts_by_kind["unit"] if regular_files or parts_by_kind["link"] or needs_restart else []
-        )
+        if regular_files or parts_by_kind["link"] or needs_restart:
+            verify_configurations(parts_by_kind["unit"])
         for part in parts_by_kind["once"]:
-            mark_once(part)
+            mark_once_part_done(part)
     except HostError:
         for path, file_snapshot in snapshots.items():
             restore_snapshot(Path(path), file_snapshot)
@@ -189,7 +189,7 @@ def verify_configurations(units: list[Data]) -> None:
             raise HostError(f"{part['name']} {verdict} its new configuration (old files restored): {output[-1500:]}")
 
 
-def snapshot(path: Path) -> tuple[bytes, os.stat_result] | None:
+def take_snapshot(path: Path) -> tuple[bytes, os.stat_result] | None:
     """Return the content and the stat result of a file; None if there is no such file."""
     if not files.is_file(path):
         return None
@@ -198,7 +198,7 @@ def snapshot(path: Path) -> tuple[bytes, os.stat_result] | None:
 
 
 def restore_snapshot(path: Path, file_snapshot: tuple[bytes, os.stat_result] | None) -> None:
-    """Restore a file from its `snapshot`, or remove it if it did not exist."""
+    """Restore a file from a snapshot, or remove it if it did not exist."""
     if file_snapshot is None:
         files.remove(path)
     else:
@@ -228,6 +228,7 @@ def apply_units(ledger: Ledger, member: str, units: list[Data], changed_paths: l
             limit = Stall(part["timeout_s"], part["name"]) if part["loads_data"] else part["timeout_s"]
             ensure_running(ledger, part["name"], ledger["owed"].get(part["name"], "none"), limit)
         elif inspect_unit(part, {"units": unit_states([part["name"]])}):
+            # The unit must not run, but it is running or could start.
             run_checked(["systemctl", "mask", "--now", "--quiet", "--", part["name"]], 90)
         emit_event(event="done", key=part["key"])
 
@@ -257,12 +258,12 @@ def ensure_running(ledger: Ledger, name: str, effect: str, timeout_s: Limit = 12
         action = {"none": "", "reload": "reload-or-restart", "restart": "restart"}[effect]
     if action:
         emit_event(event="unit", unit=name, action=action)
-        start_or_explain(action, name, timeout_s)
+        run_unit_action(action, name, timeout_s)
     ledger["owed"].pop(name, None)
     write_ledger(ledger)
 
 
-def start_or_explain(action: str, name: str, timeout_s: Limit) -> None:
+def run_unit_action(action: str, name: str, timeout_s: Limit) -> None:
     """Run a systemctl action on a unit. Raises HostError with the unit's last journal lines."""
     result = run(["systemctl", action, "--", name], timeout_s)
     if result.exit_code:
@@ -285,7 +286,7 @@ def run_step(part: Data) -> bool:
             raise HostError(result.failure)
         if output := result.stdout.strip():
             emit_event(event="note", text=output)
-        if result.exit_code:
+        if result.exit_code == os.EX_TEMPFAIL:
             return False
         check_result = ask(part["unless"])
         if not check_result.ok:
@@ -296,7 +297,7 @@ def run_step(part: Data) -> bool:
     return True
 
 
-def mark_once(part: Data) -> None:
+def mark_once_part_done(part: Data) -> None:
     """Record on this host that another host has run a Once part, a command that runs only once for all hosts.
 
     Raises HostError.

@@ -43,6 +43,7 @@ def find_overrides(units: Collection[str], systemd: Path) -> Iterator[str]:
 
     Symbolic links are skipped, because they only enable or mask a unit.
     """
+    # Drop-ins for "service" and "system.slice" affect all services.
     for unit in (*units, "service", "system.slice"):
         paths = (*systemd.glob(f"system*/{unit}"), *systemd.glob(f"system*/{unit}.d/*.conf"))
         yield from sorted(str(path) for path in paths if not path.is_symlink())
@@ -72,7 +73,7 @@ def find_damaged_files(dpkg_output: str) -> tuple[str, ...]:
 
 
 def find_shadowing_files(usr: Path) -> Iterator[str]:
-    """Yield the programs and Python modules under ``usr``/local that shadow Debian's of the same name."""
+    """Yield the programs and Python modules in ``usr``/local that take precedence over those from Debian."""
     for path in sorted(usr.glob("local/*bin/*")):
         debian_paths = (usr / folder / path.name for folder in ("bin", "sbin"))
         if any(debian_path.exists() and debian_path.resolve() != path.resolve() for debian_path in debian_paths):

@@ -18,9 +18,6 @@ from holdfast.host.files import open_path
 # The UID of the user nobody. Untrusted files and links are given to this user, because Holdfast follows only links
 # that belong to root.
 NOBODY = 65534
-# Maps archives to directories where they are already unpacked, so that their files can be hard-linked.
-UnpackedDirs = Mapping[tarfile.TarFile, Path]
-NONE_UNPACKED: UnpackedDirs = MappingProxyType({})
 
 
 @contextmanager
@@ -37,27 +34,18 @@ def receive_stdin(folder: Path, size_bytes: int) -> Iterator[IO[bytes]]:
         yield file
 
 
-def extract(
-    archive: tarfile.TarFile,
-    folder: Path,
-    *more_archives: tarfile.TarFile,
-    unpacked_dirs: UnpackedDirs = NONE_UNPACKED,
-) -> None:
-    """Unpack archives as `extract_here` does, but follow no untrusted link to ``folder``. Raises HostError."""
-    with open_path(folder) as folder_fd:
-        extract_here(archive, Path(f"/proc/self/fd/{folder_fd}"), *more_archives, unpacked_dirs=unpacked_dirs)
-
-
 def extract_here(
     archive: tarfile.TarFile,
     folder: Path,
     *more_archives: tarfile.TarFile,
-    unpacked_dirs: UnpackedDirs = NONE_UNPACKED,
+    unpacked_dirs: Mapping[tarfile.TarFile, Path] = MappingProxyType({}),
 ) -> None:
     """Unpack files, directories and links into a new or empty directory that no other user can change.
 
     The archives are untrusted. No path or link may leave the directory, except for links into ``/usr`` like those of
-    a Python environment. Of the permissions only the execute bit is kept. Unlike `extract`, this does not need Linux.
+    a Python environment. Of the permissions only the execute bit is kept.
+
+    ``unpacked_dirs`` maps archives to directories where they are already unpacked. Their files are hard-linked.
 
     Raises HostError for any other kind of entry, and if the contents exceed the free space.
     """
@@ -80,13 +68,13 @@ def extract_here(
         if member.isfile():
             _extract_file(source, member, path, unpacked_dirs.get(source))
     # Create links last, when all directories exist, so that nothing is ever written through a link.
-    links = [folder / member.name for member in members if member.issym()]
-    for path, target in zip(links, (member.linkname for member in members if member.issym()), strict=True):
+    links = [(folder / member.name, member.linkname) for member in members if member.issym()]
+    for path, target in links:
         path.symlink_to(target)
-        if not os.geteuid():
+        if os.geteuid() == 0:
             os.lchown(path, NOBODY, NOBODY)
     allowed_roots = (folder.resolve(), Path("/usr"))
-    for path in links:
+    for path, _ in links:
         # A link can escape through a chain of other links that all look harmless.
         if not path.readlink().is_absolute() and not any(map(path.resolve().is_relative_to, allowed_roots)):
             raise HostError(f"{path.relative_to(folder)} is not allowed in an archive: it links outside the archive")
@@ -102,7 +90,7 @@ def _extract_file(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path,
     elif data := archive.extractfile(member):
         with path.open("wb") as file:
             shutil.copyfileobj(data, file)
-        path.chmod(0o755 if member.mode & 0o100 else 0o644)
+        path.chmod(0o755 if member.mode & stat.S_IXUSR else 0o644)
 
 
 def _rejection_reason(member: tarfile.TarInfo) -> str:

@@ -180,6 +180,7 @@ def parse_authorized_key(line: str) -> Data:
 
 def rsa_bits(blob: bytes) -> int:
     """Return the length of an RSA key in bits; 0 for other keys, whose kind implies their length."""
+    # An RSA key has three fields, each preceded by its length: kind, exponent and modulus (RFC 4253).
     fields = []
     while len(blob) >= 4:
         size = int.from_bytes(blob[:4])
@@ -192,11 +193,12 @@ def parse_packages(lines: list[str]) -> list[Data]:
     """Return the installed packages, each with its source package."""
     names = ("source", "source_version", "name", "version")
     rows = (line.split("\t") for line in lines)
+    # The second letter of the status is "i" for an installed package.
     return [dict(zip(names, row[1:], strict=True)) for row in rows if row[0][1:2] == "i"]
 
 
 def apt_lists_time_s() -> float:
-    """Return the Unix time of apt's newest list, or 0 without any. List files carry their mirror's time."""
+    """Return the Unix time at which apt's newest package list was published, or 0 if there is no list."""
     with suppress(OSError):
         return max((path.stat().st_mtime for path in APT_LISTS.glob("*Release")), default=0.0)
     return 0.0

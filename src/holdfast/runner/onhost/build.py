@@ -29,6 +29,7 @@ from holdfast.runner.onhost.archives import NOBODY, chown_tree, receive_stdin
 from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES, group_into_bundles, piece_name
 from holdfast.runner.onhost.processes import run, run_checked
 from holdfast.runner.onhost.protocol import Data, emit_event
+from holdfast.runner.onhost.task import LOW_PRIORITY_PROPERTIES
 from holdfast.runner.onhost.unpack import extract_with_bundles
 
 FOLDER = LEDGER.with_name("build")
@@ -52,13 +53,7 @@ SANDBOX_PROPERTIES = (
     *("ProtectProc=invisible", "ProtectControlGroups=yes", "ProtectKernelTunables=yes", "RestrictSUIDSGID=yes"),
 )
 # The services that customers use take priority over a build.
-LOW_PRIORITY_PROPERTIES = (
-    "Nice=19",
-    "CPUWeight=idle",
-    "IOSchedulingClass=idle",
-    "OOMScoreAdjust=900",
-    "MemoryMax=70%",
-)
+RESOURCE_PROPERTIES = (*LOW_PRIORITY_PROPERTIES, "OOMScoreAdjust=900", "MemoryMax=70%")
 TAR = ("tar", "--create", "--hard-dereference", "--owner=0", "--group=0", "--numeric-owner")
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -124,7 +119,7 @@ def ensure_build_root(packages: list[str], releases_dir: str) -> Path:
             run_checked(["umount", "--lazy", mount_point])
         files.remove(unfinished_root)
     if root.exists() and time.time() - root.stat().st_mtime > MAX_ROOT_AGE_S:
-        # Rename it first: a partly removed root must not pass for a fresh one.
+        # Rename it first: a partly removed root must not be mistaken for a fresh one.
         files.move(root, root.with_suffix(".new"))
         files.remove(root.with_suffix(".new"))
     if not root.exists():
@@ -135,6 +130,7 @@ def ensure_build_root(packages: list[str], releases_dir: str) -> Path:
         new_root = root.with_suffix(".new")
         codename = platform.freedesktop_os_release()["VERSION_CODENAME"]
         folder = Path("/etc/apt")
+        # The pattern matches *.list and *.sources.
         sources = [folder / "sources.list", *sorted((folder / "sources.list.d").glob("*.[ls]*"))]
         proxies = [line for line in run_checked(["apt-config", "dump"]).splitlines() if "::Proxy" in line]
         options = ["--variant=minbase", f"--include={','.join(['ca-certificates', *packages])}"]
@@ -160,6 +156,7 @@ def install_dependencies(root: Path, dependencies_dir: Path, request: Data) -> N
     """Install the application's dependencies, completely or not at all. Raises HostError."""
     files.remove(dependencies_dir)
     oldest_first = sorted(dependencies_dir.parent.glob("*/"), key=lambda path: path.stat().st_mtime)
+    # Make room for the new set.
     for old_dir in oldest_first[: -DEPENDENCIES_KEPT + 1]:
         files.replace(unfinished_marker(old_dir), "")
         files.remove(old_dir)
@@ -289,7 +286,7 @@ def run_build_commands(
     properties = [f"WorkingDirectory={path_in_root(root, folder) if on_server else folder}"]
     if not on_server:
         properties += [f"RootDirectory={root}", f"User={NOBODY}", f"Group={NOBODY}", *SANDBOX_PROPERTIES]
-    properties += [*LOW_PRIORITY_PROPERTIES, f"EnvironmentFile={SECRETS_FILE}"]
+    properties += [*RESOURCE_PROPERTIES, f"EnvironmentFile={SECRETS_FILE}"]
     variables = {"LANG": "C.UTF-8", **environment, "HOME": HOME, "PATH": search_path}
     argv = ["systemd-run", f"--unit={UNIT}", "--quiet", "--collect", "--wait", "--pipe", "--expand-environment=no"]
     argv += [f"--property={setting}" for setting in properties]

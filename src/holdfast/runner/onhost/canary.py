@@ -1,4 +1,4 @@
-"""Write a canary file beside the off-site backups, and try to destroy it with this server's keys.
+"""Write a test file, the *canary*, beside the off-site backups, and try to destroy it with this server's keys.
 
 Every request targets the canary only. Nothing is tried on the bucket itself, such as suspending its versioning,
 because a success would endanger the backups.
@@ -27,7 +27,7 @@ from holdfast.runner.onhost.protocol import Data
 TIMEOUT_S = 30.0
 CONTENT = b"Written by holdfast backup check. You may delete it.\n"
 Outcome = tuple[Verdict, str]
-WRITE_ONCE = (Verdict.PROTECTED, "the canary could be neither deleted nor overwritten")
+CANARY_SURVIVED = (Verdict.PROTECTED, "the canary could be neither deleted nor overwritten")
 
 
 def answer(request: Data) -> Data:
@@ -67,13 +67,13 @@ class S3Object:
     key_prefix: str
     name: str
 
-    def send_request(self, method: str, version: str = "", body: bytes = b"", bypass: bool = False) -> Reply:
+    def send_request(self, method: str, version: str = "", body: bytes = b"", bypass_lock: bool = False) -> Reply:
         """Send a request. Raises OSError, HTTPException, or HostError for any error other than denied access."""
         host, bucket = self.storage["endpoint"], self.storage["bucket"]
         is_virtual_hosted = host.endswith(".amazonaws.com") and "." not in bucket
         host, path = (f"{bucket}.{host}", f"/{self.name}") if is_virtual_hosted else (host, f"/{bucket}/{self.name}")
         query = f"versionId={quote(version, safe='')}" if version else ""
-        headers = {"host": host} | ({"x-amz-bypass-governance-retention": "true"} if bypass else {})
+        headers = {"host": host} | ({"x-amz-bypass-governance-retention": "true"} if bypass_lock else {})
         if body:
             # Buckets with Object Lock require this header.
             headers["content-md5"] = b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
@@ -115,10 +115,10 @@ def try_destroy_in_bucket(canary: S3Object) -> Outcome:
         raise HostError("the access key is not allowed to write the canary file")
     if not version:
         destroyed = canary.send_request("DELETE").allowed or canary.send_request("PUT", body=b"overwritten").allowed
-        return (Verdict.DELETABLE, "the bucket keeps no versions") if destroyed else WRITE_ONCE
+        return (Verdict.DELETABLE, "the bucket keeps no versions") if destroyed else CANARY_SURVIVED
     if canary.send_request("DELETE", version).allowed:
         return Verdict.DELETABLE, "the bucket keeps versions, but the key may delete them"
-    if canary.send_request("DELETE", version, bypass=True).allowed:
+    if canary.send_request("DELETE", version, bypass_lock=True).allowed:
         return Verdict.DELETABLE, "Object Lock is in governance mode, and the key may bypass it"
     # Object Lock never protects a delete marker. Trying to delete one therefore shows whether the key may delete
     # versions once their lock has expired.
@@ -146,6 +146,7 @@ def try_destroy_by_sftp(storage: Data, key_prefix: str, name: str) -> Outcome:
 
         Path(folder, "canary").write_bytes(CONTENT)
         Path(folder, "other").write_bytes(b"overwritten")
+        # A leading "-" makes sftp continue if the command fails.
         sftp(f"-mkdir {path.parent}", f"put canary {path}").stdout_or_raise()
         if sftp(f"rm {path}").ok:
             return Verdict.DELETABLE, "the canary was deleted; whether the SFTP server keeps snapshots is unknown"
@@ -153,4 +154,4 @@ def try_destroy_by_sftp(storage: Data, key_prefix: str, name: str) -> Outcome:
         attempts = (f"-rm {path}", f"-put other {path}", f"-put other {path}.new", f"-rename {path}.new {path}")
         sftp(*attempts, f"get {path} downloaded").stdout_or_raise()
         is_intact = Path(folder, "downloaded").read_bytes() == CONTENT
-    return WRITE_ONCE if is_intact else (Verdict.DELETABLE, "the canary was overwritten")
+    return CANARY_SURVIVED if is_intact else (Verdict.DELETABLE, "the canary was overwritten")

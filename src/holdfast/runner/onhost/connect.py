@@ -43,7 +43,7 @@ def _try_batch(targets: Sequence[Target], wait_s: float) -> dict[Target, str]:
             else:
                 outcomes[target] = _describe_errno(code)
         deadline_s = time.monotonic() + wait_s
-        # Poll once more after the deadline before calling a target silent: a busy host may have delayed this process.
+        # select is called even after the deadline, because a busy host may have delayed this process.
         while selector.get_map() and (ready := selector.select(max(deadline_s - time.monotonic(), 0))):
             for key, _ in ready:
                 sock, target = key.data

@@ -1,4 +1,4 @@
-"""Measure the disk traffic of units. A health gate counts it as progress if an engine reports none itself."""
+"""Measure the disk traffic of units, as a sign of progress for engines that do not report their own."""
 
 from holdfast.host.activity import measure_disk_bytes
 from holdfast.runner.onhost.protocol import Data

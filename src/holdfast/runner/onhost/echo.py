@@ -73,6 +73,7 @@ def _serve(selector: selectors.BaseSelector, token: bytes, host: str) -> set[str
     while (remaining_s := deadline_s - time.monotonic()) > 0:
         for key, _ in selector.select(remaining_s):
             if not isinstance(sock := key.fileobj, socket.socket):
+                # This is standard input, whose end stops the listener.
                 if not os.read(key.fd, 64):
                     return senders
                 continue
@@ -80,6 +81,7 @@ def _serve(selector: selectors.BaseSelector, token: bytes, host: str) -> set[str
                 if sock.type != socket.SOCK_STREAM:
                     senders |= _answer_datagram(sock, token, host)
                 elif key.data is None:
+                    # This is a listening socket: only accepted connections have ``data``.
                     accepted, (source, _) = sock.accept()
                     selector.register(accepted, selectors.EVENT_READ, (source, bytearray()))
                 else:
@@ -101,7 +103,8 @@ def _answer_stream(selector: selectors.BaseSelector, sock: socket.socket, token:
     source, data = selector.get_key(sock).data
     chunk = b""
     with suppress(OSError):
-        data += (chunk := sock.recv(MAX_MESSAGE_BYTES))
+        chunk = sock.recv(MAX_MESSAGE_BYTES)
+    data += chunk
     if chunk and data.endswith(query_suffix(token)):
         sock.send(_reply(token, host, source))
     elif not chunk or len(data) > MAX_MESSAGE_BYTES or not data.startswith(VRRP_HEADER[: len(data)]):

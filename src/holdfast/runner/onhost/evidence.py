@@ -50,7 +50,9 @@ def answer(request: Data) -> Data:
 def is_suspended(pid: str) -> bool:
     """Return whether a process has been stopped by a signal such as SIGSTOP."""
     with suppress(OSError):
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] in "Tt"
+        # The state follows the process name; see proc_pid_stat(5).
+        state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
+        return state in ("T", "t")
     return False
 
 

@@ -95,7 +95,7 @@ def answer(request: Data) -> Data:
 def find_missing_capabilities(status: str) -> tuple[str, ...]:
     """Return the required capabilities that a process lacks, given the text of its status file."""
     effective = int(re.findall(r"CapEff:\s*(\w+)", status)[0], 16)
-    return tuple(name for bit, name in CAPABILITIES.items() if not effective >> bit & 1)
+    return tuple(name for bit, name in CAPABILITIES.items() if not effective & (1 << bit))
 
 
 def read_memory() -> tuple[int, int]:
@@ -169,8 +169,8 @@ def measure_flush_s(folder: str) -> float | None:
 def check_time_servers(configured_servers: tuple[str, ...], is_container: bool) -> dict[str, bool]:
     """Return, for each time server, whether it answers.
 
-    If none of the ``configured_servers`` does, those in chrony's configuration are tried too, except in a
-    container.
+    If none of the ``configured_servers`` answers, the servers in chrony's configuration are tried too. Containers
+    skip this fallback.
     """
     with ThreadPoolExecutor(max_workers=8) as pool:
         answers = dict(zip(configured_servers, pool.map(serves_time, configured_servers), strict=True))
@@ -225,7 +225,9 @@ def find_arp_claimants(address: str) -> tuple[str, ...]:
         while prober.fd and (remaining_s := deadline_s - time.monotonic()) > 0:
             if select.select([prober.fd], [], [], remaining_s)[0]:
                 prober.read_reply(0.0)
-        macs |= set(report[2] if (report := prober.result(0.0)) else ())
+        if report := prober.result(0.0):
+            _, _, answering_macs = report
+            macs.update(answering_macs)
     return tuple(sorted(macs - {prober.mac, *map(read_text_or_empty, Path("/sys/class/net").glob("*/address"))}))
 
 

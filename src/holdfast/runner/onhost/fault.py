@@ -79,8 +79,8 @@ def arm(folder: Path, request: Data) -> None:
         raise HostError(f"fault {folder.name} is already armed: heal it first")
     make_folder(folder, 0o700, os.geteuid(), os.getegid())
     state = {"undo_after_s": request["undo_after_s"], "heal": request["heal"]}
-    for name, text in ((ARMED_FILE, json.dumps(state)), ("switch.py", request["switch"])):
-        replace(folder / name, text.encode(), 0o600, os.geteuid(), os.getegid())
+    replace(folder / ARMED_FILE, json.dumps(state), 0o600)
+    replace(folder / "switch.py", request["switch"], 0o600)
     start_switch(folder)
     if not holds_within((folder / PID_FILE).exists, READY_TIMEOUT_S, POLL_S):
         remove(folder)
@@ -114,9 +114,8 @@ def heal(request: Data) -> Data:
     started_s = time.monotonic()
     with lock_fault(folder):
         fired = (folder / FIRED_FILE).exists()
-        if errors := run_undo_commands(
-            request["heal"] or (read_optional_json(folder / ARMED_FILE) or {}).get("heal", [])
-        ):
+        stored_state = read_optional_json(folder / ARMED_FILE) or {}
+        if errors := run_undo_commands(request["heal"] or stored_state.get("heal", [])):
             raise HostError("; ".join(errors))
         disarm(folder)
     return {"by_switch": fired, "took_s": round(time.monotonic() - started_s, 3)}

@@ -47,7 +47,9 @@ def _hold(file: TextIO, owner: Data) -> str:
     file.truncate(0)
     file.write(json.dumps(owner))
     file.flush()
-    _log_owner(owner)
+    # `holdfast diagnose` looks for this line in the journal.
+    syslog.openlog("holdfast")
+    syslog.syslog(syslog.LOG_NOTICE, f"{owner['user']} on {owner['machine']} runs 'holdfast {owner['command']}'")
     emit_event(
         event="answer",
         answer={"held": True, "holder": "", "running_task": running_task, "version": read_ledger()["version"]},
@@ -55,12 +57,6 @@ def _hold(file: TextIO, owner: Data) -> str:
     _wait_while_heartbeats_arrive()
     file.truncate(0)
     return ""
-
-
-def _log_owner(owner: Data) -> None:
-    """Log the operator and the command to the journal, where `holdfast diagnose` can find them."""
-    syslog.openlog("holdfast")
-    syslog.syslog(syslog.LOG_NOTICE, f"{owner['user']} on {owner['machine']} runs 'holdfast {owner['command']}'")
 
 
 def _wait_while_heartbeats_arrive() -> None:

@@ -81,6 +81,7 @@ def is_live(folder: Path) -> bool:
 
     That is the case if it is the live release, or if the live release has links into it.
     """
+    # The link to the live release is in the application's folder, two levels up.
     live_dirs = _link_targets(folder.parent.parent)
     return folder in live_dirs or any(
         folder == link_target.parent for target in live_dirs for link_target in _link_targets(target)
@@ -114,7 +115,7 @@ def state_of(folder: Path, dependencies_dir: str) -> Data:
 def describe_damage(names: list[str]) -> str:
     """Return a short text that names the first few damaged files."""
     name_list = ", ".join(ascii(name[-80:]) for name in names[:NAMES_SHOWN])
-    rest_note = f" and {len(names) - NAMES_SHOWN} more" if names[NAMES_SHOWN:] else ""
+    rest_note = f" and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else ""
     return f"damaged or missing: {name_list}{rest_note}"
 
 

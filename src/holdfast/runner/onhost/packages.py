@@ -101,7 +101,7 @@ def finish_interrupted() -> None:
 
 
 def record_installing(ledger: Ledger, names: Iterable[str]) -> None:
-    """Record in the ledger which packages cannot be trusted after a power cut."""
+    """Record in the ledger which packages are being installed. After a power cut, they are reinstalled."""
     ledger["installing"] = sorted(names)
     write_ledger(ledger)
 
@@ -170,4 +170,5 @@ def find_lock_holder(lock_path: str) -> str:
     cmdline = b""
     with suppress(OSError):
         cmdline = Path(f"/proc/{pid}/cmdline").read_bytes()
-    return f"{cmdline.replace(bytes(1), b' ').decode(errors='replace').strip()[:100] or 'a process'} (pid {pid})"
+    command = cmdline.replace(b"\0", b" ").decode(errors="replace").strip()
+    return f"{command[:100] or 'a process'} (pid {pid})"

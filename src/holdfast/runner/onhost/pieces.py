@@ -4,6 +4,7 @@ A piece is a large file, or a bundle of small ones in a plain tar archive. It is
 """
 
 import re
+import stat
 from collections import Counter
 from collections.abc import Mapping
 from hashlib import sha256
@@ -20,7 +21,7 @@ LARGE_BYTES, BUNDLE_BYTES = 2**20, 16 * 2**20
 
 def piece_name(digest: str, mode: int) -> str:
     """Return the piece name of a file with the given SHA-256 and mode."""
-    return digest + ("x" if mode & 0o100 else "")
+    return digest + ("x" if mode & stat.S_IXUSR else "")
 
 
 def group_into_bundles(sizes_bytes: Mapping[str, int]) -> dict[str, list[str]]:
@@ -35,8 +36,8 @@ def group_into_bundles(sizes_bytes: Mapping[str, int]) -> dict[str, list[str]]:
     folder_bytes = Counter[str]()
     for name in small_files:
         folder_bytes[dirname(name)] += sizes_bytes[name]
-    # A power of two, so that the assignment stays the same when the source grows a little.
-    bundle_count = 1 << (folder_bytes.total() // BUNDLE_BYTES).bit_length()
+    # Round up to a power of two, so that files stay in their bundles when the source grows a little.
+    bundle_count = 2 ** (folder_bytes.total() // BUNDLE_BYTES).bit_length()
     if bundle_count == 1:
         return {}
     files_by_bundle: dict[str, list[str]] = {}

@@ -16,7 +16,10 @@ TIMED_OUT = (commands.TIMED_OUT, 28)
 
 
 class NoAnswerError(Exception):
-    """A query got no answer, so its result is unknown. Not a `HostError`, so that no caller takes it for a "no"."""
+    """A query got no answer, so its result is unknown.
+
+    This is deliberately not a `HostError`, which callers may treat as a negative answer.
+    """
 
 
 def lower_own_priority() -> None:

@@ -81,12 +81,14 @@ class Prober:
         while len(round_trips_s) < MAX_SAMPLES and lost_count < MAX_LOSSES:
             if len(round_trips_s) * min(round_trips_s, default=0) >= MAX_SAMPLING_S:
                 break
-            if (round_trip_s := (await self.exchange(target))[1]) is None:
+            _, round_trip_s = await self.exchange(target)
+            if round_trip_s is None:
                 lost_count += 1
             else:
                 round_trips_s.append(round_trip_s)
         mtu = max_packet_bytes = _route_mtu(target.address)
-        if (await self.exchange(target, mtu))[0].error:
+        full_size_echo, _ = await self.exchange(target, mtu)
+        if full_size_echo.error:
             sizes = [mtu, *(size for size in USUAL_MTUS if size < mtu)]
             echoes = await asyncio.gather(*(self.exchange_with_retries(target, size) for size in sizes))
             max_packet_bytes = next((size for size, echo in zip(sizes, echoes, strict=True) if not echo.error), 0)
@@ -96,7 +98,8 @@ class Prober:
     async def exchange_with_retries(self, target: Target, size_bytes: int = 0) -> Echo:
         """Repeat the exchange until it succeeds or the tries run out; return the last reply."""
         for _ in range(self.tries):
-            if not (echo := (await self.exchange(target, size_bytes))[0]).error:
+            echo, _ = await self.exchange(target, size_bytes)
+            if not echo.error:
                 break
         return echo
 
@@ -131,7 +134,7 @@ class Prober:
         with suppress(OSError), open_socket("udp") as sock:
             sock.setsockopt(socket.IPPROTO_IP, _IP_TRANSPARENT, 1)
             sock.bind((address, 0))
-            for target in (*targets,) * self.tries:
+            for target in list(targets) * self.tries:
                 sock.sendto(self._build_query(0), (target.address, target.port))
 
     async def _connect(self, sock: socket.socket, target: Target) -> None:
@@ -163,5 +166,6 @@ def _has_retransmitted(sock: socket.socket) -> bool:
 
 def _route_mtu(address: str) -> int:
     with open_socket("udp") as sock:
+        # Connecting only selects the route, so any port will do.
         sock.connect((address, 9))
         return min(sock.getsockopt(socket.IPPROTO_IP, _IP_MTU), 2**15)

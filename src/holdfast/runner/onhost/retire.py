@@ -41,6 +41,7 @@ def answer(request: Data) -> Data:
 
 def members_by_unit(ledger: Ledger) -> dict[str, str]:
     """Map Holdfast's units to their members, including the units that its timers and sockets start."""
+    # A template such as NAME@.service becomes a pattern that matches all of its instances.
     unit_files = {
         Path(path).name.replace("@.", "@*."): entry["member"]
         for path, entry in ledger["files"].items()

@@ -101,7 +101,8 @@ def explain_install_failure(install: Result) -> str:
 def find_unfinished_packages() -> tuple[str, ...]:
     """Return the packages that dpkg has left half installed.
 
-    If there are none but dpkg has not replayed its journal yet, return the words "its journal" for the message.
+    The result completes the message "dpkg has not finished …". It is therefore ("its journal",) if no package is
+    half installed, but dpkg has yet to replay its journal.
     """
     statuses = run(["dpkg-query", "--show", "--showformat=${Status} ${Package}\n"]).stdout
     half_installed = re.findall(r"^\S+ \S+ (?:half-\w+|unpacked|triggers-\w+) (\S+)$", statuses, re.MULTILINE)

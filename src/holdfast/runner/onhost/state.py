@@ -3,6 +3,7 @@
 import base64
 import os
 import shutil
+import stat
 
 from holdfast.host.files import make_folder, remove, replace, replacing
 from holdfast.host.ledger import LEDGER, read_ledger, write_ledger
@@ -22,9 +23,9 @@ def answer(request: Data) -> Data:
 
     With ``private``, the folder is first closed to other users.
     """
-    # A folder that only its group can read is left as it is. While an apply moves the backups to another host, the
-    # backups on this host keep reading the folder through that group.
-    if request.get("private") and (not FOLDER.exists() or FOLDER.stat().st_mode & 0o007):
+    # Leave the folder alone if only its owner and group have access. This host's backup service still needs the
+    # group's access while an apply moves the backups to another host.
+    if request.get("private") and (not FOLDER.exists() or FOLDER.stat().st_mode & stat.S_IRWXO):
         make_folder(FOLDER, 0o700, os.geteuid(), os.getegid())
     if "file_to_store" in request:
         path = FOLDER / request["file_to_store"]

@@ -1,4 +1,4 @@
-"""Fetch files from an off-site storage, on a server that has nothing of the cluster yet."""
+"""Fetch files from an off-site storage. This works even on a server that Holdfast has not set up."""
 
 import base64
 import os

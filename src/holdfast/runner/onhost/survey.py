@@ -38,7 +38,6 @@ def read_archive_states(archives: dict[str, str]) -> dict[str, Data]:
         # Skip a path that leads through an untrusted link, so that the other archives are still reported. A plan
         # shows that problem.
         with suppress(UnsafePathError):
-            states[path] = manifests.state_of(Path(path), dependencies_dir) | {
-                "in_use": manifests.is_live(Path(path))
-            }
+            folder = Path(path)
+            states[path] = manifests.state_of(folder, dependencies_dir) | {"in_use": manifests.is_live(folder)}
     return states

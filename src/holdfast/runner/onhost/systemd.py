@@ -18,5 +18,5 @@ def read_unit_properties(names: list[str], properties: str) -> dict[str, Propert
     if not result.ok and not result.stdout:
         raise NoAnswerError(result.failure)
     blocks = result.stdout.strip().split("\n\n")
-    unit_properties = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in blocks]
+    unit_properties = [dict(line.split("=", 1) for line in block.splitlines() if "=" in line) for block in blocks]
     return dict(zip(names, unit_properties, strict=False))

@@ -47,7 +47,7 @@ def answer(request: Data) -> Data:
     elif step == "receive":
         for name in request["remove"]:
             files.remove(path_within(folder, name))
-        if obstacle := request["size_bytes"] and disks.find_copy_obstacle(folder, request["size_bytes"]):
+        if request["size_bytes"] and (obstacle := disks.find_copy_obstacle(folder, request["size_bytes"])):
             raise HostError(f"{folder}: {obstacle}")
         receive_files(folder, map(json.loads, sys.stdin.buffer))
     else:
@@ -57,8 +57,8 @@ def answer(request: Data) -> Data:
 
 def list_entries(folder: Path, patterns: list[str]) -> dict[str, tuple[int, int]]:
     """Return size and modification time (ns) by name, in the order of ``patterns``; zeros for a directory."""
-    # Later patterns match files that refer to the files of earlier patterns. Globbing in reverse order ensures that
-    # every file that a listed file refers to is listed too, even if a backup is being written meanwhile.
+    # Files of later patterns refer to files of earlier ones, as an index refers to data. List the referring files
+    # first. Then the listing includes everything that they refer to, even if a backup is being written meanwhile.
     matches = [sorted(folder.glob(pattern)) for pattern in reversed(patterns)]
     entries = {}
     for path in (path for paths in reversed(matches) for path in paths):

@@ -26,6 +26,6 @@ def exclusive_change() -> Iterator[None]:
         except LockBusyError:
             emit_event(event="note", text=f"waiting up to {TIMEOUT_S:.0f} s for the last step of an interrupted run")
             stack.enter_context(hold_lock(LOCK, TIMEOUT_S))
-            # Writing an event ends this request if its own operator has disconnected meanwhile.
+            # If the operator has disconnected during the wait, sending this event fails and ends the request.
             emit_event(event="note", text="that step has ended")
         yield

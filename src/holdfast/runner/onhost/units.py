@@ -118,6 +118,7 @@ def find_replaced_file(pid: str) -> str:
     """Return the name of a program or library that a process has mapped but that was deleted from disk, or ""."""
     lines = (PROC / pid / "maps").read_text(errors="replace").splitlines()
     for fields in (line.split(maxsplit=5) for line in lines if line.endswith(" (deleted)")):
+        # The fields are address, permissions, offset, device, inode and path.
         if len(fields) == 6 and "x" in fields[1] and fields[5].startswith("/usr/"):
             return Path(fields[5].removesuffix(" (deleted)")).name
     return ""

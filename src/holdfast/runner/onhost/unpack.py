@@ -19,7 +19,7 @@ from holdfast.host import files
 from holdfast.host.errors import HostError
 from holdfast.host.ledger import Ledger, read_ledger, write_ledger
 from holdfast.runner.onhost import manifests
-from holdfast.runner.onhost.archives import extract, receive_stdin
+from holdfast.runner.onhost.archives import extract_here, receive_stdin
 from holdfast.runner.onhost.pieces import BUNDLES, PIECE_NAME_PATTERN, PIECES, piece_name
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.reserve import release_reserve_if_full
@@ -98,6 +98,7 @@ def unpack(ledger: Ledger, archive_part: Data, file: IO[bytes]) -> None:
         # it. The next inspection compares that copy with the new manifest.
         keeps_live_copy = manifests.state_of(path, "").get("unchecked") and manifests.is_live(path)
         manifests.write_manifest(path, manifests.make_manifest(new_dir))
+        # The state is empty if the existing copy matches the manifest.
         must_install = not keeps_live_copy and bool(manifests.state_of(path, ""))
         if must_install:
             swap_into_place(ledger, archive_part, new_dir)
@@ -157,7 +158,9 @@ def extract_with_bundles(
                 bundles.append(bundle)
                 if previous_release and piece in former_pieces:
                     unpacked_dirs[bundle] = previous_release.resolve()
-        extract(archive, folder, *bundles, unpacked_dirs=unpacked_dirs)
+        # Reach the folder through a descriptor, so that no untrusted link on its path is followed.
+        folder_fd = stack.enter_context(files.open_path(folder))
+        extract_here(archive, Path(f"/proc/self/fd/{folder_fd}"), *bundles, unpacked_dirs=unpacked_dirs)
 
 
 def read_piece_index(archive: tarfile.TarFile) -> dict[str, str]:

@@ -51,8 +51,8 @@ def parse_cpu_times(stat: str, usable_cpus: set[str]) -> tuple[float, float]:
 def read_process_usage(pid: str) -> tuple[str, float]:
     """Return a process's name and the CPU seconds it has used. Raises OSError if it has exited."""
     pid_and_name, _, counters = (PROC / pid / "stat").read_text().rpartition(")")
-    fields = counters.split()
-    return pid_and_name.partition("(")[2], (int(fields[11]) + int(fields[12])) / TICKS_PER_S
+    user_ticks, system_ticks = map(int, counters.split()[11:13])
+    return pid_and_name.partition("(")[2], (user_ticks + system_ticks) / TICKS_PER_S
 
 
 def read_pressure_s(*pressure_files: Path) -> float:

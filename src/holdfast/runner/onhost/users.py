@@ -40,9 +40,11 @@ def group_name(group_id: int) -> str:
 
 def is_uid_free(user_id: int) -> bool:
     """Return whether a user ID is unused."""
-    with suppress(KeyError):
-        return not pwd.getpwuid(user_id)
-    return True
+    try:
+        pwd.getpwuid(user_id)
+    except KeyError:
+        return True
+    return False
 
 
 def members_of(group: str) -> list[str]:

@@ -82,7 +82,7 @@ def judge_hosts(
 
 @dataclass
 class _Examination:
-    """A preflight in progress. A host that fails a request gets a warning, and is skipped by dependent checks."""
+    """A preflight in progress. If a request to a host fails, a warning replaces the checks that need its answer."""
 
     design: Design
     fleet: Fleet
@@ -105,6 +105,7 @@ class _Examination:
         identities = await self._run_on_hosts(
             usable_hosts, lambda _, wire: _request_record(wire, "identity", Identity)
         )
+        # A host that Holdfast has set up records the ID of its vault.
         new_hosts = [host for host, identity in identities.items() if not identity.vault]
         for host in (host for host, identity in identities.items() if identity.vault not in ("", vault)):
             remedy = (
@@ -261,16 +262,14 @@ def _select_vips_to_test(spec: Spec, identities: Mapping[str, Identity]) -> dict
     The result is empty unless all hosts are new. A running host may hold the floating address itself, and would then
     drop packets that come from that address.
     """
+    if spec.wireguard or any(identity.vault for identity in identities.values()):
+        return {}
     vips: dict[str, str] = {}
     for site in spec.by_site:
         vip = site.edge.vip
-        if not vip or site.edge.moved_by_provider or spec.wireguard:
+        if not vip or site.edge.moved_by_provider or any(other.interface_with(vip) for other in identities.values()):
             continue
-        if any(identity.vault or identity.interface_with(vip) for identity in identities.values()):
-            continue
-        for host in site.hosts_of("edge"):
-            if host not in identities:
-                continue
+        for host in identities.keys() & site.hosts_of("edge"):
             cluster_interface = identities[host].interface_with(site.host(host).address)
             if addresses.find_interface_towards(identities[host], vip) == cluster_interface:
                 vips[host] = vip

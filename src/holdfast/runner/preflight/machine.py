@@ -32,7 +32,7 @@ REQUIRED_FREE = {
     "/run": (5 * MB, 200),
     "/etc/hosts": (0, 0),
 }
-# The permission bits that apt and service users need.
+# The permission bits that apt and service users need: 0o1 to enter a folder, 0o4 to read, 0o6 to read and write.
 REQUIRED_MODES = {
     **dict.fromkeys(
         (*REQUIRED_FREE, "/", "/var", "/usr/bin", "/usr/sbin", "/usr/lib", "/etc/ssl", "/etc/ssl/certs"), 0o1

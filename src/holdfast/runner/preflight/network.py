@@ -17,6 +17,7 @@ ROUND_TRIP_WARN_S, BETWEEN_SITES_WARN_S = 0.01, 0.2
 # A late reply counts as a lost packet, and one or two of those are normal on a busy machine.
 LOST_PACKETS_WARN = 3
 _FIREWALLS = "in the provider's firewall and on the servers"
+# The name of a source host, and a port that it must reach.
 NetworkPath = tuple[str, Target]
 
 
@@ -38,10 +39,14 @@ def list_required_paths(
     vrrp_pairs = {(source, target.host) for source, target in paths if target.protocol == "vrrp"}
     # Test VRRP one way only: it has no ports, so a stateful firewall would take the reverse packets for replies.
     reverse_pairs = {
-        pair for pair in vrrp_pairs if pair[::-1] in vrrp_pairs and not _is_initiator(*map(names.index, pair))
+        (source, target)
+        for source, target in vrrp_pairs
+        if (target, source) in vrrp_pairs and not _is_initiator(names.index(source), names.index(target))
     }
     return tuple(
-        sorted(path for path in paths if path[1].protocol != "vrrp" or (path[0], path[1].host) not in reverse_pairs)
+        (source, target)
+        for source, target in sorted(paths)
+        if target.protocol != "vrrp" or (source, target.host) not in reverse_pairs
     )
 
 
@@ -50,7 +55,8 @@ def _is_initiator(source_index: int, target_index: int) -> bool:
 
     The direction alternates, so that with three or more hosts each one receives a test.
     """
-    return (source_index < target_index) == bool((target_index - source_index) % 2)
+    is_distance_odd = (target_index - source_index) % 2 == 1
+    return source_index < target_index if is_distance_odd else source_index >= target_index
 
 
 def public_targets(design: Design, hosts: Collection[str]) -> tuple[Target, ...]:
@@ -89,10 +95,9 @@ def check_blocked_paths(results: Mapping[str, Connectivity]) -> Iterator[Finding
         if not is_vrrp:
             problem = f"{', '.join(sources)} cannot reach it at {address} on {ports}: {error}"
             remedy = f"allow this traffic between the hosts, {_FIREWALLS}"
-            hint = (
-                "" if all((source, host) in routed_pairs for source in sources) else "check subnets and routes, and "
-            )
-            yield refusal(Check.REACH, str(host), problem, hint + remedy)
+            if any((source, host) not in routed_pairs for source in sources):
+                remedy = f"check subnets and routes, and {remedy}"
+            yield refusal(Check.REACH, str(host), problem, remedy)
         # Report VRRP separately only if other traffic passes; a completely blocked path was reported above.
         elif peers := [source for source in sources if (source, host) not in blocked_pairs - routed_pairs]:
             problem = f"VRRP (IP protocol 112) does not pass between it and {', '.join(peers)}"
