@@ -13,6 +13,7 @@ from holdfast.host.comments import settings_digest, strip_comment_lines
 from holdfast.host.ledger import read_ledger, write_ledger
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File
+from holdfast.model.rotation import Phase
 from holdfast.model.templates import MANAGED_HEADER
 from holdfast.runner.manifest import serialize_for_act, serialize_for_look
 from holdfast.runner.onhost import act, look
@@ -113,3 +114,8 @@ def test_a_new_mode_restarts_even_with_a_new_comment(file: File) -> None:
 def test_an_edited_file_restarts_whatever_the_edit_was(file: File) -> None:
     Path(file.path).write_text(f"{file.content}# By hand.\n")
     assert apply(file) == (Effect.RESTART, "restart")
+
+
+def test_the_comment_that_marks_a_rotation_counts_as_a_setting() -> None:
+    text = f"{MANAGED_HEADER}PORT=8000\n"
+    assert settings_digest(text + Phase.ACCEPT.comment) != settings_digest(text + Phase.NONE.comment)

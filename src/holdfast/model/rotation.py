@@ -43,9 +43,10 @@ class Phase(StrEnum):
         """A comment line for a configuration file while two CAs are trusted; "" at all other times.
 
         Some units read the CAs only at startup. With this line, such a unit's configuration file changes whenever the
-        set of trusted CAs does, and that change restarts the unit.
+        set of trusted CAs does, and that change restarts the unit. No space may follow the "#", because changes of
+        ordinary comments restart nothing (see `host/comments.py`).
         """
-        return "# A rotation is under way: two CAs are trusted.\n" if self.overlaps else ""
+        return "#rotation: two CAs are trusted\n" if self.overlaps else ""
 
 
 def old_value_name(name: str) -> str:
