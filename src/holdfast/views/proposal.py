@@ -1,24 +1,21 @@
-"""Describe a proposal: the recommendation, its price and expected outage, and the changes that would improve it.
+"""Describe a proposal: the recommendation, its price and expected outage, and the alternatives.
 
 `holdfast init` prints these sentences, and the design document repeats them.
 """
 
-import shlex
 from collections.abc import Iterable, Iterator
 from math import isinf
 
 from rich.text import Text
 
-from holdfast.design.planning.alternatives import DNS_FAILOVER, MANUAL_RESPONSE_S, rebuild_s
-from holdfast.design.planning.answers import Answers, Extra, SecondPlace
-from holdfast.design.planning.proposal import Alternative, Proposal, Remedy
+from holdfast.design.planning.alternatives import DNS_FAILOVER
+from holdfast.design.planning.answers import Answers, Extra
+from holdfast.design.planning.proposal import Alternative, Proposal
 from holdfast.design.planning.reading import assumptions, format_answer
 from holdfast.design.planning.units import format_estimate, format_months, format_rough_duration
 from holdfast.views.page import BLANK, Line, Page, columns, make_line
-from holdfast.views.text import capitalize_first, counted, join_names, unique
+from holdfast.views.text import counted, join_names, unique
 
-# An answer may contain a remark that starts with these words. The remark is shown as a condition of the plan.
-CONDITION_PREFIX = "only if "
 FREE_TEXT_KEYS = ("software", "name", "notes")
 # The columns hold an alternative's name, its price and hours of work per month, the outage when a server dies, the
 # downtime per year, and the goals that it misses.
@@ -32,9 +29,6 @@ def proposal_lines(proposal: Proposal) -> Page:
     if proposal.alternatives:
         rows = [[Text(cell) for cell in alternative_row(proposal, option)] for option in proposal.alternatives]
         lines += [BLANK, *columns([[Text(title, "dim") for title in ALTERNATIVE_COLUMNS], *rows], indent=2)]
-    purpose = "For a plan that fits" if proposal.refusals else "To pay less"
-    remedies = (_describe_remedy(proposal, remedy) for remedy in proposal.remedies)
-    lines += _section_lines(f"{purpose}, add one of these to the command", remedies)
     lines += _section_lines("Check these answers", describe_answers(proposal))
     return Page((*lines, BLANK))
 
@@ -53,7 +47,7 @@ def describe_recommendation(proposal: Proposal) -> Iterator[str]:
     for refusal in proposal.refusals:
         yield f"{opening} {refusal.reason}."
         opening = "Also,"
-    yield from unique(refusal.advice for refusal in proposal.refusals if refusal.advice)
+    yield from unique(refusal.advice for refusal in proposal.refusals)
     yield from _suggest_hosting(proposal)
 
 
@@ -69,9 +63,7 @@ def _suggest_hosting(proposal: Proposal) -> Iterator[str]:
     cheapest = min(suitable_options, key=lambda option: option.monthly_with_wages(prices), default=None)
     if cheapest is None or cheapest.by_holdfast:
         return
-    caveat = (
-        f" The catch: {'; '.join(reason for _, reason in cheapest.missed_goals)}." if cheapest.missed_goals else ""
-    )
+    caveat = "".join(f" However, {reason}." for _, reason in cheapest.missed_goals)
     yield (
         f"You may not need Holdfast: {cheapest.name} meets the goals that you gave, for about "
         f"{prices.format_price(cheapest.monthly_price)} a month, "
@@ -83,8 +75,7 @@ def describe_plan(proposal: Proposal) -> Iterator[str]:
     """Yield sentences on the load, and on the cluster's servers, price, expected outage and conditions."""
     cluster, answers, prices = proposal.cluster, proposal.answers, proposal.prices
     if cluster or any(refusal.key == "traffic" for refusal in proposal.refusals):
-        factors = " ".join(f"{figure} {meaning}" for figure, meaning in proposal.load.factors)
-        yield f"Load: {factors} ≈ {format_estimate(proposal.load.planned_per_s)} requests a second."
+        yield f"Load: about {format_estimate(proposal.load.planned_per_s)} requests a second at the peak."
     if not cluster:
         return
     capacity_per_s = min(size.capacity_per_s for size in cluster.sizes)
@@ -109,33 +100,20 @@ def describe_plan(proposal: Proposal) -> Iterator[str]:
         f"Expected outage: {outage} when a server dies, and about {format_rough_duration(cluster.downtime_s)} "
         "a year, including updates and one failure of power or network."
     )
-    yield from _describe_fire_recovery(answers)
     if conditions := list(_list_conditions(answers, cluster)):
         yield f"This plan holds {join_names(conditions)}."
 
 
-def _describe_fire_recovery(answers: Answers) -> Iterator[str]:
-    if answers.second_place is SecondPlace.STANDBY:
-        duration = format_rough_duration(MANUAL_RESPONSE_S[answers.staff])
-        yield f"After a fire, a person switches to the second site, in about {duration}."
-    elif answers.second_place is SecondPlace.BACKUPS and answers.has_data:
-        yield (
-            "After a fire, a person restores the backups on new servers, in about "
-            f"{format_rough_duration(rebuild_s(answers))}. That needs off-site storage under `backup.to`."
-        )
-
-
 def _list_conditions(answers: Answers, cluster: Alternative) -> Iterator[str]:
     """Yield a clause for each condition that the plan relies on but Holdfast does not provide."""
-    yield from (text for _, text in answers.unused_parts if text.startswith(CONDITION_PREFIX))
     if answers.existing and not answers.existing_size:
-        yield f"{CONDITION_PREFIX}your servers are large enough"
+        yield "only if your servers are large enough"
     if DNS_FAILOVER in dict(cluster.costs):
-        yield f"{CONDITION_PREFIX}you set up a DNS service with health checks"
+        yield "only if you set up a DNS service with health checks"
     if "object storage" in dict(cluster.costs):
-        yield f"{CONDITION_PREFIX}you move the uploads to object storage and back them up yourself"
+        yield "only if you move the uploads to object storage and back them up yourself"
     if Extra.OTHER in answers.extras or any(app.name == "Magento" for app in answers.apps):
-        yield f"{CONDITION_PREFIX}you rent the services that Holdfast does not run, such as a search engine"
+        yield "only if you rent the services that Holdfast does not run, such as a search engine"
 
 
 def alternative_row(proposal: Proposal, option: Alternative) -> tuple[str, ...]:
@@ -150,34 +128,16 @@ def alternative_row(proposal: Proposal, option: Alternative) -> tuple[str, ...]:
     )
 
 
-def _describe_remedy(proposal: Proposal, remedy: Remedy) -> str:
-    """Describe a remedy, its result, and the `holdfast init` options that apply it."""
-    options = (arg for key, text in remedy.change.answers.items() for arg in ("-a", f"{key}={text}"))
-    if not proposal.cluster and ("traffic" not in proposal.answers.texts or "software" in remedy.change.answers):
-        # No price can be given. Either the user has not stated the traffic, or the stated traffic and sizes include
-        # applications that the remedy leaves out.
-        command = shlex.join(("--ask", *options))
-        return (
-            f"{capitalize_first(remedy.change.description)}. "
-            f"For a price, give the traffic and sizes to plan for: `{command}`"
-        )
-    result = (
-        f"a {remedy.cluster.name}, for about {proposal.prices.format_price(remedy.cluster.monthly_price)} a month"
-    )
-    return f"{capitalize_first(remedy.change.description)}. That gives {result}: `{shlex.join(options)}`"
-
-
 def describe_answers(proposal: Proposal) -> Iterator[str]:
     """Yield sentences that list the answers as understood, the assumed answers, and the unused parts of answers."""
     answers = proposal.answers
-    if proposal.alternatives or proposal.remedies:
+    if proposal.alternatives:
         stated_answers = (
             f"{key}: {format_answer(answers, key)}" for key in answers.texts if key not in FREE_TEXT_KEYS
         )
         yield f"Understood: {'; '.join((str(answers), *stated_answers))}."
         if assumed_answers := [f"{key}: {value}" for key, value in assumptions(answers)]:
             yield f"Assumed: {'; '.join(assumed_answers)}."
-    if unused_phrases := [
-        f'"{text}" ({key})' for key, text in answers.unused_parts if not text.startswith(CONDITION_PREFIX)
-    ]:
+    unused_phrases = [f'"{text}" ({key})' for key, text in answers.unused_parts]
+    if unused_phrases:
         yield f"Not used: {'; '.join(unused_phrases)}."

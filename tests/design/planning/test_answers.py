@@ -282,13 +282,6 @@ def test_a_wrong_price_is_told_with_its_place(old: str, new: str, words: str) ->
         read_prices(PRICES.replace(old, new))
 
 
-def test_a_price_table_of_version_0_2_gets_the_usual_prices_for_what_it_lacks() -> None:
-    servers = PRICES.partition("\ndisk_gb")[0]
-    rest = "\ndisk_gb: 0.05\nstorage_gb: 0.01\nbalancer: 10\nown: 1.5\nhyperscaler: 3\nmanaged: 2\nhour: 90\n"
-    assert read_prices(servers + rest) == read_prices()
-    assert read_prices(f"{servers}{rest}shared: 3\n").shared == 3
-
-
 def test_a_queue_or_a_cache_counts_wherever_it_is_named() -> None:
     answers = interpret_answers({"software": "Rails with Sidekiq", "database": "Postgres and Redis"})
     assert (format_answer(answers, "extras"), answers.unused_parts) == ("mail, queue, cache", ())

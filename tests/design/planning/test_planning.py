@@ -2,7 +2,6 @@
 
 import random
 import re
-import shlex
 from pathlib import Path
 
 import pytest
@@ -27,14 +26,14 @@ CUSTOMERS: dict[str, tuple[Exit, *tuple[str, ...]]] = {
     "bakery": (Exit.UNFIT, "you have nobody", "managed hosting for a shop"),
     "club": (Exit.OK, "A single server meets", "You may not need Holdfast: shared hosting"),
     "game": (Exit.UNFIT, "need a specialist", '"at the weekend"'),
-    "hospital": (Exit.UNFIT, "not Oracle", "Data Guard", "accept more downtime"),
+    "hospital": (Exit.UNFIT, "not Oracle", "Data Guard"),
     "library": (Exit.OK, "MediaWiki with MySQL, Tomcat with PostgreSQL", "Costs: off-site backups"),
-    "newspaper": (Exit.OK, "CDN", "DNS service with health checks"),
-    "notary": (Exit.UNFIT, "needs Windows", "off-site backups", "software=WordPress (only if this runs elsewhere"),
-    "parts": (Exit.OK, "the plan needs 4", "After a fire"),
+    "newspaper": (Exit.OK, "DNS service with health checks"),
+    "notary": (Exit.UNFIT, "needs Windows", "off-site backups"),
+    "parts": (Exit.OK, "the plan needs 4"),
     "school": (Exit.UNFIT, "the plan needs 3", "your budget is 250 EUR"),
     "startup": (Exit.UNFIT, "-a hosting=rented", "Elasticsearch", "data must stay in the EU"),
-    "tickets": (Exit.UNFIT, "8,000 orders in 10 minutes", "waiting room"),
+    "tickets": (Exit.UNFIT, "8,000 orders in 10 minutes", "-a budget="),
 }
 
 
@@ -71,32 +70,29 @@ def test_a_customer_gets_a_sound_file_or_a_refusal(desk: Desk, customer: str) ->
     assert (code, [each for each in sentences if each not in printed]) == (expected, [])
     assert desk.holdfast("check")[0] == Exit.OK if code == Exit.OK else not FILE.exists()
     assert desk.holdfast("init")[:2] == (code, printed)
-    follow_remedies(desk, printed)
+    follow_advice(desk, printed)
 
 
 @pytest.mark.slow
 def test_steep_growth_can_be_planned_for_a_few_months(desk: Desk) -> None:
     play(desk, "game")
     printed = desk.holdfast("init", "-apage_ms=24")[1]
-    assert "next 3 months" in printed
-    follow_remedies(desk, printed)
+    assert "-a horizon=3months" in printed
+    assert "Servers: " in desk.holdfast("init", "-ahorizon=3months")[1]
 
 
-def follow_remedies(desk: Desk, printed: str) -> None:
-    """Each one that was printed must lead to the cluster and the price that it names."""
+def follow_advice(desk: Desk, printed: str) -> None:
+    """Each suggested option must be a valid answer, and a file that results from it must be sound."""
     answers = Path("answers.yaml").read_text()
-    remedies = re.findall(r"That gives a (.+?), for (about .+? a month): `(.+?)`", printed)
-    assert len(remedies) == printed.count("`-a ")
-    for cluster, price, options in remedies:
+    for option in re.findall(r"`-a (\w+=\w+)`", printed):
         Path("answers.yaml").write_text(answers)
-        code, plan, _ = desk.holdfast("init", *shlex.split(options))
-        assert (code, f"A {cluster} meets your goals on paper, for {price}" in plan) == (Exit.OK, True), options
-        assert desk.holdfast("check")[0] == Exit.OK
+        code = desk.holdfast("init", "-a", option)[0]
+        assert code == Exit.UNFIT or (code, desk.holdfast("check")[0]) == (Exit.OK, Exit.OK), option
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
-def test_any_answers_give_a_sound_file_or_remedies_that_work(desk: Desk, seed: int) -> None:
+def test_any_answers_give_a_sound_file_or_advice(desk: Desk, seed: int) -> None:
     dice, kinds = random.Random(seed), [str(each) for each in SOFTWARE if not each.unsupported_reason]
     offered = {
         "hosting": "Hetzner DigitalOcean VPS AWS own shared",
@@ -115,7 +111,7 @@ def test_any_answers_give_a_sound_file_or_remedies_that_work(desk: Desk, seed: i
     given.append("-atraffic=1000 visits a day")
     code, printed, said = desk.holdfast("init", f"-asoftware={','.join(dice.sample(kinds, 1 + seed % 3))}", *given)
     assert desk.holdfast("check")[0] == Exit.OK if code == Exit.OK else "`-a " in printed, (given, said, printed)
-    follow_remedies(desk, printed)
+    follow_advice(desk, printed)
 
 
 @pytest.mark.slow
@@ -203,7 +199,7 @@ def test_every_file_passes_its_check(desk: Desk, answers: str) -> None:
     [
         ("-a outage=1s", "your limit is 1 s"),
         ("-a budget=$10", "your budget is 10 USD (about 9 EUR)"),
-        ("-a uploads=19TB", "Keep uploads in object storage"),
+        ("-a uploads=19TB", "keep uploads in object storage"),
         ("-a software=docker -a storage=folders", "containers cannot share"),
         ("-a software=2xwordpress -a trust=no", "cannot isolate"),
         ("-a traffic=250rps -a servers=3", "-a servers=any"),
@@ -272,14 +268,12 @@ def test_without_a_database_nobody_is_asked_for_its_size(desk: Desk) -> None:
 
 
 @pytest.mark.slow
-def test_a_remedy_takes_its_condition_into_the_plan_and_the_document(desk: Desk) -> None:
+def test_the_condition_of_object_storage_is_in_the_plan_and_the_document(desk: Desk) -> None:
     answers = "software=Drupal", "business=news", "traffic=50 rps", "uploads=4TB", "uploads_growth=none"
-    for remedy in ("storage", "page_ms"):
-        (option,) = re.findall(f"`(-a '?{remedy}=.+?)`", desk.holdfast("init", *(f"-a{it}" for it in answers))[1])
-        printed = desk.holdfast("init", *shlex.split(option))[1]
+    printed = desk.holdfast("init", "-astorage=S3", *(f"-a{answer}" for answer in answers))[1]
     assert "object storage 60" in printed
     for text in (printed, " ".join(desk.holdfast("describe")[1].split())):
-        assert ("only if you have a CDN" in text, "back them up yourself" in text) == (True, True)
+        assert "back them up yourself" in text
     assert load(FILE).of_kind("files")
 
 
@@ -320,27 +314,14 @@ def test_many_sites_draw_few_findings(desk: Desk) -> None:
 
 
 @pytest.mark.slow
-def test_a_remedy_within_the_budget_comes_first_even_if_it_takes_two_changes(desk: Desk) -> None:
+def test_each_missed_goal_gets_its_advice(desk: Desk) -> None:
     shop = "software=WooCommerce", "business=shop", "uploads=400GB", "budget=£150"
     printed = desk.holdfast("init", *(f"-a{each}" for each in shop), "-adowntime=a few hours")[1]
-    first, *_, last = (re.findall(r"(\w+)=", each) for each in re.findall("`(-a .+?)`", printed))
-    assert (first, last[-1]) == (["downtime", "storage"], "budget")
+    assert re.findall(r"`-a (\w+)=", printed) == ["downtime", "second_place", "budget", "storage"]
     assert "downtime: 3 hours a year" in printed
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("words", ["-astaff=nobody", "-asoftware=Ghost,Matomo -atraffic=5rps -auploads=120GB"])
-def test_a_remedy_has_no_price_while_its_sizes_are_unknown(desk: Desk, words: str) -> None:
-    printed = desk.holdfast("init", *words.split())[1]
-    assert ("`--ask -a " in printed, "That gives" in printed) == (True, False)
 
 
 @pytest.mark.slow
 def test_a_static_site_beside_an_application_gets_no_folder_for_uploads(desk: Desk) -> None:
     desk.holdfast("init", "-asoftware=Rails,static")
     assert (re.findall(r"files: \[(.+)\]", FILE.read_text()), desk.holdfast("check")[0]) == (["uploads"], Exit.OK)
-
-
-@pytest.mark.slow
-def test_no_cdn_is_proposed_for_what_it_cannot_cache(desk: Desk) -> None:
-    assert "CDN" not in desk.holdfast("init", "-asoftware=Drupal,Nextcloud", "-abusiness=news", "-atraffic=50 rps")[1]

@@ -61,14 +61,14 @@ def test_four_smaller_servers_are_compared_before_a_budget_is_refused(desk: Desk
 def test_a_database_is_forgotten_only_with_its_application(desk: Desk, software: str, is_kept: bool) -> None:
     desk.monkeypatch.setattr("sys.stdin", Keyboard(software + "\n" * 30))
     _, printed, said = desk.holdfast("init", "--ask", "-asoftware=Django", "-adatabase=MySQL (only if you migrate)")
-    assert ("holds only if you migrate" in printed, "Not used any more: MySQL" in said) == (is_kept, not is_kept)
+    assert ("only if you migrate" in printed, "Not used any more: MySQL" in said) == (is_kept, not is_kept)
 
 
 @pytest.mark.slow
 def test_a_refusal_names_what_drives_the_price(desk: Desk) -> None:
     given = ("-abusiness=service", "-atraffic=2000 visits a day", "-alogs=7 years", "-ahosting=DigitalOcean")
     printed = desk.holdfast("init", *given, "-abudget=100")[1]
-    assert [it for it in ("40 requests per visit", "logs=90days", "=Hetzner") if it not in printed] == []
+    assert [it for it in ("Load: about", "logs=90days", "hosting=rented") if it not in printed] == []
 
 
 @pytest.mark.slow

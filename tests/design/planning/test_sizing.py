@@ -1,7 +1,5 @@
 """The load that the planner expects, and the servers that it proposes for it."""
 
-from math import prod
-
 import pytest
 
 from holdfast.design.planning.prices import read_prices
@@ -17,13 +15,6 @@ def test_the_load_follows_from_the_busiest_minutes_of_next_year() -> None:
     # 30 visits an order, 8 requests each, 3 times as many, 12 % of them in an hour, twice that at its peak.
     found = estimate_load(interpret_answers({"business": "shop", "traffic": "1000 orders a day", "growth": "twice"}))
     assert found.planned_per_s == pytest.approx(96)
-
-
-@pytest.mark.parametrize("traffic", ["900 visits a month", "900 orders an hour", "900 rps"])
-def test_the_printed_factors_give_the_load(traffic: str) -> None:
-    found = estimate_load(interpret_answers({"traffic": traffic}))
-    steps = (float(each[2:].replace(",", "")) ** {"×": 1, "÷": -1}[each[0]] for each, _ in found.factors[1:])
-    assert 900 * prod(steps) == pytest.approx(found.planned_per_s)
 
 
 def test_more_servers_do_not_relieve_the_leader() -> None:

@@ -59,6 +59,7 @@ REBUILD_S, RESTORE_GB_S = 2 * HOUR_S, 40.0
 SHARED_PROCESSORS, SHARED_GB, VPS_GB = 2, 50, 600
 # Each application server gets at most this many processors, so that its failure removes little capacity.
 APP_PROCESSORS = 16
+MAX_APP_SERVERS = 24
 DNS_FAILOVER = "DNS failover"
 
 
@@ -69,7 +70,7 @@ def sketch_design(answers: Answers, servers: Servers) -> Design:
     return _design_from_text(first_file("plan", servers, reduced_answers))
 
 
-@lru_cache(maxsize=16)
+@lru_cache(maxsize=64)
 def _design_from_text(text: str) -> Design:
     return make_design(spec_of(text))
 
@@ -78,79 +79,72 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
     """Evaluate a design as an alternative; return None if no server class is large enough for it."""
     main_site, *standby_sites = design.spec.by_site
     count, manual_s = len(main_site.hosts), MANUAL_RESPONSE_S[answers.staff]
-    design = design.at(main_site.site.name) if main_site.site else design
-    has_failover, outage_s, data_loss = (
-        _cluster_resilience(answers, design) if count > 1 else _single_server_resilience(answers, bool(standby_sites))
-    )
-    sizes = size_servers(answers, prices, _host_duties(main_site), hosts_down=int(has_failover))
-    standby_sizes = (
-        size_servers(answers, prices, _host_duties(standby_sites[0]), hosts_down=0) if standby_sites else ()
-    )
-    if not sizes or (standby_sites and not standby_sizes):
+    data_loss: Loss | None = Loss.SECONDS
+    if count > 1:
+        outage_s = _longest_outage_s(answers, design.at_main_site())
+        if main_site.promises.durability is not Durability.PERFORMANCE and len(main_site.hosts_of("database")) != 1:
+            data_loss = Loss.NEVER
+    elif standby_sites:
+        outage_s = manual_s
+    else:
+        outage_s = manual_s + _rebuild_s(answers)
+        data_loss = None if answers.second_place is SecondPlace.NONE else Loss.HOUR
+    has_failover = count > 1 and not isinf(outage_s)
+    if not (sizes := size_servers(answers, prices, _host_duties(main_site), hosts_down=int(has_failover))):
         return None
-    sizes += tuple(replace(size, role=f"standby {size.role}".strip()) for size in standby_sizes)
-    site_downtime_s, name = SITE_DOWNTIME_S[answers.hosting], f"cluster of {count}" if count > 1 else "single server"
+    name = f"cluster of {count}" if count > 1 else "single server"
+    site_downtime_s = SITE_DOWNTIME_S[answers.hosting]
     if standby_sites:
-        site_downtime_s, name = min(site_downtime_s, manual_s), f"{name} + second site"
-    costs = _monthly_costs(answers, prices, sizes, sum(len(site.hosts) > 1 for site in (main_site, *standby_sites)))
+        if not (standby_sizes := size_servers(answers, prices, _host_duties(standby_sites[0]), hosts_down=0)):
+            return None
+        sizes += tuple(replace(size, role=f"standby {size.role}".strip()) for size in standby_sizes)
+        name += " + second site"
+        site_downtime_s = min(site_downtime_s, manual_s)
+    costs = _monthly_costs(
+        answers, prices, sizes, entry_count=sum(len(site.hosts) > 1 for site in design.spec.by_site)
+    )
     updates_s = UPDATES_PER_YEAR * (SWITCHOVER_S if has_failover else REBOOT_S)
     downtime_s = FAILURES_PER_YEAR * (DAY_S if isinf(outage_s) else outage_s) + updates_s + site_downtime_s
     # The monthly work is 2 hours, plus 1 hour for failover, 1 for every two servers, 3 for a standby site, and 1 for
     # every three applications.
-    labour_hours = (
-        2
-        + has_failover
-        + ceil(sum(size.count for size in sizes) / 2)
-        + 3 * len(standby_sites)
-        + answers.app_count // 3
-    )
+    server_hours = ceil(sum(size.count for size in sizes) / 2)
+    labour_hours = 2 + int(has_failover) + server_hours + 3 * len(standby_sites) + answers.app_count // 3
     alternative = Alternative(name, sizes, costs, outage_s, downtime_s, data_loss, labour_hours, by_holdfast=True)
     return replace(alternative, missed_goals=tuple(_unmet_goals(alternative, answers, prices)))
 
 
-def _cluster_resilience(answers: Answers, design: Design) -> tuple[bool, float, Loss | None]:
-    """Return whether the cluster survives the failure of any one server, the longest outage, and the data loss."""
-    spec, names = design.spec, [host.name for host in design.spec.hosts]
+def _longest_outage_s(answers: Answers, design: Design) -> float:
+    """Return the longest outage after any one server fails; infinite if it lasts until that server is back."""
+    spec = design.spec
     # In two cases the design does not show how long visitors are routed to a failed server, so `entry_failover_s`
     # estimates that time. One is failover by DNS, which a cluster file cannot describe. The other is a design with
     # the lab's floating address, which is only a placeholder for the real entry point.
     uses_dns_failover = answers.hosting is Hosting.VPS and not (spec.edge.vip or spec.edge.is_behind_balancer)
     is_entry_estimated = uses_dns_failover or spec.edge.vip == LAB_VIP
     ignored_edges = {layer.engine for layer in spec.of_kind("edge") if uses_dns_failover}
-
-    def outage_s(*hosts: str) -> float:
-        cost = cost_of(design, Failure("", frozenset(hosts)))
-        return replace(
-            cost, outages={name: outage for name, outage in cost.outages.items() if name not in ignored_edges}
-        ).longest_impact_s
-
-    longest_s = max(*map(outage_s, names), entry_failover_s(answers.hosting) if is_entry_estimated else 0)
-    copies = len(spec.hosts_of("database"))
-    data_loss = Loss.SECONDS if spec.promises.durability is Durability.PERFORMANCE or copies == 1 else Loss.NEVER
-    return not isinf(longest_s), longest_s, data_loss
+    longest_s = entry_failover_s(answers.hosting) if is_entry_estimated else 0.0
+    for host in spec.hosts:
+        cost = cost_of(design, Failure(host.name, frozenset({host.name})))
+        outages = {name: outage for name, outage in cost.outages.items() if name not in ignored_edges}
+        longest_s = max(longest_s, replace(cost, outages=outages).longest_impact_s)
+    return longest_s
 
 
-def _single_server_resilience(answers: Answers, has_standby: bool) -> tuple[bool, float, Loss | None]:
-    """Return the same values as `_cluster_resilience` for a single server, which never has failover."""
-    if has_standby:
-        return False, MANUAL_RESPONSE_S[answers.staff], Loss.SECONDS
-    return False, rebuild_s(answers), None if answers.second_place is SecondPlace.NONE else Loss.HOUR
-
-
-def rebuild_s(answers: Answers) -> float:
-    """Return the time until a person has responded, set up servers, and restored the off-site backups."""
+def _rebuild_s(answers: Answers) -> float:
+    """Return the time to set up a new server and restore the off-site backups."""
     load = estimate_load(answers)
-    return MANUAL_RESPONSE_S[answers.staff] + REBUILD_S + RESTORE_GB_S * (load.data_gb + load.uploads_gb)
+    return REBUILD_S + RESTORE_GB_S * (load.data_gb + load.uploads_gb)
 
 
 @cache
 def entry_failover_s(hosting: Hosting) -> float:
     """Return how long visitors are still routed to a failed server."""
+    if hosting in (Hosting.OWN, Hosting.VPS):
+        return DNS_S if hosting is Hosting.VPS else 0
+    # Ask the failure model about a minimal cluster behind the provider's floating address or load balancer.
     servers = replace(lab_servers(MIN_SERVERS), vip="198.51.100.100" if hosting.provider else "")
     design = sketch_design(interpret_answers({"database": "none", "uploads": "none", "hosting": hosting}), servers)
-    return {Hosting.OWN: 0, Hosting.VPS: DNS_S}.get(
-        hosting, cost_of(design, Failure("", frozenset("a"))).longest_impact_s
-    )
+    return cost_of(design, Failure("a", frozenset({"a"}))).longest_impact_s
 
 
 def _host_duties(spec: Spec) -> list[Duties]:
@@ -168,9 +162,8 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
     """Yield the hosted alternatives that do not use Holdfast, if a server class is large enough for them."""
     load, has_database = estimate_load(answers), bool(answers.databases)
     rented_answers = replace(answers, existing=0, hosting=Hosting.RENTED)
-    if answers.fits_web_host and (
-        sizes := size_servers(answers, prices, [frozenset({"app", "files", "database"})], hosts_down=0)
-    ):
+    sizes = size_servers(answers, prices, [frozenset({"app", "files", "database"})], hosts_down=0)
+    if answers.fits_web_host and sizes:
         name = "managed hosting"
         costs = _monthly_costs(rented_answers, prices, sizes, entry_count=0, managed_factor=prices.managed)
         is_small = processors_needed(answers, load) < SHARED_PROCESSORS and load.data_gb + load.uploads_gb < SHARED_GB
@@ -184,11 +177,7 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
     if has_database:
         hosts += [frozenset({"database", "backup"})] * 2
     if sizes := size_servers(answers, prices, hosts, hosts_down=1):
-        cloud_answers = (
-            replace(rented_answers, hosting=answers.hosting)
-            if answers.hosting is Hosting.HYPERSCALER
-            else rented_answers
-        )
+        cloud_answers = replace(answers, existing=0) if answers.hosting is Hosting.HYPERSCALER else rented_answers
         name = "managed cloud hosting"
         costs = _monthly_costs(cloud_answers, prices, sizes, entry_count=1, managed_factor=prices.managed)
         downtime_s = (
@@ -201,7 +190,7 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
 
 def app_server_count(answers: Answers) -> int:
     """Return how many dedicated servers the applications need, including one spare."""
-    return min(ceil(processors_needed(answers, estimate_load(answers)) / APP_PROCESSORS), 24) + 1
+    return min(ceil(processors_needed(answers, estimate_load(answers)) / APP_PROCESSORS), MAX_APP_SERVERS) + 1
 
 
 def minimum_price(answers: Answers, prices: Prices) -> int:
@@ -219,9 +208,8 @@ def _monthly_costs(
     multiplies the prices of servers and disks that a provider manages.
     """
     hosting, is_self_hosted = answers.hosting, answers.hosting is Hosting.OWN
-    provider_factor = {Hosting.HYPERSCALER: prices.hyperscaler, Hosting.DIGITALOCEAN: prices.digitalocean}.get(
-        hosting, 1
-    )
+    provider_factors = {Hosting.HYPERSCALER: prices.hyperscaler, Hosting.DIGITALOCEAN: prices.digitalocean}
+    provider_factor = provider_factors.get(hosting, 1)
     all_servers = [size for size in sizes for _ in range(size.count)]
     existing_size, load = answers.existing_size, estimate_load(answers)
     reused_servers, new_servers = all_servers[: answers.existing], all_servers[answers.existing :]
@@ -238,14 +226,13 @@ def _monthly_costs(
         entry = "floating address"
     else:
         entry = DNS_FAILOVER if hosting is Hosting.VPS else "load balancer"
+    entry_price = prices.floating_address if hosting.provider else prices.balancer
     off_site_gb = backups_gb(load, bool(answers.databases)) + load.bucket_gb
     per_gb = {Hosting.OWN: prices.own_disk_gb, Hosting.VPS: prices.local_disk_gb}.get(hosting, prices.disk_gb)
     items = {
         "servers": managed_factor * sum(rents) * (prices.own if is_self_hosted else 1),
         "disks": managed_factor * sum(size.need.disk_gb for size in servers_needing_disks) * per_gb,
-        entry: 0
-        if is_self_hosted
-        else entry_count * (prices.floating_address if hosting.provider else prices.balancer),
+        entry: 0 if is_self_hosted else entry_count * entry_price,
         "object storage": load.bucket_gb * prices.bucket_gb,
         "off-site backups": 0 if answers.second_place is SecondPlace.NONE else off_site_gb * prices.storage_gb,
     }

@@ -56,7 +56,7 @@ class Loss(Choice):
     HOUR = "hour", "the last minute of the database, and the last hour of uploads"
     SECONDS = "seconds", "the very last changes"
     NONE = "none", ": nothing, zero, no loss, no data loss, can't lose, cannot lose, must not lose"
-    NEVER = "never", "like none, and saving stops while there is no second copy"
+    NEVER = "never", "like none, and writes stop while there is no second copy"
 
 
 class Staff(Choice):
@@ -224,7 +224,7 @@ class Answers:
 
     @property
     def uploads_share_on_disk(self) -> float:
-        """The share of uploads that is on the servers. Even with object storage, PHP keeps some on disk."""
+        """The share of uploads that is on the servers. Even with object storage, PHP keeps about 5 % on disk."""
         if self.storage is Storage.FOLDERS:
             return 1
         return 0.05 if any(app.software.fits_web_host for app in self.apps) else 0.0

@@ -13,15 +13,17 @@ from holdfast.model.fields import FieldError, quote_input
 Menu = Mapping[Any, str]
 # Maps a choice to the broader choices that it overrides, if an answer names both. For example, "part-time admin"
 # selects "part-time", although "admin" is a name of the choice "administrator".
-_OVERRIDES: dict[str, tuple[str, ...]] = dict.fromkeys(("part-time", "on call"), ("developer", "administrator"))
-_OVERRIDES |= {
+_OVERRIDES: dict[str, tuple[str, ...]] = {
+    **dict.fromkeys(("part-time", "on call"), ("developer", "administrator")),
+    **dict.fromkeys(("Hetzner", "DigitalOcean", "hyperscaler"), ("rented",)),
+    **dict.fromkeys(("shop", "association"), ("site",)),
+    **dict.fromkeys(("old PHP", "PHP shop"), ("PHP",)),
     "site": ("records",),
-    "old PHP": ("PHP",),
     "container": ("Python", "Node.js", "Rails", "Java", "binary"),
+    "VPS": ("rented", "Hetzner"),
+    "standby": ("backups",),
+    "WooCommerce": ("WordPress",),
 }
-_OVERRIDES |= dict.fromkeys(("Hetzner", "DigitalOcean", "hyperscaler"), ("rented",))
-_OVERRIDES |= {"VPS": ("rented", "Hetzner"), "standby": ("backups",)}
-_OVERRIDES |= {"WooCommerce": ("WordPress",), "PHP shop": ("PHP",), "shop": ("site",), "association": ("site",)}
 # Words that carry no meaning beside the name of a choice.
 _FILLER = r"(\b(an?|our|my|the|with|on|at|in|it|and|we('d|'ll)?|they|them|are|(web ?)?sites?|apps?|servers?)\b|\W)*"
 
@@ -68,10 +70,10 @@ def format_menu(menu: Menu) -> list[str]:
 
 def parse_picks(text: str, menu: Menu, fallback: Choice | None = None) -> list[Pick]:
     """Parse a list of choices, such as "2, 5" or "12 wordpress and node". Raises FieldError."""
+    # A space separates choices only in a list of menu numbers, such as "2 5".
     parts = re.split(r"[,;+&]|\b(?:and|plus)\b|(?<=[0-9]) (?=[0-9 ]+$)", text)
-    return [
-        parse_pick(part, menu, fallback) for part in [piece.strip() for piece in parts if piece.strip()] or [text]
-    ]
+    phrases = [part.strip() for part in parts if part.strip()]
+    return [parse_pick(phrase, menu, fallback) for phrase in phrases or [text]]
 
 
 def parse_pick(text: str, menu: Menu, fallback: Choice | None = None) -> Pick:
@@ -79,16 +81,16 @@ def parse_pick(text: str, menu: Menu, fallback: Choice | None = None) -> Pick:
 
     Raises FieldError if the text is ambiguous or contains a negation, or if there is no choice to return.
     """
-    phrase, quantity = re.sub(r"^(.+) [x×] ?([0-9]+)$", r"\2 \1", re.sub("^(an?|our|my|the) ", "", text)), 1
+    phrase, quantity = re.sub("^(an?|our|my|the) ", "", text), 1
+    # Turn "moodle x 2" into "2 moodle", and split off the count. The number in "10 year old php" is not a count.
+    phrase = re.sub(r"^(.+) [x×] ?([0-9]+)$", r"\2 \1", phrase)
     if count_match := re.fullmatch(r"([1-9][0-9]{0,2})(?: ?[x×] ?| )(?!year)(.+)", phrase):
         phrase, quantity = count_match[2], int(count_match[1])
-    phrase = {str(number): str(choice).lower() for number, choice in enumerate(menu, start=1)}.get(phrase, phrase)
+    name_by_number = {str(number): str(choice).lower() for number, choice in enumerate(menu, start=1)}
+    phrase = name_by_number.get(phrase, phrase)
     matches, rest = find_choices(phrase, menu)
-    choices = [
-        choice
-        for choice in matches
-        if not any(str(choice) in _OVERRIDES.get(str(candidate), ()) for candidate in matches)
-    ]
+    overridden = {name for choice in matches for name in _OVERRIDES.get(str(choice), ())}
+    choices = [choice for choice in matches if str(choice) not in overridden]
     if len(choices) == 1 and not re.search(NEGATION, rest):
         name, broader_names = matches[choices[0]], [matches[choice] for choice in matches if choice not in choices]
         rest = " ".join(broader_names if re.fullmatch(_FILLER, rest) else [*broader_names, rest])
@@ -104,7 +106,7 @@ def parse_pick(text: str, menu: Menu, fallback: Choice | None = None) -> Pick:
 def find_choices(text: str, menu: Menu) -> tuple[dict[Any, str], str]:
     """Return the choices that ``text`` names, each with its longest matching name, and the rest of the text.
 
-    In that rest, … stands for each name that was removed.
+    In the rest of the text, "…" stands for each name that was removed.
     """
     choice_by_name = {
         name: choice
@@ -113,9 +115,9 @@ def find_choices(text: str, menu: Menu) -> tuple[dict[Any, str], str]:
         if name
     }
     matches: dict[Any, str] = {}
-    for name in sorted(
-        (candidate for candidate in choice_by_name if candidate[:2].lower() in text), key=len, reverse=True
-    ):
+    # This quick test saves compiling a pattern for every name.
+    candidates = [name for name in choice_by_name if name[:2].lower() in text]
+    for name in sorted(candidates, key=len, reverse=True):
         pattern = "[ _-]".join(map(re.escape, re.split("[ -]", normalize_answer(name))))
         text, count = re.subn(rf"(?<![\w-]){pattern}('?s|\.[0-9])?(?![\w-])", " … ", text)
         if count:

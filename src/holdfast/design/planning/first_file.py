@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 from hashlib import sha256
 from ipaddress import IPv4Address, IPv4Network
 from string import ascii_lowercase
@@ -75,8 +76,8 @@ class Servers:
         """Whether the servers have no private network, and so need WireGuard."""
         return all(map(is_public, self.hosts.values()))
 
-    def check_against(self, answers: Answers) -> "Servers":
-        """Check these servers against the answers, and return ``self``.
+    def check_against(self, answers: Answers) -> None:
+        """Check these servers against the answers.
 
         Raises UsageError if the servers contradict the answers, or if they lack the floating address that is needed
         to send visitors to another server after a failure.
@@ -92,7 +93,6 @@ class Servers:
             raise UsageError("--vip needs -a hosting=own, Hetzner or DigitalOcean (docs/how-to/announce.md)")
         if has_several_hosts and self.tunnelled and not self.vip and hosting is not Hosting.VPS:
             raise UsageError("give the servers' private addresses, or add -a hosting=VPS if they have none")
-        return self
 
 
 def lab_servers(count: int, standby: int = 0) -> Servers:
@@ -106,14 +106,14 @@ def app_folders(answers: Answers) -> dict[str, App]:
     """Return the applications, keyed by folder name."""
     apps = [app for app in answers.apps for _ in range(app.count)]
     names = [slugify(app.name.split()[-1] if app.software.has_fixed_needs else app.name) for app in apps]
-    numbered_names = (
-        f"{name}-{names[: index + 1].count(name)}" if names.count(name) > 1 else name
-        for index, name in enumerate(names)
-    )
-    first_sample = apps[0].software.sample
-    return dict(
-        zip(numbered_names if len(apps) > 1 else [_APP_FOLDERS.get(first_sample, first_sample)], apps, strict=True)
-    )
+    if len(apps) == 1:
+        sample = apps[0].software.sample
+        return {_APP_FOLDERS.get(sample, sample): apps[0]}
+    folders = {}
+    for index, name in enumerate(names):
+        number = names[: index + 1].count(name)
+        folders[f"{name}-{number}" if names.count(name) > 1 else name] = apps[index]
+    return folders
 
 
 def first_file(
@@ -157,6 +157,7 @@ def _resolve_layer_clashes(text: str) -> str:
     try:
         spec_of(text)
     except SpecError as error:
+        # The error for a clash says "the same", and points to the line that begins the layer.
         keys = {text.splitlines()[problem.line - 1] for problem in error.problems if "the same" in problem.message}
         if key := max((line for line in keys if line.endswith(":")), default=""):
             renamed_key = f"{key[:-1]}b:\n    # The b avoids a clash of port numbers."
@@ -174,10 +175,10 @@ def _placement(servers: Servers, has_database: bool) -> dict[str, str]:
     for names in (list(servers.hosts), list(servers.standby)):
         app_hosts = names[MIN_SERVERS:] if has_database and len(names) > SERVERS_FOR_TWO_FAILURES else names
         copies = SERVERS_FOR_TWO_FAILURES if len(names) == SERVERS_FOR_TWO_FAILURES else MIN_SERVERS
-        for kind, hosts in zip(
-            hosts_by_kind, (app_hosts, names[:copies], app_hosts[:MIN_SERVERS], app_hosts[:copies]), strict=True
-        ):
-            hosts_by_kind[kind] += hosts
+        hosts_by_kind["app"] += app_hosts
+        hosts_by_kind["database"] += names[:copies]
+        hosts_by_kind["files"] += app_hosts[:MIN_SERVERS]
+        hosts_by_kind["cache"] += app_hosts[:copies]
     all_hosts = [*servers.hosts, *servers.standby]
     return {
         kind: "" if hosts == all_hosts else f"hosts: [{', '.join(hosts)}]" for kind, hosts in hosts_by_kind.items()
@@ -196,6 +197,7 @@ def _backup_hosts(names: list[str], has_database: bool) -> list[str]:
     return sorted(database_hosts)[-2:]
 
 
+@lru_cache(maxsize=32)
 def spec_of(text: str) -> Spec:
     """Parse a generated cluster file, whose application sources need not exist yet. Raises SpecError."""
     return parse(text, "cluster.yaml", read_source=lambda *_: "0" * 64)

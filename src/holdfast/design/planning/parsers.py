@@ -117,12 +117,14 @@ def parse_quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
     prefixes = [""]
     if prefix_match and not re.search(_QUALIFIER, prefix_match[1] or ""):
         prefixes.append(prefix_match[0])
+    # Try the whole text first, and then leave out more and more words at its end.
     for prefix in prefixes:
         tokens = text.removeprefix(prefix).split()
         for end in range(len(tokens), 0, -1):
             head, rest = " ".join(tokens[:end]).rstrip(",;"), " ".join(tokens[end:])
-            is_bare = re.fullmatch(f"{NUMBER}|no|(the )?same", head) and read is not parse_server_count
-            if not (rest and (is_bare or re.search(_QUALIFIER, rest))):
+            lacks_unit = re.fullmatch(f"{NUMBER}|no|(the )?same", head) and read is not parse_server_count
+            rest_may_matter = rest and (lacks_unit or re.search(_QUALIFIER, rest))
+            if not rest_may_matter:
                 with suppress(FieldError):
                     return read(head), (prefix + rest).strip(" ,;:")
     return read(text), ""
@@ -146,9 +148,9 @@ def extract_hardware(text: str) -> tuple[Hardware | None, str]:
 
 def parse_traffic(text: str) -> Traffic:
     """Parse a rate of visits, orders, pages or requests, or a number of concurrent users."""
-    quantity_text, period_s = split_period(
-        re.sub(r" (daily|monthly)( .+)", r"\2 \1", re.sub(" ?rps$", " requests/s", text))
-    )
+    expanded_text = re.sub(" ?rps$", " requests/s", text)
+    # Move the period to the end: "300 daily users" becomes "300 users daily".
+    quantity_text, period_s = split_period(re.sub(r" (daily|monthly)( .+)", r"\2 \1", expanded_text))
     for unit, pattern in _TRAFFIC_UNIT_PATTERNS.items():
         if match := re.fullmatch(f"({NUMBER}) ?(?:{pattern})", quantity_text):
             period_s = 1.0 if unit is TrafficUnit.ONLINE else period_s
@@ -216,6 +218,7 @@ def parse_budget(text: str) -> Money | None:
     """Parse an amount of money per period, by default a month; return None for no limit."""
     if re.fullmatch("no limit|any|unlimited", text):
         return None
+    # A one-time budget is spread over five years, the lifetime of a server.
     quantity_text, period_s = split_period(re.sub("(once|one-off|one-time)$", "in 5 years", text))
     signs = "|".join(map(re.escape, _CURRENCIES))
     match = re.fullmatch(f"({signs})? ?({NUMBER}) ?(?(1)|({signs})?)", quantity_text)

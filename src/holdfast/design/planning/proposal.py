@@ -1,6 +1,5 @@
 """The result of planning: a load estimate, alternatives with their prices, and a verdict."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 
 from holdfast.design.planning.answers import Answers, Loss
@@ -16,15 +15,12 @@ class Load:
     """The load that the servers must carry at the end of the planning horizon.
 
     - ``planned_per_s``: the requests per second in the busiest minutes of the busiest day.
-    - ``factors``: the steps that lead from the traffic in the user's answers to ``planned_per_s``, each as a pair
-      (figure, meaning).
     - ``data_gb``, ``uploads_gb`` and ``bucket_gb``: the sizes of the databases, of the uploads on disks, and of the
       uploads in object storage.
     - ``logs_gb``: the size of the logs for the whole retention period.
     """
 
     planned_per_s: float
-    factors: tuple[tuple[str, str], ...]
     data_gb: float
     uploads_gb: float
     bucket_gb: float
@@ -60,7 +56,7 @@ class Alternative:
     - ``costs``: (item, monthly price) pairs.
     - ``outage_s``: the outage after one server fails; infinite if it lasts until that server is back.
     - ``downtime_s``: the total downtime in a typical year, including outages of the whole site.
-    - ``data_loss``: how much data a server's failure may cost, as one of the goals; None if all data is lost.
+    - ``data_loss``: how much data a server's failure may destroy; None if it destroys all data.
     - ``labour_hours``: the hours of work per month.
     - ``missed_goals``: the goals that are not met, as (question key, reason).
     """
@@ -93,42 +89,17 @@ class Alternative:
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
-    """A suggested change of the user's answers.
-
-    - ``description``: what the user would have to do.
-    - ``answers``: the new text of each changed answer, by question key.
-    """
-
-    description: str
-    answers: Mapping[str, str]
-
-    def __add__(self, other: "Change") -> "Change":
-        return Change(f"{self.description}; {other.description}", {**self.answers, **other.answers})
-
-
-@dataclass(frozen=True, slots=True)
-class Remedy:
-    """A change of the answers that is known to work: planning with it gave ``cluster``, which meets all goals."""
-
-    change: Change
-    cluster: Alternative
-
-
-@dataclass(frozen=True, slots=True)
 class Refusal:
     """A reason why Holdfast does not fit.
 
     - ``key``: the key of the question whose answer causes the refusal.
     - ``reason``: a clause that states the reason.
     - ``advice``: whole sentences that say what to do instead.
-    - ``changes``: changed answers that might remove the refusal.
     """
 
     key: str
     reason: str
     advice: str
-    changes: tuple[Change, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +109,6 @@ class Proposal:
     - ``cluster``: the cluster that the cluster file describes; None if no cluster can be built.
     - ``alternatives``: all compared ways to run the application, including that cluster, cheapest first.
     - ``refusals``: the reasons why Holdfast does not fit the user's needs; empty if it fits.
-    - ``remedies``: ways to resolve the refusals or, if there are none, ways to save money.
     """
 
     answers: Answers
@@ -147,4 +117,3 @@ class Proposal:
     cluster: Alternative | None = None
     alternatives: tuple[Alternative, ...] = ()
     refusals: tuple[Refusal, ...] = ()
-    remedies: tuple[Remedy, ...] = ()

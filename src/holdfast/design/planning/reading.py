@@ -4,7 +4,6 @@ import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from difflib import get_close_matches
 from itertools import cycle
 from math import isinf
 from pathlib import Path
@@ -13,7 +12,7 @@ from textwrap import wrap
 from typing import Any
 
 from holdfast.design import yamltext
-from holdfast.design.errors import LocatedError, SpecError
+from holdfast.design.errors import LocatedError, SpecError, did_you_mean
 from holdfast.design.load import STDIN, cluster_text
 from holdfast.design.planning import software
 from holdfast.design.planning.answers import Answers, App, Business, Extra, Hosting, Loss, SecondPlace, Storage
@@ -53,12 +52,10 @@ def validate_answer(key: str, text: str) -> str:
     if len(text) > MAX_ANSWER_LENGTH or not text.isprintable():
         raise FieldError(f"must be at most {MAX_ANSWER_LENGTH} printable characters")
     if key not in QUESTIONS:
-        suggestions = get_close_matches(key.lower(), QUESTIONS, n=1, cutoff=0.75)
-        hint = f"did you mean {suggestions[0]!r}?" if suggestions else f"known: {', '.join(QUESTIONS)}"
-        raise FieldError("no such question", hint)
-    if re.fullmatch(
-        f"{_NOT_KNOWN}|{_SMALL}" if key in ("traffic", "data", "uploads") else _NOT_KNOWN, normalize_answer(text)
-    ):
+        raise FieldError("no such question", did_you_mean(key, QUESTIONS))
+    # A vague size, such as "small", counts as unknown too.
+    unknown_pattern = f"{_NOT_KNOWN}|{_SMALL}" if key in ("traffic", "data", "uploads") else _NOT_KNOWN
+    if re.fullmatch(unknown_pattern, normalize_answer(text)):
         return ""
     try:
         _parse_answer(key, text)
@@ -101,19 +98,16 @@ def _parse_menu_answer(key: str, normalized: str) -> tuple[Any, list[str]]:
     """Return the choice (a list of picks for a multiple-choice question), and the unused text."""
     if key in ("software", "database") and _implied_extras(normalized):
         normalized = find_choices(normalized, _IMPLIED)[1].replace("…", "") or normalized
-    menu, other = QUESTIONS[key].menu, {"business": Business.OTHER, "extras": Extra.OTHER}.get(key)
-    selections = (
-        parse_picks(normalized, menu, other) if key in MULTIPLE_CHOICE_KEYS else [parse_pick(normalized, menu, other)]
-    )
-    is_countable = key in ("software", "staff")
-    leftovers = [
-        selection.rest
-        if is_countable or selection.quantity == 1
-        else f"{selection.quantity} {selection.rest}".strip()
-        for selection in selections
-    ]
-    leftovers += [selection.name for selection in selections if selection.choice is Extra.OTHER]
-    return selections if key in MULTIPLE_CHOICE_KEYS else selections[0].choice, leftovers
+    menu = QUESTIONS[key].menu
+    fallback = {"business": Business.OTHER, "extras": Extra.OTHER}.get(key)
+    is_multiple = key in MULTIPLE_CHOICE_KEYS
+    picks = parse_picks(normalized, menu, fallback) if is_multiple else [parse_pick(normalized, menu, fallback)]
+    leftovers = []
+    for pick in picks:
+        is_count_unused = pick.quantity != 1 and key not in ("software", "staff")
+        leftovers.append(f"{pick.quantity} {pick.rest}".strip() if is_count_unused else pick.rest)
+    leftovers += [pick.name for pick in picks if pick.choice is Extra.OTHER]
+    return picks if is_multiple else picks[0].choice, leftovers
 
 
 def _implied_extras(normalized: str) -> list[Extra]:
@@ -128,16 +122,18 @@ def interpret_answers(texts: Mapping[str, str]) -> Answers:
     for key, question in QUESTIONS.items():
         text = texts.get(key, question.default)
         if key == "peak" and not text and re.search(_AT_PEAK, texts.get("traffic", "").lower()):
-            text, unused = "the same", [entry for entry in unused if not re.match(_AT_PEAK, entry[1])]
+            # The traffic was given "at peak", so no further peak is assumed, and those words count as used.
+            text = "the same"
+            unused = [entry for entry in unused if not re.match(_AT_PEAK, entry[1])]
         value, leftovers = _parse_answer(key, text) if text else (_derive_default(key, values), [])
         if isinstance(value, Multiple):
+            # Convert the growth factor to the average growth in GB per year.
             today_gb, years = values[key.replace("growth", "gb")], values["horizon_s"] / YEAR_S
             value = today_gb * (value**years - 1) / years
         if key == "peak" and isinstance(value, Traffic):
-            busiest, usual = (
-                busy_requests_per_s(traffic, values["business"]) for traffic in (value, values["traffic"])
-            )
-            values["peak_traffic"], value = value, max(1.0, busiest / usual)
+            values["peak_traffic"] = value
+            usual_per_s = busy_requests_per_s(values["traffic"], values["business"])
+            value = max(1.0, busy_requests_per_s(value, values["business"]) / usual_per_s)
         values[key + question.unit] = value
         unused += [(key, leftover) for leftover in leftovers if leftover.strip()]
     apps = tuple(_build_apps(values.pop("software"), values.pop("database")))
@@ -145,10 +141,10 @@ def interpret_answers(texts: Mapping[str, str]) -> Answers:
         extra for key in ("software", "database") for extra in _implied_extras(normalize_answer(texts.get(key, "")))
     ]
     values["extras"] = tuple(dict.fromkeys([selection.choice for selection in values["extras"]] + implied_extras))
-    return _reconcile(Answers(**values, apps=apps, texts=texts, unused_parts=tuple(unused)))
+    return _mark_unused_answers(Answers(**values, apps=apps, texts=texts, unused_parts=tuple(unused)))
 
 
-def _reconcile(answers: Answers) -> Answers:
+def _mark_unused_answers(answers: Answers) -> Answers:
     """Mark as unused the answers that other answers make pointless or impossible."""
     apps, texts, unused = answers.apps, answers.texts, list(answers.unused_parts)
     if answers.peak_traffic and answers.peak == 1:
@@ -184,13 +180,9 @@ def _build_apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> It
         for _, database_pick in sorted(zip(positions, database_picks, strict=True), key=lambda pair: pair[0])
     ]
     configurable_apps = [app_pick.name for app_pick in app_picks if not app_pick.choice.has_fixed_needs]
-    for app_pick in app_picks:
-        if (
-            app_pick.choice.has_fixed_needs
-            and len(databases) > len(configurable_apps)
-            and app_pick.choice.database in databases
-        ):
-            databases.remove(app_pick.choice.database)
+    for kind in (app_pick.choice for app_pick in app_picks):
+        if kind.has_fixed_needs and len(databases) > len(configurable_apps) and kind.database in databases:
+            databases.remove(kind.database)
     if databases and not configurable_apps:
         raise FieldError(f"{app_picks[0].name} is planned with the database {app_picks[0].choice.database} only")
     if len(set(databases)) > 1 and len(databases) != len(configurable_apps):
@@ -269,11 +261,11 @@ def format_answer(answers: Answers, key: str) -> str:
         return format_months(value) if key == "horizon" else format_rough_duration(value) + yearly
     if key == "growth":
         return f"{round((value - 1) * 100, 1):g} % a year" if value <= 2 else f"{value:.3g} times as much in a year"
-    formats = {
-        "peak": str(answers.peak_traffic or "{:g} times") if answers.peak > 1 else "the same",
-        "page_ms": "{:g} ms",
-    }
-    formats |= {"budget": "{} a month", "existing": f"{{}} with {size}" if (size := answers.existing_size) else "{}"}
+    if key == "peak":
+        return str(answers.peak_traffic or f"{value:g} times") if value > 1 else "the same"
+    if key == "existing" and value and answers.existing_size:
+        return f"{value} with {answers.existing_size}"
+    formats = {"page_ms": "{:g} ms", "budget": "{} a month"}
     return formats.get(key, "{}").format(value) if value else question.default
 
 

@@ -1,13 +1,14 @@
 """Estimate the load from the answers, and size the servers for it. Most constants are rules of thumb."""
 
-from collections.abc import Iterator, Sequence
-from math import ceil, inf, prod
+from collections.abc import Sequence
+from math import ceil, inf
 
 from holdfast.design.planning.answers import Answers, Business, Extra, SecondPlace, Storage
 from holdfast.design.planning.parsers import Hardware, Traffic, TrafficUnit
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Load, ServerGroup
-from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, YEAR_S, format_months
+from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, YEAR_S
+from holdfast.model.grouping import group_by_key
 
 # The duties of a server: the kinds of the layers that run on it, such as "app" and "database".
 Duties = frozenset[str]
@@ -17,13 +18,16 @@ Duties = frozenset[str]
 VISITS_PER_ORDER, MIN_VISITS_PER_ORDER = 30, 5
 REQUESTS_PER_VISIT = {Business.SHOP: 8, Business.SITE: 4, Business.ASSOCIATION: 5, Business.WHOLESALE: 20}
 REQUESTS_PER_VISIT |= {Business.SERVICE: 40, Business.RECORDS: 60, Business.OTHER: 20}
+# The requests a second from each user who is online.
+REQUESTS_PER_USER_S = 0.1
 # With background jobs, the processors have JOBS_FACTOR times as much work as with requests alone.
 # An idle application, worker or cache takes IDLE_GB of memory.
 JOBS_FACTOR, IDLE_GB = 1.25, 0.25
 MAX_PLANNED_CONNECTIONS = 1000
-# BUSY_HOUR is the share of a day's traffic that falls in its busiest hour. In the busiest minutes of that hour, the
-# rate is BUSY_MINUTES times the hour's average.
-BUSY_HOUR, BUSY_MINUTES = 0.12, 2.0
+# The share of a day's traffic that falls in its busiest hour.
+BUSY_HOUR_SHARE = 0.12
+# The rate in the busiest minutes of an hour, as a multiple of the hour's average.
+BURST_FACTOR = 2.0
 # Above this processor utilization, requests start to queue.
 MAX_CPU_LOAD = 0.7
 # A disk that is fuller than this should be enlarged.
@@ -46,46 +50,37 @@ LINES_PER_REQUEST, QUIET_LINES_PER_DAY, LINE_GB = 3, 600_000, 50e-9
 
 def estimate_load(answers: Answers) -> Load:
     """Return the load to plan for."""
-    traffic, usual = answers.peak_traffic or answers.traffic, answers.traffic
-    growth, years = answers.growth ** (answers.traffic_horizon_s / YEAR_S), answers.horizon_s / YEAR_S
-    future_factors = [] if answers.peak_traffic else [(answers.peak, "on the busiest day")]
-    future_factors.append((growth, f"in {format_months(answers.traffic_horizon_s)}"))
-    steps = (
-        (f"× {round(factor, 2):g}", meaning)
-        for factor, meaning in (*_factors(traffic, answers.business), *future_factors)
-    )
-    per_second = [(f"÷ {traffic.period_s:,.0f}", "seconds")] if traffic.period_s > 1 else []
-    usual_per_s = busy_requests_per_s(usual, answers.business)
-    per_day = usual_per_s / BUSY_MINUTES * HOUR_S / BUSY_HOUR * growth
-    lines = (per_day * LINES_PER_REQUEST + QUIET_LINES_PER_DAY) * answers.logs_s / DAY_S
+    growth = answers.growth ** (answers.traffic_horizon_s / YEAR_S)
+    years = answers.horizon_s / YEAR_S
+    usual_per_s = busy_requests_per_s(answers.traffic, answers.business)
+    requests_per_day = usual_per_s / BURST_FACTOR * HOUR_S / BUSY_HOUR_SHARE * growth
+    log_lines = (requests_per_day * LINES_PER_REQUEST + QUIET_LINES_PER_DAY) * answers.logs_s / DAY_S
     uploads_gb = answers.uploads_gb + years * answers.uploads_growth_gb
     return Load(
         planned_per_s=usual_per_s * answers.peak * growth,
-        factors=((str(traffic), "at the peak" if answers.peak_traffic else "usually"), *per_second, *steps),
         data_gb=answers.data_gb + years * answers.data_growth_gb,
         uploads_gb=uploads_gb * answers.uploads_share_on_disk,
         bucket_gb=uploads_gb if answers.storage is Storage.BUCKET else 0,
-        logs_gb=_round_up(lines * LINE_GB, MIN_LOGS_GB),
+        logs_gb=_round_up(log_lines * LINE_GB, MIN_LOGS_GB),
     )
 
 
 def busy_requests_per_s(traffic: Traffic, business: Business) -> float:
     """Return the requests a second in the busiest minutes of a day with this traffic."""
-    return traffic.count / traffic.period_s * prod(factor for factor, _ in _factors(traffic, business))
-
-
-def _factors(traffic: Traffic, business: Business) -> Iterator[tuple[float, str]]:
+    per_s = traffic.count / traffic.period_s
     if traffic.unit is TrafficUnit.ONLINE:
-        yield 0.1, "requests a second from each"
+        per_s *= REQUESTS_PER_USER_S
     if traffic.unit is TrafficUnit.ORDERS:
         are_most_browsing = business in (Business.SHOP, Business.SITE) and traffic.period_s > HOUR_S
-        yield VISITS_PER_ORDER if are_most_browsing else MIN_VISITS_PER_ORDER, "visits per order"
+        per_s *= VISITS_PER_ORDER if are_most_browsing else MIN_VISITS_PER_ORDER
     if traffic.unit in (TrafficUnit.ORDERS, TrafficUnit.VISITS):
-        yield REQUESTS_PER_VISIT[business], "requests per visit"
+        per_s *= REQUESTS_PER_VISIT[business]
     if traffic.period_s >= DAY_S:
-        yield BUSY_HOUR * 24, f"in the busiest hour ({BUSY_HOUR * 100:.0f} % of the day's traffic)"
+        per_s *= BUSY_HOUR_SHARE * 24
+    # A rate over a minute or less is already a peak. Orders per minute are an exception, as they come in bursts.
     if traffic.period_s > MINUTE_S or (traffic.unit is TrafficUnit.ORDERS and traffic.period_s == MINUTE_S):
-        yield BUSY_MINUTES, "in the busiest moments"
+        per_s *= BURST_FACTOR
+    return per_s
 
 
 def processors_needed(answers: Answers, load: Load) -> float:
@@ -99,14 +94,9 @@ def connections_needed(answers: Answers) -> int:
     return _round_up(4 * processors_needed(answers, estimate_load(answers)) + 10 * answers.app_count, 100)
 
 
-def database_cache_gb(load: Load) -> float:
-    """Return the memory for the database's cache."""
-    return min(HOT_DATA_SHARE * load.data_gb, MAX_HOT_GB)
-
-
 def backups_gb(load: Load, has_database: bool) -> float:
     """Return the size of one repository's backups: those of the uploads, and of the database if there is one."""
-    return DATABASE_BACKUPS * load.data_gb * has_database + UPLOAD_BACKUPS * load.uploads_gb
+    return (DATABASE_BACKUPS * load.data_gb if has_database else 0) + UPLOAD_BACKUPS * load.uploads_gb
 
 
 def size_servers(
@@ -120,34 +110,28 @@ def size_servers(
     cpus = processors_needed(answers, load) * CLUSTER_OVERHEAD
     working_app_hosts = max(1, sum("app" in duties for duties in hosts) - hosts_down)
     has_database = any("database" in duties for duties in hosts)
-    worker_gb = max(app.software.worker_gb for app in answers.apps)
-    for role in dict.fromkeys(_role(duties, has_database) for duties in hosts):
-        role_hosts = [duties for duties in hosts if _role(duties, has_database) == role]
-        runs_app, runs_db = "app" in role_hosts[0], "database" in role_hosts[0]
-        app_share = runs_app * (1 - DATABASE_SHARE * has_database) / working_app_hosts
-        busy_cpus = cpus * (app_share + runs_db * DATABASE_SHARE)
-        memory = {
-            "the system": SYSTEM_MEMORY_GB,
-            "applications": runs_app * (2 * max(1, cpus * app_share) * worker_gb + IDLE_GB * (answers.app_count - 1)),
-            "workers": runs_app * 2 * worker_gb * any("queue" in answers.caches(app) for app in answers.apps),
-            "caches and queues": runs_app
-            * IDLE_GB
-            * sum(len(answers.caches(app)) * app.count for app in answers.apps),
-            "a staging copy": runs_app * 2 * IDLE_GB * (Extra.STAGING in answers.extras),
-            "the database's cache": runs_db * max(database_cache_gb(load), IDLE_GB * len(answers.databases)),
-        }
+    database_cpus = cpus * DATABASE_SHARE if has_database else 0
+    for role, role_hosts in group_by_key((_role(duties, has_database), duties) for duties in hosts).items():
+        busy_cpus, memory_gb = 0.0, SYSTEM_MEMORY_GB
+        if "app" in role_hosts[0]:
+            busy_cpus = (cpus - database_cpus) / working_app_hosts
+            memory_gb += _app_memory_gb(answers, busy_cpus)
+        if "database" in role_hosts[0]:
+            busy_cpus += database_cpus
+            cache_gb = min(HOT_DATA_SHARE * load.data_gb, MAX_HOT_GB)
+            memory_gb += max(cache_gb, IDLE_GB * len(answers.databases))
         used_gb = max(_disk_usage_gb(answers, load, duties, has_database) for duties in role_hosts)
         disk_gb = max(MIN_DISK_GB, _round_up(used_gb / MAX_DISK_USAGE, 20))
         min_cpus = busy_cpus + IDLE_PROCESSORS
         adequate_servers = [
             candidate
             for candidate in prices.servers
-            if candidate.processors >= min_cpus and candidate.memory_gb >= sum(memory.values())
+            if candidate.processors >= min_cpus and candidate.memory_gb >= memory_gb
         ]
         if not adequate_servers or disk_gb > MAX_DISK_GB:
             return ()
         server = min(adequate_servers, key=lambda candidate: candidate.price)
-        need, existing_size = Hardware(ceil(min_cpus), ceil(sum(memory.values())), disk_gb), answers.existing_size
+        need, existing_size = Hardware(ceil(min_cpus), ceil(memory_gb), disk_gb), answers.existing_size
         has_enough_servers = answers.existing >= len(hosts) and answers.second_place != SecondPlace.STANDBY
         if existing_size and existing_size.can_run(need) and has_enough_servers:
             server = server.model_copy(
@@ -156,6 +140,17 @@ def size_servers(
         capacity_per_s = load.planned_per_s * (server.processors - IDLE_PROCESSORS) / busy_cpus if busy_cpus else inf
         sizes.append(ServerGroup(len(role_hosts), role, server, capacity_per_s, need))
     return tuple(sizes)
+
+
+def _app_memory_gb(answers: Answers, busy_cpus: float) -> float:
+    """Return the memory that the applications need on one server, with their workers, caches and staging copy."""
+    busy_processes = 2 * max(1, busy_cpus)
+    if any("queue" in answers.caches(app) for app in answers.apps):
+        busy_processes += 2
+    idle_processes = answers.app_count - 1 + sum(len(answers.caches(app)) * app.count for app in answers.apps)
+    if Extra.STAGING in answers.extras:
+        idle_processes += 2
+    return busy_processes * max(app.software.worker_gb for app in answers.apps) + idle_processes * IDLE_GB
 
 
 def _role(duties: Duties, has_database: bool) -> str:

@@ -53,7 +53,7 @@ class Software:
     - ``sample``: the starter application that a new cluster gets in place of the real one.
     - ``database``: the default database.
     - ``worker_gb``: the memory of one process.
-    - ``unsupported_reason``: why Holdfast cannot run the software; "" if it can.
+    - ``unsupported_reason``: why Holdfast cannot run the software; "" if it can. ``{}`` stands for the product.
     - ``advice``: what to do instead, if Holdfast cannot run the software.
     """
 
@@ -82,8 +82,6 @@ class Software:
 OLD_PHP = Software("old PHP", page_ms=100, sample="php", database=MYSQL)
 PHP = Software("PHP", page_ms=100, sample="php", database=MYSQL)
 CONTAINER = Software("container", sample="container")
-# Products whose pages are mostly the same for every visitor.
-CACHEABLE = ("WordPress", "Drupal", "Joomla", "TYPO3", "MediaWiki")
 SOFTWARE = {
     Software("WordPress", page_ms=150, sample="wordpress", database=MYSQL): "",
     Software("WooCommerce", page_ms=300, sample="wordpress", database=MYSQL): ": WordPress with WooCommerce",

@@ -7,6 +7,7 @@ each of its possible meanings.
 import math
 import re
 import unicodedata
+from functools import lru_cache
 
 from holdfast.model.fields import FieldError, quote_input
 
@@ -43,6 +44,7 @@ _HEDGE = (
 NEGATION = r"\b(?:no|not|never|without|except|cannot|instead|formerly|away|\w+n't)\b"
 
 
+@lru_cache(maxsize=1024)
 def normalize_answer(text: str) -> str:
     """Return ``text`` in lower case, with numbers as digits, and without hedges such as "about"."""
     text = re.sub(_HEDGE, "", " ".join(text.lower().replace("’", "'").split())).rstrip(".!")
@@ -74,6 +76,7 @@ def parse_number(text: str, is_count: bool = False) -> float:
     if re.fullmatch(r"[1-9][0-9]{0,2}[.,][0-9]{3}", digits) and not (is_count and multiplier == 1):
         decimal = float(digits.replace(",", "."))
         raise FieldError(f"{digits} can be read in two ways", f"write {decimal * 1000:.0f} or {round(decimal, 2):g}")
+    # Remove the thousands separators (group 2). The decimal part (group 3) must begin with another character.
     if grouped_match := re.fullmatch(r"([1-9][0-9]{0,2}([.,_' ])[0-9]{3}(?:\2[0-9]{3})*)((?!\2)[.,][0-9]+)?", digits):
         digits = grouped_match[1].replace(grouped_match[2], "") + (grouped_match[3] or "")
     if not re.fullmatch(r"[0-9]+([.,][0-9]+)?(e[0-9])?", digits):
@@ -83,7 +86,8 @@ def parse_number(text: str, is_count: bool = False) -> float:
 
 def parse_duration_s(text: str) -> float:
     """Parse a duration, such as 90s, 1 hour, 1h30m or half a day."""
-    part_pattern, normalized = rf"({_DIGITS}) ?(?:working )?([a-z]+)(?: and | )?", re.sub("^(an?|next) ", "1 ", text)
+    part_pattern = rf"({_DIGITS}) ?(?:working )?([a-z]+)(?: and | )?"
+    normalized = re.sub("^(an?|next) ", "1 ", text)
     if re.fullmatch("0|zero|none|never", normalized):
         return 0.0
     if re.fullmatch(_DIGITS, normalized):
@@ -105,6 +109,7 @@ def parse_size_gb(text: str) -> float:
     match = re.fullmatch(rf"({_DIGITS}) ?([kmgtp])(i?b|[a-z]{{3}}bytes?|igs?|(?<=[gt]))", text)
     if not match:
         raise unclear_error(text)
+    # A KiB is 1.024 kB, a MiB is 1.024² MB, and so on.
     binary_factor = 1.024 ** (list(_SIZES_GB).index(match[2]) + 1) if match[3] == "ib" else 1.0
     return parse_number(match[1]) * _SIZES_GB[match[2]] * binary_factor
 

@@ -67,13 +67,12 @@ def _explain_estimate(transfers: Mapping[str, Transfer]) -> Iterator[str]:
     """Yield the duration of each transfer whose size is known, and the ways to shorten the outage."""
     for name, transfer in transfers.items():
         if transfer.import_s:
-            size, duration = (
-                format_decimal_size(transfer.size_bytes),
-                format_rough_duration(max(transfer.import_s, 1)),
-            )
+            size = format_decimal_size(transfer.size_bytes)
+            duration = format_rough_duration(max(transfer.import_s, 1))
             basis = f", according to the import of {transfer.rehearsal.day}" if transfer.rehearsal else ""
             yield f"Importing {name} ({size}) takes about {duration}{basis}."
     dump, uploads = transfers.get(DATABASE, Transfer()), transfers.get(UPLOADS, Transfer())
+    # Importing the uploads twice is worth the effort only if they take a large share of the outage.
     if dump.import_s and uploads.import_s > max(SWITCH_S, dump.import_s / 4):
         yield (
             "Import the uploads beforehand: a second import sends only changes. The outage then shrinks to about "

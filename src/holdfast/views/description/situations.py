@@ -6,6 +6,7 @@ from typing import NamedTuple
 from holdfast.design.design import Design
 from holdfast.design.failures import Cost, Failure, cost_of, double_failures, single_failures
 from holdfast.model.outage import UNTIL_REPAIRED, Impact
+from holdfast.model.retention import retention_days
 from holdfast.views.description.subject import Subject
 from holdfast.views.failures import describe_visitor_impact
 from holdfast.views.text import capitalize_first, join_names, unique
@@ -33,6 +34,7 @@ def list_situations(subject: Subject) -> Iterator[Situation]:
     design = subject.main_design
     server_costs = _server_costs(design)
     zone_costs = [cost_of(design, failure) for failure in single_failures(design) if len(failure.hosts) > 1]
+    # A pair consists of two servers if both of its parts are named after a host.
     pair_costs = [cost_of(design, pair) for pair in double_failures(design) if pair.hosts == set(pair.parts)]
     for costs in _group_by_recovery(server_costs):
         names = join_names([cost.failure.name for cost in costs], "or")
@@ -51,8 +53,8 @@ def list_situations(subject: Subject) -> Iterator[Situation]:
             "Somebody decides to switch sites" + ("" if subject.spec.edge.announce else ", and changes DNS"),
         )
     if subject.stores_data:
-        yield _accidental_deletion(subject)
-        yield _total_loss(subject)
+        yield _describe_deletion(subject)
+        yield _describe_total_loss(subject)
 
 
 def _server_costs(design: Design) -> list[Cost]:
@@ -85,15 +87,17 @@ def _describe_data_loss(cost: Cost) -> str:
     return "None, if the disks survive" if any(outage.lasts_until_repair for outage in outages) else "None"
 
 
-def _accidental_deletion(subject: Subject) -> Situation:
+def _describe_deletion(subject: Subject) -> Situation:
     event, visitor_impact = "Somebody deletes data in the cluster by mistake", "The data is missing"
     if not subject.backup:
         return Situation(event, visitor_impact, "All that was deleted", "None: there are no backups")
-    data_loss = f"None if noticed within {subject.backup.keep[:-1]} days, except files less than an hour old"
+    data_loss = (
+        f"None if noticed within {retention_days(subject.backup.keep)} days, except files less than an hour old"
+    )
     return Situation(event, visitor_impact, data_loss, "Somebody restores it from a backup")
 
 
-def _total_loss(subject: Subject) -> Situation:
+def _describe_total_loss(subject: Subject) -> Situation:
     event, visitor_impact = "A fire destroys all servers", "The service is unreachable until it is rebuilt"
     if not subject.offsite_locations:
         return Situation(event, visitor_impact, "Everything in the cluster", "None: there is no off-site backup")
