@@ -67,3 +67,10 @@ def test_a_copy_that_would_do_harm_is_refused(desk: Desk, words: tuple[str, ...]
     assert code == Exit.USAGE
     assert why in said
     assert desk.files() == before
+
+
+def test_a_cache_that_is_split_by_application_can_be_copied(desk: Desk) -> None:
+    text = PRODUCTION.replace("  app: {", "  cache: {hosts: [a, b, c]}\n  store: {kind: app, ")
+    (desk.folder / "cluster.yaml").write_text(text)
+    assert desk.holdfast("lab", "copy", "trial")[0] == Exit.OK
+    assert "cache.store" in load(desk.folder / "trial/cluster.yaml").layers

@@ -158,3 +158,9 @@ def test_times_in_the_future_do_not_hide_lost_uploads(tmp_path: Path) -> None:
         (tmp_path / name).touch()
         os.utime(tmp_path / name, (written_at, written_at))
     assert find_last_write(tmp_path) == 1000
+
+
+def test_a_cache_that_is_split_by_application_moves_to_the_survivor() -> None:
+    text = PLAIN.replace("database: {}", "store: {kind: app, source: app, command: run}, cache: {hosts: [a, b, c]}")
+    rewritten = rewrite_for_survivor(text, build_design(text).spec, "a", 2)
+    assert build_design(rewritten).spec.layers["cache.store"].hosts == ("a",)

@@ -30,29 +30,27 @@ class BindError(KnownError):
 
 def place_components(spec: Spec, components: Mapping[str, Component]) -> Instances:
     """Return the component instances that have at least one host, keyed and sorted by name."""
-    instances = (
-        Instance(_instance_name(component, layer), component, layer, tuple(sorted(component.place(spec, layer))))
-        for component in components.values()
-        for layer in _served_layers(spec, component)
-    )
-    return {
-        instance.name: instance
-        for instance in sorted(instances, key=lambda instance: instance.name)
-        if instance.hosts
-    }
+    instances = {}
+    for component in components.values():
+        for layer in _served_layers(spec, component):
+            if hosts := tuple(sorted(component.place(spec, layer))):
+                name = _instance_name(component, layer)
+                instances[name] = Instance(name, component, layer, hosts)
+    return dict(sorted(instances.items()))
 
 
 def merge_instances(sites: Iterable[Instances]) -> Instances:
     """Merge the sites' instances by name. The result has the hosts of all sites, and the first site's `Layer`."""
     merged: dict[str, Instance] = {}
-    for site_instance in (instance for site in sites for instance in site.values()):
-        first = merged.get(site_instance.name, site_instance)
-        merged[site_instance.name] = replace(first, hosts=tuple(sorted({*first.hosts, *site_instance.hosts})))
+    for site in sites:
+        for name, instance in site.items():
+            first = merged.get(name, instance)
+            merged[name] = replace(first, hosts=tuple(sorted({*first.hosts, *instance.hosts})))
     return dict(sorted(merged.items()))
 
 
 def _served_layers(spec: Spec, component: Component) -> tuple[Layer, ...]:
-    """Return the layers that a component serves. One with a ``beside_kind`` accompanies every layer of that kind."""
+    """Return the layers that a component serves, or those that it runs beside if it has a ``beside_kind``."""
     if component.beside_kind:
         return spec.of_kind(component.beside_kind)
     if component.kind and spec.of_kind(component.kind):
@@ -74,12 +72,6 @@ def member_name_of(layer: Layer) -> str:
     It is the engine's name if the layer is named after its kind, and the layer's name otherwise.
     """
     return layer.engine if layer.name == layer.kind else layer.name
-
-
-def host_identities(declarations: Declarations, host: str) -> tuple[str, ...]:
-    """Return the purposes, sorted, for which the members of a host need a TLS client certificate (an identity)."""
-    identity_lists = (declaration.identities for member, declaration in declarations.items() if member.host == host)
-    return tuple(sorted({purpose for purposes in identity_lists for purpose in purposes}))
 
 
 def declare_members(spec: Spec, instances: Instances) -> Declarations:

@@ -22,6 +22,11 @@ def split_caches(layers: Mapping[str, Layer]) -> dict[str, Layer]:
     return {layer.name: layer for layer in sorted(new_layers, key=lambda layer: layer.name)}
 
 
+def layers_as_written(layers: Mapping[str, Layer]) -> dict[str, Layer]:
+    """Return the layers by their names in the cluster file. A split cache is represented by one of its parts."""
+    return {layer.name_in_file: layer for layer in layers.values()}
+
+
 def _split_layer(layer: Layer, layers: Mapping[str, Layer]) -> Iterator[Layer]:
     is_splittable = layer.kind == "cache" and not isinstance(layer.options, ShardedOptions)
     applications = _find_applications_using(layer, layers) if is_splittable else []

@@ -125,6 +125,7 @@ def _derive_two_site_status(design: Design, readings: Mapping[Member, Reading]) 
     A problem at the standby site makes the cluster degraded, and a violation there makes it unsafe.
     """
     term = newest_term(readings)
+    # Sort the site in charge first.
     names = sorted((site.name for site in design.spec.sites), key=lambda name: name != term.site)
     active, standby = (derive_status(design.at(name), readings) for name in names)
     active_writes, standby_writes = (
@@ -154,7 +155,8 @@ def _derive_two_site_status(design: Design, readings: Mapping[Member, Reading]) 
 
 def replacement_obstacles(design: Design, host: str, readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     """Return why an empty machine cannot replace a host now: one sentence for each engine that objects."""
-    reasons, design = [], design.at(design.spec.host(host).site)
+    reasons = []
+    design = design.at(design.spec.host(host).site)
     for member in design.members_on(host):
         peer_readings = {peer: readings[peer] for peer in design.members_of(member.component) if peer != member}
         if reason := design.components[member.component].leading.irreplaceable_reason(peer_readings):
@@ -163,7 +165,7 @@ def replacement_obstacles(design: Design, host: str, readings: Mapping[Member, R
 
 
 def _derive_health(design: Design, readings: Mapping[Member, Reading]) -> str:
-    """Return the health that follows from the members that customers depend on."""
+    """Return the cluster's health, given the readings of its vital members."""
     if all(reading.state is State.UNKNOWN or reading.facts == UNREACHABLE for reading in readings.values()):
         # No host answers, but the cluster may be up: the fault can be in the operator's own network.
         return UNKNOWN

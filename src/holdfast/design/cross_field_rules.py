@@ -7,37 +7,38 @@ from typing import Any
 
 from holdfast.design.document import Document, HostEntry
 from holdfast.design.errors import did_you_mean
-from holdfast.design.validation_messages import FieldError
+from holdfast.design.validation_messages import FieldProblem
 from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Durability
 
 Addresses = Mapping[str, str]
 
 
-def find_cross_field_errors(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
+def find_cross_field_errors(document: Document, data: Mapping[str, Any]) -> Iterator[FieldProblem]:
     """Yield an error for each inconsistency between a document's fields. ``data`` is the document as written."""
     for key in ("hosts", "layers"):
         if data.get(key) == {}:
-            yield FieldError((key,), f"{key} is empty", f"a cluster needs at least one {key[:-1]}")
+            yield FieldProblem((key,), f"{key} is empty", f"a cluster needs at least one {key.removesuffix('s')}")
     addresses = addresses_of(document)
     network = network_of(document.network, addresses)
     if document.network not in (None, network):
-        yield FieldError(("network",), f"no host is in the network {document.network}", f"write {network}")
+        yield FieldProblem(("network",), f"no host is in the network {document.network}", f"write {network}")
     for address, (owner, *others) in group_by_key((address, name) for name, address in addresses.items()).items():
         message = f"duplicate address {address}: host {owner} already has it"
         hint = "give it another address inside the tunnel" if document.wireguard else "each host needs its own"
-        yield from (FieldError(("hosts", name, "address"), message, hint) for name in others)
+        yield from (FieldProblem(("hosts", name, "address"), message, hint) for name in others)
     # If a host names a site although the key `sites` is missing, that is reported elsewhere. Such a host may well be
     # in another network, so the addresses are not checked.
-    if not document.sites and not any(
-        isinstance(entry, HostEntry) and entry.site for entry in document.hosts.values()
-    ):
+    is_site_named = any(isinstance(entry, HostEntry) and entry.site for entry in document.hosts.values())
+    if not document.sites and not is_site_named:
         yield from find_address_errors(network, document.network is not None, addresses)
     if document.mail and bool(document.mail.user) != bool(document.mail.password):
-        yield FieldError(("mail",), "`mail` must have both `user` and `password`, or neither", "add the missing one")
+        yield FieldProblem(
+            ("mail",), "`mail` must have both `user` and `password`, or neither", "add the missing one"
+        )
     if document.promises.rpo == 0 and document.promises.durability is Durability.PERFORMANCE:
         message = "`rpo: 0` contradicts `durability: performance`, which may lose the last commits at a failover"
-        yield FieldError(
+        yield FieldProblem(
             ("promises", "rpo"), message, "remove `rpo`, or set `durability` to `availability` or `protection`"
         )
 
@@ -61,38 +62,41 @@ def network_of(explicit_network: IPv4Network | None, addresses: Addresses) -> IP
     ):
         return explicit_network
     subnet_counts = Counter(IPv4Network(f"{addresses[name]}/24", strict=False) for name in sorted(addresses))
+    # A file without any valid address gets a placeholder network.
     return subnet_counts.most_common(1)[0][0] if subnet_counts else IPv4Network("192.0.2.0/24")
 
 
-def find_address_errors(network: IPv4Network, is_explicit: bool, addresses: Addresses) -> Iterator[FieldError]:
+def find_address_errors(network: IPv4Network, is_explicit: bool, addresses: Addresses) -> Iterator[FieldProblem]:
     """Yield an error for each address that is not a usable host address in the network."""
     for name, text in sorted(addresses.items()):
-        address, path, subject = IPv4Address(text), ("hosts", name, "address"), f"address {text} of host {name}"
+        address, path = IPv4Address(text), ("hosts", name, "address")
+        subject = f"address {text} of host {name}"
         if address not in network:
-            yield FieldError(
+            yield FieldProblem(
                 path, f"{subject} is outside the network {network}", _network_hint(is_explicit, addresses)
             )
         elif address in (network.network_address, network.broadcast_address):
             kind = "network" if address == network.network_address else "broadcast"
-            yield FieldError(path, f"{subject} is the {kind} address of {network}", "choose another one")
+            yield FieldProblem(path, f"{subject} is the {kind} address of {network}", "choose another one")
 
 
 def _network_hint(is_explicit: bool, addresses: Addresses) -> str:
     if is_explicit:
         return "every host must be inside `network`"
     low, high = min(map(IPv4Address, addresses.values())), max(map(IPv4Address, addresses.values()))
+    # The smallest network with both addresses has this many host bits. No network may be larger than a /8.
     bits = (int(low) ^ int(high)).bit_length()
     if bits > 24:
         return "all hosts must share one network"
     return f"the default network is a /24; write `network: {IPv4Network((int(low), 32 - bits), strict=False)}`"
 
 
-def find_unknown_hosts(layer: str, hosts: tuple[str, ...], known_hosts: frozenset[str]) -> Iterator[FieldError]:
+def find_unknown_hosts(layer: str, hosts: tuple[str, ...], known_hosts: frozenset[str]) -> Iterator[FieldProblem]:
     """Yield an error for each host of a layer that is not defined in the document, or is listed twice."""
     for index, name in enumerate(hosts):
         path = ("layers", layer, "hosts", index)
         if name not in known_hosts:
             message = f"host {name!r} of layer {layer} is not in `hosts`"
-            yield FieldError(path, message, did_you_mean(name, known_hosts), undefined_name=name)
+            yield FieldProblem(path, message, did_you_mean(name, known_hosts), undefined_name=name)
         elif name in hosts[:index]:
-            yield FieldError(path, f"host {name} is listed twice in layer {layer}", "remove one")
+            yield FieldProblem(path, f"host {name} is listed twice in layer {layer}", "remove one")

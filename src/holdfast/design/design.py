@@ -217,7 +217,10 @@ def to_json_data(value: Any) -> Any:
 
 
 def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -> Design:
-    """Design a cluster. Raises BindError if needs and offers do not match, ValueError for a broken component."""
+    """Return the design of a cluster.
+
+    Raises BindError if needs and offers do not match, and ValueError if a component refers to an undeclared value.
+    """
     all_components = registry() if components is None else components
     sites = [(site_spec, bind.place_components(site_spec, all_components)) for site_spec in spec.by_site]
     instances = bind.merge_instances(site_instances for _, site_instances in sites)
@@ -228,8 +231,13 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
     rules = {host.name: egress_rules(spec, host.name, declarations, bindings) for host in spec.hosts}
     by_client = group_by_key((binding.client, binding) for binding in bindings)
     accounts = group_by_key((binding.server, binding.need.account) for binding in bindings if binding.need.account)
-    contexts = {
-        member: Context(
+    identities = group_by_key(
+        (member.host, purpose) for member, declaration in declarations.items() for purpose in declaration.identities
+    )
+    contexts = {}
+    for member in declarations:
+        site_spec, site_instances = site_by_host[member.host]
+        contexts[member] = Context(
             spec=site_spec,
             host=spec.host(member.host),
             member=member,
@@ -239,11 +247,8 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
             accounts=tuple(sorted(set(accounts.get(member, ())))),
             flows=tuple(flow for flow in flows if flow.target == member.host),
             egress=rules[member.host],
-            identities=bind.host_identities(declarations, member.host),
+            identities=tuple(sorted(set(identities.get(member.host, ())))),
         )
-        for member in declarations
-        for site_spec, site_instances in (site_by_host[member.host],)
-    }
     stages = bind.start_stages(instances, bindings)
     parts = _build_parts(instances, contexts, stages)
     bind.refuse_double_claims(declarations, parts)
@@ -311,13 +316,12 @@ def _refuse_undeclared_values(parts: Mapping[Member, tuple[Part, ...]]) -> None:
                 raise ValueError(f"{part.path} of {member.name} refers to undeclared values: {sorted(missing)}")
 
 
-def find_engine_problems(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Problem, ...]:
+def find_engine_problems(spec: Spec) -> tuple[Problem, ...]:
     """Return the errors that the engines' own rules find in a spec."""
-    all_components = registry() if components is None else components
     return tuple(
         problem
         for site in spec.by_site
-        for instance in bind.place_components(site, all_components).values()
+        for instance in bind.place_components(site, registry()).values()
         for problem in instance.component.rules.check(site, instance.layer)
     )
 
@@ -325,12 +329,12 @@ def find_engine_problems(spec: Spec, components: Mapping[str, Component] | None 
 def weaknesses(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Finding, ...]:
     """Return the general and engine-specific weaknesses of a valid spec. Engines check only the first site."""
     all_components = registry() if components is None else components
-    general, spec = general_weaknesses(spec, all_components), spec.by_site[0]
-    instances = bind.place_components(spec, all_components)
-    engine_findings = (
-        finding
-        for instance in instances.values()
-        for finding in instance.component.rules.weaknesses(spec, instance.layer)
-    )
+    main_site = spec.by_site[0]
+    instances = bind.place_components(main_site, all_components)
+    findings: list[Finding] = []
+    for instance in instances.values():
+        findings += instance.component.rules.weaknesses(main_site, instance.layer)
+    findings += unreachable_layers(main_site, instances)
+    findings += general_weaknesses(spec, all_components)
     # Remove duplicates: a cache layer that was split for each application yields the same finding several times.
-    return tuple(dict.fromkeys((*engine_findings, *unreachable_layers(spec, instances), *general)))
+    return tuple(dict.fromkeys(findings))

@@ -58,15 +58,18 @@ def parse_network(value: Any) -> IPv4Network:
     return parsed
 
 
-def validate_cluster_name(value: str) -> str:
-    """Validate and return a cluster name. Raises FieldError."""
-    if re.fullmatch(CLUSTER_NAME, value):
-        return value
-    suggestion = re.sub("[^a-z0-9]+", "-", value.lower()).strip("-")[:31]
-    hint = f"write {suggestion}" if re.fullmatch(CLUSTER_NAME, suggestion) else ""
-    raise FieldError(
-        f"must be at most 31 of a-z, 0-9 and '-', beginning with a letter, not {quote_input(value)}", hint
-    )
+def _name_validator(pattern: str, max_length: int) -> AfterValidator:
+    """Return the validator for the name of a cluster or a layer. Its error suggests a similar valid name."""
+
+    def check(value: str) -> str:
+        if re.fullmatch(pattern, value):
+            return value
+        suggestion = re.sub("[^a-z0-9]+", "-", value.lower())[:max_length].strip("-")
+        hint = f"write {suggestion}" if re.fullmatch(pattern, suggestion) else ""
+        rule = f"at most {max_length} of a-z, 0-9 and '-', beginning with a letter"
+        raise FieldError(f"must be {rule}, not {quote_input(value)}", hint)
+
+    return AfterValidator(check)
 
 
 def validate_host_name(value: str) -> str:
@@ -80,15 +83,6 @@ def validate_host_name(value: str) -> str:
     label = value.lower().split(".")[0].replace("_", "-")
     hint = f"write {label}" if re.fullmatch(HOST_NAME, label) else ""
     raise FieldError("must be a DNS label: a-z, 0-9 and '-', beginning with a letter", hint)
-
-
-def validate_layer_name(value: str) -> str:
-    """Validate and return a layer name, after which units, users and folders are named. Raises FieldError."""
-    if re.fullmatch(LAYER_NAME, value):
-        return value
-    suggestion = re.sub("[^a-z0-9]+", "-", value.lower())[:24].strip("-")
-    hint = f"write {suggestion}" if re.fullmatch(LAYER_NAME, suggestion) else ""
-    raise FieldError("must be at most 24 of a-z, 0-9 and '-', beginning with a letter", hint)
 
 
 def parse_durability(value: Any) -> Durability:
@@ -125,7 +119,7 @@ DurabilityName = Annotated[
 ]
 ClusterName = Annotated[
     str,
-    AfterValidator(validate_cluster_name),
+    _name_validator(CLUSTER_NAME, 31),
     Field(json_schema_extra={"pattern": f"^{CLUSTER_NAME}$"}),
 ]
 HostName = Annotated[
@@ -133,7 +127,7 @@ HostName = Annotated[
     AfterValidator(validate_host_name),
     Field(json_schema_extra={"pattern": f"^{HOST_NAME}$"}),
 ]
-LayerName = Annotated[str, AfterValidator(validate_layer_name)]
+LayerName = Annotated[str, _name_validator(LAYER_NAME, 24)]
 Zone = Annotated[str, matching(r"[\w][\w .:/-]{0,62}", "a short name such as rack1")]
 User = Annotated[str, matching("[a-z_][a-z0-9_-]{0,31}", "the name of a user")]
 
@@ -188,7 +182,7 @@ class HostEntry(Section):
         "zone of its own.",
     )
     site: LayerName | None = Field(
-        default=None, description="The host's site. By default the first, not the standby."
+        default=None, description="The host's site. By default the one that is not the standby."
     )
 
 

@@ -8,6 +8,7 @@ from functools import cache
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
+from holdfast.components import registry
 from holdfast.design.cache_per_app import split_caches
 from holdfast.design.cross_field_rules import addresses_of, find_cross_field_errors, find_unknown_hosts, network_of
 from holdfast.design.document import Document, HostEntry, LayerEntry, PromisesEntry, SshEntry
@@ -21,7 +22,7 @@ from holdfast.design.tunnel import (
     find_vip_in_tunnel,
     with_tunnel_addresses,
 )
-from holdfast.design.validation_messages import FieldError, KeysAtPath, drop_consequences
+from holdfast.design.validation_messages import FieldProblem, KeysAtPath, drop_consequences
 from holdfast.design.yamltext import Path
 from holdfast.model.contract import Component
 from holdfast.model.fields import quote_input
@@ -40,7 +41,7 @@ class Draft:
     """
 
     spec: Spec
-    errors: tuple[FieldError, ...]
+    errors: tuple[FieldProblem, ...]
     unparsed_layers: frozenset[str]
 
 
@@ -82,16 +83,16 @@ def make_draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> 
     }
     layers = {name: layer for name, (layer, _) in parsed_layers.items() if layer}
     layer_errors = (error for _, errors in parsed_layers.values() for error in errors)
-    spec, site_errors = _make_spec(document, host_names, layers), tuple(find_site_errors(document))
+    spec = _make_spec(document, host_names, layers)
+    site_errors = tuple(find_site_errors(document))
     if document.sites and not site_errors:
         spec = with_sites(spec, document)
         site_errors = tuple(find_site_conflicts(spec, document, components))
     # Hosts that have public addresses but no WireGuard tunnel also break the rule that all hosts share one network.
     # Report only the cause, which is the missing tunnel.
-    cross_errors = tuple(find_unencrypted_traffic(document)) or (
-        *site_errors,
-        *find_cross_field_errors(document, data),
-    )
+    cross_errors = tuple(find_unencrypted_traffic(document))
+    if not cross_errors:
+        cross_errors = (*site_errors, *find_cross_field_errors(document, data))
     all_errors = drop_consequences(
         (*field_errors, *layer_errors, *find_tunnel_errors(document, data), *find_vip_in_tunnel(spec), *cross_errors)
     )
@@ -103,18 +104,20 @@ def _get_mapping(data: Mapping[str, Any], key: str) -> Mapping[str, Any]:
     return value if isinstance(value, dict) else {}
 
 
-def _make_catalog(components: Mapping[str, Component]) -> Catalog:
-    @cache
-    def cached_schema() -> Mapping[str, Any]:
-        # The schema is built only when the first error needs it, because building it takes time.
-        return schema(components)
+@cache
+def _registry_schema() -> Mapping[str, Any]:
+    return schema()
 
+
+def _make_catalog(components: Mapping[str, Component]) -> Catalog:
+    # The schema is built only when the first error needs it, because building it takes time.
+    cached_schema = _registry_schema if components is registry() else cache(lambda: schema(components))
     return Catalog(components, engines_by_kind(components), lambda path: keys_at(cached_schema(), path))
 
 
 def _parse_layer(
     name: str, raw_layer: Any, entry: LayerEntry | None, host_names: frozenset[str], catalog: Catalog
-) -> tuple[Layer | None, list[FieldError]]:
+) -> tuple[Layer | None, list[FieldProblem]]:
     raw_kind = raw_layer.get("kind") if isinstance(raw_layer, dict) else None
     explicit_kind = entry.kind if entry else raw_kind
     if raw_kind is not None and not isinstance(explicit_kind, str):
@@ -143,27 +146,25 @@ def _parse_layer(
     return Layer(name, kind, engine, hosts, options), [*host_errors, *errors]
 
 
-def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> Iterator[FieldError]:
+def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> Iterator[FieldProblem]:
     """Yield the errors in a layer's name and kind. The names of kinds and engines are reserved."""
     kinds = catalog.engines
     # Components that run beside applications do not reserve their names. One of them is "staging", which is also a
     # common name for an application. That component itself detects a real clash of names with a staging copy.
     reserved_names = [component.name for component in catalog.components.values() if component.beside_kind != "app"]
     engine = catalog.find_engine(kind)
-    engine_option = f"engine: {engine.name}" if engine and not engine.default else ""
+    option = f"engine: {engine.name}" if engine and not engine.default else ""
     if kind not in kinds and is_explicit:
-        hint = (
-            f"write `kind: {engine.kind}{engine_option and f', {engine_option}'}`"
-            if engine
-            else did_you_mean(kind, kinds)
-        )
-        yield FieldError(("layers", name, "kind"), f"unknown kind {quote_input(kind)} of layer {name}", hint)
+        hint = did_you_mean(kind, kinds)
+        if engine:
+            hint = f"write `kind: {engine.kind}, {option}`" if option else f"write `kind: {engine.kind}`"
+        yield FieldProblem(("layers", name, "kind"), f"unknown kind {quote_input(kind)} of layer {name}", hint)
     elif is_explicit and name != kind and (name in kinds or name in reserved_names):
         message = f"a layer of kind {kind} cannot be called {name}"
-        yield FieldError(("layers", name), message, "choose another name", on_key=True)
+        yield FieldProblem(("layers", name), message, "choose another name", on_key=True)
     elif kind not in kinds:
         if engine and name in (engine.name, *engine.aliases):
-            layer_text = engine.kind + (engine_option and f": {{{engine_option}}}")
+            layer_text = f"{engine.kind}: {{{option}}}" if option else engine.kind
             hint = f"{engine.name} is an engine, not a kind of layer: write `{layer_text}`"
         elif name in reserved_names:
             hint = "choose another name"
@@ -171,10 +172,10 @@ def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> It
             hint = did_you_mean(name, kinds)
         else:
             hint = f"set its kind to one of: {', '.join(kinds)}"
-        yield FieldError(("layers", name), f"unknown layer {quote_input(name)}", hint, on_key=True)
+        yield FieldProblem(("layers", name), f"unknown layer {quote_input(name)}", hint, on_key=True)
 
 
-def _check_unknown_engine(layer: str, kind: str, engine: object, catalog: Catalog) -> Iterator[FieldError]:
+def _check_unknown_engine(layer: str, kind: str, engine: object, catalog: Catalog) -> Iterator[FieldProblem]:
     # Field validation has already reported an engine that is not a string.
     if not isinstance(engine, str):
         return
@@ -184,10 +185,10 @@ def _check_unknown_engine(layer: str, kind: str, engine: object, catalog: Catalo
             hint = f"the engine for that is {intended.name}: write {intended.name}"
         else:
             hint = f"it needs a layer of kind {intended.kind}; this layer can use {', '.join(catalog.engines[kind])}"
-    yield FieldError(("layers", layer, "engine"), f"unknown engine {quote_input(engine)} of layer {layer}", hint)
+    yield FieldProblem(("layers", layer, "engine"), f"unknown engine {quote_input(engine)} of layer {layer}", hint)
 
 
-def _hint_other_engine(error: FieldError, engine: Component, catalog: Catalog) -> FieldError:
+def _hint_other_engine(error: FieldProblem, engine: Component, catalog: Catalog) -> FieldProblem:
     """Return an error with a better hint, if its unknown key is an option of another engine of the same kind."""
     if not error.on_key or len(error.path) != 3:
         return error
@@ -200,9 +201,8 @@ def _hint_other_engine(error: FieldError, engine: Component, catalog: Catalog) -
 def _make_spec(document: Document, host_names: frozenset[str], layers: Mapping[str, Layer]) -> Spec:
     addresses = addresses_of(document)
     network = network_of(document.network, addresses)
-    spare_addresses = _unused_addresses(
-        network, {*addresses.values(), *(getattr(layer.options, "vip", None) for layer in layers.values())}
-    )
+    vips = {getattr(layer.options, "vip", None) for layer in layers.values()}
+    spare_addresses = _unused_addresses(network, {*addresses.values(), *vips})
     return Spec(
         name=document.name,
         network=network,

@@ -24,12 +24,12 @@ def egress_rules(
     # Exclude the tunnel's port. The kernel attributes a tunnel packet to the user whose data it carries, so blocking
     # that port would block all traffic of the user.
     udp_ports = {peer.port for peer in peers if peer.protocol == "udp" and not peer.outside}
-    host_declarations = {member: declaration for member, declaration in declarations.items() if member.host == host}
     host_bindings = [binding for binding in bindings if binding.client.host == host]
     allowed_by_user = {
-        untrusted_user.user.name: _allowed_ports(member, untrusted_user, host_declarations[member], host_bindings)
-        for member in host_declarations
-        for untrusted_user in host_declarations[member].untrusted_users
+        untrusted_user.user.name: _allowed_ports(member, untrusted_user, declaration, host_bindings)
+        for member, declaration in declarations.items()
+        if member.host == host
+        for untrusted_user in declaration.untrusted_users
     }
     return EgressRules(
         allowed=tuple(allowed_by_user[name] for name in sorted(allowed_by_user)),

@@ -6,6 +6,7 @@ from typing import Any, Literal
 
 from pydantic import BaseModel
 
+from holdfast.design.cache_per_app import layers_as_written
 from holdfast.design.document import (
     Document,
     DrillsEntry,
@@ -57,14 +58,14 @@ def as_json(all_settings: Iterable[Setting]) -> list[dict[str, Any]]:
 
 def _list_sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel], dict[str, Any]]]:
     """Yield every mapping of the file: its path, the model that describes its keys, and their values."""
-    time_servers = {"time_servers": list(spec.time_servers)} if spec.time_servers else {}
-    optional_keys = time_servers | ({"site_number": spec.site_number} if spec.site_number > 1 else {})
-    optional_keys |= {"standby_number": spec.standby_number} if spec.standby_number > spec.site_number + 1 else {}
-    yield (
-        (),
-        Document,
-        {"name": spec.name, "network": str(spec.network), "wireguard": spec.wireguard, **optional_keys},
-    )
+    top_level: dict[str, Any] = {"name": spec.name, "network": str(spec.network), "wireguard": spec.wireguard}
+    if spec.time_servers:
+        top_level["time_servers"] = list(spec.time_servers)
+    if spec.site_number > 1:
+        top_level["site_number"] = spec.site_number
+    if spec.standby_number > spec.site_number + 1:
+        top_level["standby_number"] = spec.standby_number
+    yield (), Document, top_level
     for host in spec.hosts:
         optional = {"public": host.public, "ssh": host.ssh, "host_key": host.host_key, "site": host.site}
         set_values = {key: value for key, value in optional.items() if value}
@@ -72,15 +73,18 @@ def _list_sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel
     for site in spec.sites:
         values = {"standby": site.standby, "network": str(site.network), "vip": site.vip or None}
         yield ("sites", site.name), SiteEntry, values
-    # List layers as written in the file: the spec may have split a cache layer into one for each application.
-    for name, layer in {layer.name_in_file: layer for layer in spec.layers.values()}.items():
+    for name, layer in layers_as_written(spec.layers).items():
         yield ("layers", name), LayerEntry, {"kind": layer.kind, "engine": layer.engine, "hosts": list(layer.hosts)}
         yield ("layers", name), type(layer.options), layer.options.model_dump(mode="json")
     if spec.mail:
         yield ("mail",), type(spec.mail), spec.mail.model_dump(mode="json")
-    yield ("promises",), PromisesEntry, {**_objectives(spec.promises), "durability": spec.promises.durability.value}
+    yield (
+        ("promises",),
+        PromisesEntry,
+        {**_format_objectives(spec.promises), "durability": spec.promises.durability.value},
+    )
     if spec.sites:
-        yield ("promises", "site"), SitePromisesEntry, _objectives(spec.site_promises)
+        yield ("promises", "site"), SitePromisesEntry, _format_objectives(spec.site_promises)
     jump = {"jump": spec.ssh.jump} if spec.ssh.jump else {}
     yield ("ssh",), SshEntry, {"user": spec.ssh.user, "port": spec.ssh.port, "key": spec.ssh.key, **jump}
     drills = {"allowed": spec.drills_allowed, "stop_after": format_duration_option(spec.drills_stop_s)}
@@ -88,5 +92,5 @@ def _list_sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel
     yield ("patch",), PatchEntry, {"every": spec.patch_every}
 
 
-def _objectives(promises: Promises | SitePromises) -> dict[str, str]:
+def _format_objectives(promises: Promises | SitePromises) -> dict[str, str]:
     return {"rto": format_duration_option(promises.rto_s), "rpo": format_duration_option(promises.rpo_s)}

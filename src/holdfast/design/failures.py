@@ -6,7 +6,6 @@ from itertools import combinations
 from typing import Any
 
 from holdfast.design.design import Design, find_engine_problems, make_design
-from holdfast.model.contract import Component
 from holdfast.model.finding import Finding, Severity
 from holdfast.model.grouping import group_by_key
 from holdfast.model.outage import NO_OUTAGE, Impact, Loss, Outage
@@ -89,7 +88,8 @@ def single_failures(design: Design) -> Iterator[Failure]:
 def double_failures(design: Design) -> Iterator[Failure]:
     """Yield every pair of single failures, except pairs in which one contains the other."""
     for first, second in combinations(single_failures(design), 2):
-        if not (first.hosts and second.hosts and (first.hosts <= second.hosts or second.hosts <= first.hosts)):
+        # Two single failures share a host only if one is that host, and the other is its zone.
+        if first.hosts.isdisjoint(second.hosts):
             yield first | second
 
 
@@ -155,7 +155,7 @@ def _required_kinds(design: Design, component: str) -> frozenset[str]:
     )
 
 
-def find_smallest_remedy(spec: Spec, components: Mapping[str, Component] | None = None) -> str:
+def find_smallest_remedy(spec: Spec) -> str:
     """Return the smallest change that lets the cluster recover from losing any host or zone.
 
     Return "" if no change is needed, or if none of the `_candidate_changes` is enough.
@@ -164,12 +164,10 @@ def find_smallest_remedy(spec: Spec, components: Mapping[str, Component] | None 
     main_site = spec.by_site[0]
     hosts = tuple(replace(host, site="") for host in main_site.hosts)
     spec = replace(main_site, hosts=hosts, sites=(), site=None, other_site=None)
-    if not _has_lasting_outage(make_design(spec, components)):
+    if not _has_lasting_outage(make_design(spec)):
         return ""
     for change, candidate in _candidate_changes(spec):
-        if not find_engine_problems(candidate, components) and not _has_lasting_outage(
-            make_design(candidate, components)
-        ):
+        if not find_engine_problems(candidate) and not _has_lasting_outage(make_design(candidate)):
             return change
     return ""
 
@@ -194,15 +192,14 @@ def _candidate_changes(spec: Spec) -> Iterator[tuple[str, Spec]]:
         if zones.count(host.zone) > 1:
             hosts = tuple(replace(other, zone=f"{other.zone} 2") if other is host else other for other in spec.hosts)
             yield f"move {host.name} out of zone {host.zone}", replace(spec, hosts=hosts)
-    for count, description in ((1, "add a server"), (2, "add two servers")):
-        yield (
-            f"{description}, in zones of their own" if len(set(zones)) > 1 else description,
-            _with_more_hosts(spec, count),
-        )
+    zone_advice = ", in zones of their own" if len(set(zones)) > 1 else ""
+    yield f"add a server{zone_advice}", _with_more_hosts(spec, 1)
+    yield f"add two servers{zone_advice}", _with_more_hosts(spec, 2)
 
 
 def _with_more_hosts(spec: Spec, count: int) -> Spec:
     """Return a spec with ``count`` more hosts, which join every layer that has hosts."""
+    # The new hosts get the highest addresses of the network.
     new_hosts = tuple(
         Host(f"more{number}", str(spec.network[-2 - number]), f"more{number}") for number in range(count)
     )

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from holdfast.design.validation_messages import FieldError, KeysAtPath, existing_path, translate_errors
+from holdfast.design.validation_messages import FieldProblem, KeysAtPath, existing_path, translate_errors
 from holdfast.design.yamltext import Path, WrittenFloat, WrittenInt
 
 Model = TypeVar("Model", bound=BaseModel)
@@ -25,14 +25,14 @@ def validate(
     path_prefix: Path,
     known_keys: KeysAtPath,
     placeholders: Mapping[str, Any],
-) -> tuple[Model | None, list[FieldError]]:
+) -> tuple[Model | None, list[FieldProblem]]:
     """Validate data against a model; return the model, built without any invalid parts, and the errors.
 
     ``path_prefix`` is the data's path in the document. ``placeholders`` has the values that stand in for required
     top-level keys that are missing or invalid. The model is None if too little valid data is left.
     """
     remaining_data = deepcopy(dict(data))
-    field_errors: list[FieldError] = []
+    field_errors: list[FieldProblem] = []
     for _ in range(_MAX_ROUNDS):
         try:
             # In JSON mode, pydantic is strict about types but accepts lists for tuples and strings for enums.
@@ -67,8 +67,9 @@ def _remove_invalid_parts(data: dict[str, Any], errors: Iterable[Any], placehold
     # Record the keys before any removal. A section can have one error for itself and another for one of its keys, and
     # is then already gone when the second error is handled.
     present_keys = {*data, *placeholders}
-    # A list is removed as a whole, however many of its items are invalid.
-    for keys in dict.fromkeys(tuple(map(str, takewhile(lambda step: isinstance(step, str), path))) for path in paths):
+    # Each path is cut before its first list index, so that a list with an invalid item is removed as a whole.
+    key_paths = (takewhile(lambda step: isinstance(step, str), path) for path in paths)
+    for keys in dict.fromkeys(tuple(map(str, key_path)) for key_path in key_paths):
         if not keys or keys[0] not in present_keys:
             return False
         _remove_key(data, keys, placeholders)

@@ -146,15 +146,15 @@ def _check_package(name: str, location: str, components: Mapping[str, Component]
 
 
 def _check_floating_address(site: Spec) -> Iterator[Finding]:
-    entry = site.edge
-    if not entry.vip:
+    options = site.edge
+    if not options.vip:
         return
-    edge, vip = site.of_kind("edge")[0], IPv4Address(entry.vip)
+    edge, vip = site.of_kind("edge")[0], IPv4Address(options.vip)
     location = f"sites.{site.site.name}.vip" if site.site and site.site.standby else f"layers.{edge.name}.vip"
-    if re.fullmatch(r"lo|(docker|podman|virbr|dummy|tun|wg|tailscale)\d+", entry.interface):
-        message = f"{entry.interface} cannot announce the floating address to the network that visitors come from"
+    if re.fullmatch(r"lo|(docker|podman|virbr|dummy|tun|wg|tailscale)\d+", options.interface):
+        message = f"{options.interface} cannot announce the floating address to the network that visitors come from"
         yield Finding(message, f"layers.{edge.name}.interface", "remove it: the interface is found from the routes")
-    if entry.moved_by_provider or vip not in site.network:
+    if options.moved_by_provider or vip not in site.network:
         return
     if vip in (site.network[1], site.network[-2]):
         message = f"{vip} is often the router's address: if so, using it disconnects the whole network"
@@ -178,8 +178,9 @@ def _check_floating_address(site: Spec) -> Iterator[Finding]:
 
 def _check_zones(spec: Spec) -> Iterator[Finding]:
     zones = sorted({host.zone for host in spec.hosts} - {host.name for host in spec.hosts})
+    # Group the names that differ only in case and separators, such as "Rack 1" and "rack1".
     for spellings in group_by_key((re.sub(r"(?<=\D)[ _-]", "", zone.lower()), zone) for zone in zones).values():
-        if spellings[1:]:
+        if len(spellings) > 1:
             yield Finding(
                 "these count as different zones", ", ".join(spellings), "if they are one zone, use the same spelling"
             )
@@ -194,6 +195,7 @@ def _check_engine_files(layer: Layer, components: Mapping[str, Component]) -> It
         for name in (component.name, *component.aliases)
     }
     for path in getattr(layer.options, "settings", ()):
+        # An engine's folder has the form /etc/ENGINE.
         if path.split("/")[2] in engine_names:
             message = f"{path} is among the files of a service that Holdfast configures"
             yield Finding(
@@ -203,7 +205,7 @@ def _check_engine_files(layer: Layer, components: Mapping[str, Component]) -> It
 
 def _check_logins(spec: Spec) -> Iterator[Finding]:
     for key, names in group_by_key((key, name) for name, key in spec.ssh.operators.items()).items():
-        if names[1:]:
+        if len(names) > 1:
             message = f"{' and '.join(names)} have the same key: removing one of them revokes no access"
             yield Finding(message, "ssh.operators", "give each operator a key of their own")
         if message := find_key_weakness(key):
@@ -212,7 +214,7 @@ def _check_logins(spec: Spec) -> Iterator[Finding]:
         # Hosts behind one NAT may share a public address, provided that their option `ssh` tells them apart.
         hosts = (host for host in spec.hosts if option != "public" or not host.ssh)
         for value, names in group_by_key((getattr(host, option), host.name) for host in hosts).items():
-            if value and names[1:]:
+            if value and len(names) > 1:
                 message = f"these hosts have the same value for `{option}`, so Holdfast cannot tell them apart"
                 yield Finding(message, ", ".join(names), "give each host a different value")
 
@@ -229,7 +231,9 @@ def _check_external_services(spec: Spec) -> Iterator[Finding]:
     for server in spec.time_servers:
         if server in host_by_alias or _LOCALHOST.fullmatch(server):
             yield Finding(f"{server} is in this cluster, whose hosts do not serve time", "time_servers", "remove it")
-    if (jump := host_by_alias.get(spec.ssh.jump.rpartition("@")[2].partition(":")[0])) and spec.hosts[1:]:
+    # `ssh.jump` has the form [USER@]HOST[:PORT].
+    jump = host_by_alias.get(spec.ssh.jump.rpartition("@")[2].partition(":")[0])
+    if jump and len(spec.hosts) > 1:
         yield Finding(
             f"while {jump} is down, no server is reachable", "ssh.jump", "use a jump host outside the cluster"
         )

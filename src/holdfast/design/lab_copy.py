@@ -10,6 +10,7 @@ from typing import Any
 from ruamel.yaml import YAML
 
 from holdfast.components import registry
+from holdfast.design.cache_per_app import layers_as_written
 from holdfast.design.parse import parse
 from holdfast.model.errors import UsageError
 from holdfast.model.mailing import mail_mode_of
@@ -38,7 +39,9 @@ def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     the same source directories and files as the original.
     Raises SpecError for an invalid file, and UsageError if ``network`` is too small or overlaps a real network.
     """
-    spec, yaml = parse(text, str(file), read_source=lambda *_: "0" * 64), YAML()
+    # The digests of the sources do not matter here.
+    spec = parse(text, str(file), read_source=lambda *_: "0" * 64)
+    yaml = YAML()
     yaml.preserve_quotes = True
     networks = (network, IPv4Network((network.broadcast_address + 1, network.prefixlen)))
     address_map: dict[str, str] = {}
@@ -60,7 +63,7 @@ def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     for name, options in data["layers"].items():
         if not options:
             continue
-        layer = spec.layers[name]
+        layer = layers_as_written(spec.layers)[name]
         if mail_mode_of(spec, layer):
             options["mail"] = "catch"
         dropped_keys = registry()[layer.engine].rules.dropped_in_lab

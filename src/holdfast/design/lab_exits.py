@@ -1,4 +1,4 @@
-"""Find the options in a cluster file that would connect a lab to services outside it.
+"""Find the options in a cluster file that would connect a lab to services outside it, called *exits*.
 
 Every option of the type `Server` counts as such a service, and so does every file that an option names and that
 contains a URL. A new engine or storage is therefore covered without being listed here. Only the edge needs rules of
@@ -28,7 +28,7 @@ def find_lab_exits(spec: Spec, read: Callable[[str], str], operator_address: str
     ``read`` returns the text of a file that the cluster file names. ``operator_address`` is the address that the
     operator's computer has in a lab that imitates a provider. It counts as part of the lab.
     """
-    yield from _edge_exits(spec)
+    yield from _find_edge_exits(spec)
     lab_hosts = {"localhost", "127.0.0.1", operator_address, *(host.name for host in spec.hosts)} - {""}
     for option, url in _find_services(spec, read):
         server = _host_of(url)
@@ -60,13 +60,13 @@ def _find_servers(option: str, value: object) -> Iterator[tuple[str, str]]:
             yield from _find_servers(f"{option}.{key}", item)
 
 
-def _edge_exits(spec: Spec) -> Iterator[str]:
-    entry = spec.edge
-    if entry.acme and not _is_in_lab(spec, _host_of(entry.acme_server)):
+def _find_edge_exits(spec: Spec) -> Iterator[str]:
+    edge = spec.edge
+    if edge.acme and not _is_in_lab(spec, _host_of(edge.acme_server)):
         yield "`acme` would order real certificates"
-    if entry.acme_dns and not _is_in_lab(spec, entry.acme_dns.server or ""):
+    if edge.acme_dns and not _is_in_lab(spec, edge.acme_dns.server or ""):
         yield "`acme_dns` would change real DNS records"
-    if entry.announce and not _stays_in_lab(spec, entry.announce):
+    if edge.announce and not _stays_in_lab(spec, edge.announce):
         yield "`announce` would redirect customers away from the real servers"
 
 

@@ -14,16 +14,19 @@ from holdfast.model.spec import Layer, Problem, Spec
 
 
 def layer_conflicts(spec: Spec, components: Mapping[str, Component]) -> Iterator[Problem]:
-    """Yield an error for each duplicate layer, each needed service that no layer offers, and each port clash."""
-    yield from _duplicate_layers(spec, components)
+    """Yield an error for each duplicate layer, each needed service that no layer offers, and each port clash.
+
+    The same error may be yielded for several hosts.
+    """
+    yield from _find_duplicate_layers(spec, components)
     instances = bind.place_components(spec, components)
     declarations = bind.declare_members(spec, instances)
-    yield from _missing_services(spec, instances, declarations, components)
-    yield from _port_conflicts(spec, instances, declarations)
+    yield from _find_missing_services(spec, instances, declarations, components)
+    yield from _find_port_conflicts(spec, instances, declarations)
 
 
 def unreachable_layers(spec: Spec, instances: Instances) -> Iterator[Finding]:
-    """Yield a finding if the firewall will admit no outside connections except SSH."""
+    """Yield a finding if no layer has a public port, so that only SSH is reachable from outside the cluster."""
     declarations = bind.declare_members(spec, instances).values()
     if not any(offer.public for declaration in declarations for offer in declaration.offers):
         message = "the firewall admits only hosts of the cluster: clients elsewhere reach nothing but SSH"
@@ -31,7 +34,7 @@ def unreachable_layers(spec: Spec, instances: Instances) -> Iterator[Finding]:
         yield Finding(message, ", ".join(sorted(spec.layers)), remedy, Severity.LOW)
 
 
-def _duplicate_layers(spec: Spec, components: Mapping[str, Component]) -> Iterator[Problem]:
+def _find_duplicate_layers(spec: Spec, components: Mapping[str, Component]) -> Iterator[Problem]:
     first_by_engine: dict[str, Layer] = {}
     for layer in spec.layers.values():
         other = first_by_engine.setdefault(layer.engine, layer)
@@ -43,28 +46,21 @@ def _duplicate_layers(spec: Spec, components: Mapping[str, Component]) -> Iterat
             yield Problem(("layers", layer.name), message, "remove one of them", on_key=True)
 
 
-def _missing_services(
+def _find_missing_services(
     spec: Spec, instances: Instances, declarations: Declarations, components: Mapping[str, Component]
 ) -> Iterator[Problem]:
     offered_kinds = {offer.kind for declaration in declarations.values() for offer in declaration.offers}
-    reported_keys: set[tuple[str, str]] = set()
     for member, declaration in declarations.items():
         layer = instances[member.component].layer.name
         for need in declaration.needs:
-            if (
-                need.optional
-                or need.kind in offered_kinds
-                or layer not in spec.layers
-                or (layer, need.kind) in reported_keys
-            ):
+            if need.optional or need.kind in offered_kinds or layer not in spec.layers:
                 continue
-            reported_keys.add((layer, need.kind))
-            kinds = sorted(_providing_kinds(spec, need.kind, components))
+            kinds = sorted(_find_providing_kinds(spec, need.kind, components))
             hint = f"add {' or '.join(kinds)} under `layers`" if kinds else f"no engine offers {need.kind}"
             yield Problem(("layers", layer), f"layer {layer} needs layer {' or '.join(kinds) or need.kind}", hint)
 
 
-def _providing_kinds(spec: Spec, service: str, components: Mapping[str, Component]) -> Iterator[str]:
+def _find_providing_kinds(spec: Spec, service: str, components: Mapping[str, Component]) -> Iterator[str]:
     """Yield each kind of layer that the spec lacks, and that would offer ``service`` if it were added."""
     hosts = (spec.hosts[0].name,)
     for component in components.values():
@@ -80,14 +76,14 @@ def _providing_kinds(spec: Spec, service: str, components: Mapping[str, Componen
                 yield kind
 
 
-def _port_conflicts(spec: Spec, instances: Instances, declarations: Declarations) -> Iterator[Problem]:
+def _find_port_conflicts(spec: Spec, instances: Instances, declarations: Declarations) -> Iterator[Problem]:
     """Yield an error for each configurable port that another member on the same host also listens on."""
     owners: dict[tuple[str, int], Member] = {}
     reported_keys: set[Path] = set()
     for member, declaration in declarations.items():
         for port in sorted(declaration.listening_ports):
             other = owners.setdefault((member.host, port), member)
-            for path, port_owner in _conflicting_options(spec, instances, port, member, other):
+            for path, port_owner in _find_conflicting_options(spec, instances, port, member, other):
                 if path not in reported_keys:
                     reported_keys.add(path)
                     yield Problem(
@@ -97,7 +93,7 @@ def _port_conflicts(spec: Spec, instances: Instances, declarations: Declarations
                     )
 
 
-def _conflicting_options(
+def _find_conflicting_options(
     spec: Spec, instances: Instances, port: int, member: Member, other: Member
 ) -> Iterator[tuple[Path, Member]]:
     """Yield the path of each option that sets a conflicting port, with the member that already uses the port."""

@@ -35,9 +35,9 @@ class Layout:
       ``site_number`` then belong to the first site, ``standby_archives`` and ``standby_number`` to the second.
     - ``removed_site``: the name of a site that was removed. It is kept until an apply has turned the remaining site
       into an ordinary cluster.
-    - ``outdated_hosts``: hosts that were left out of an apply that changed the layout, and of every apply since.
-    - ``highest_folder_number``: the highest site number that a standby site or a ``survivor`` (see below) has ever
-      used. A site's number names its folder of off-site backups.
+    - ``outdated_hosts``: hosts that have missed a change of the layout, because every apply since has left them out.
+    - ``highest_folder_number``: each site's folder of off-site backups is named after the site's number. This is the
+      highest number that a standby site or a ``survivor`` has ever used.
     - ``survivor``: the host that continues alone after all other hosts were lost. It is set only while the members
       on that host are being detached from their former peers.
     """
@@ -68,7 +68,8 @@ class Layout:
         """Return the layout of one site as a cluster of its own, or the whole layout if ``site`` is empty."""
         if not site:
             return self
-        other_hosts, is_standby = {host.name for host in self.hosts if host.site != site}, site == self.standby_site
+        other_hosts = {host.name for host in self.hosts if host.site != site}
+        is_standby = site == self.standby_site
 
         def restrict(locations: Locations) -> Locations:
             site_locations = {
@@ -123,12 +124,14 @@ def layout_of(design: Design) -> Layout:
     if spec.site or not spec.sites:
         return replace(layout, archives=_archive_locations(design))
     first, second = (_archive_locations(design.at(site.name)) for site in spec.sites)
-    layout = replace(
+    return replace(
         layout,
+        archives=first,
+        standby_archives=second,
+        standby_site=spec.sites[1].name,
         standby_number=spec.standby_number,
         highest_folder_number=spec.standby_number if offsite_folder_of(spec) else 0,
     )
-    return replace(layout, archives=first, standby_site=spec.sites[1].name, standby_archives=second)
 
 
 def _archive_locations(design: Design) -> Locations:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cache
 from hashlib import file_digest, sha256
+from functools import cache
 from itertools import islice
 from pathlib import Path
 from types import MappingProxyType
@@ -19,7 +20,7 @@ from zoneinfo import available_timezones
 
 from holdfast.components import registry
 from holdfast.design.design import weaknesses as spec_weaknesses
-from holdfast.design.errors import LocatedError, SourceError, SpecError, closest_match, did_you_mean
+from holdfast.design.errors import LocatedError, SourceError, SpecError, closest_match
 from holdfast.design.explain import Setting, list_settings
 from holdfast.design.general_weaknesses import unknown_time_zones
 from holdfast.design.parse import explicit_key_paths, locate_problems, parse
@@ -29,6 +30,7 @@ from holdfast.design.vault_values import with_vault
 from holdfast.model.contract import Component
 from holdfast.model.fields import quote_input
 from holdfast.model.finding import Finding
+from holdfast.model.parameters import suggest_spelling
 from holdfast.model.recipe import Recipe
 from holdfast.model.spec import Problem, Source, Spec
 
@@ -93,16 +95,21 @@ def release_of(file: Path, spec: Spec, source: Source) -> str:
     return recipe.release(digest) if recipe else digest
 
 
-def weaknesses(path: Path, spec: Spec, components: Components = None) -> tuple[Finding, ...]:
+def weaknesses(path: Path, spec: Spec) -> tuple[Finding, ...]:
     """Return the weaknesses of a loaded spec, including those of the files that it names."""
-    file_findings = (item for item in _check_named_files(path, spec, components) if isinstance(item, Finding))
-    return (*spec_weaknesses(spec, components), *file_findings, *unknown_time_zones(spec, available_timezones()))
+    file_findings = (item for item in _check_named_files(path, spec) if isinstance(item, Finding))
+    return (*spec_weaknesses(spec), *file_findings, *unknown_time_zones(spec, _known_time_zones()))
 
 
-def explain(path: Path, components: Components = None) -> tuple[Setting, ...]:
+@cache
+def _known_time_zones() -> frozenset[str]:
+    return frozenset(available_timezones())
+
+
+def explain(path: Path) -> tuple[Setting, ...]:
     """Return every setting of a cluster file, defaults included. Raises SpecError with every error."""
     text = cluster_text(path)
-    spec = parse(text, str(path), _make_release_reader(path), components)
+    spec = parse(text, str(path), _make_release_reader(path))
     return tuple(list_settings(spec, explicit_key_paths(text)))
 
 
@@ -192,7 +199,7 @@ def _resolve_releases(path: Path, text: str, spec: Spec, components: Components)
             raise SpecError(locate_problems(text, str(path), [Problem(key_path, message, error.hint)])) from None
 
 
-def _check_named_files(path: Path, spec: Spec, components: Components) -> Iterator[Problem | Finding]:
+def _check_named_files(path: Path, spec: Spec, components: Components = None) -> Iterator[Problem | Finding]:
     engines = registry() if components is None else components
     yield from check_user_files(spec, engines, lambda name: read_small_text(path.parent / name), datetime.now(UTC))
     yield from _check_login_key(path, spec)
@@ -216,7 +223,7 @@ def _check_login_key(path: Path, spec: Spec) -> Iterator[Problem | Finding]:
 
 
 def cluster_text(path: Path) -> str:
-    """Return the text of a cluster file. Raises SpecError."""
+    """Return the text of a cluster file, or of another YAML file of the user. Raises SpecError."""
     if path == STDIN:
         return _decode(path, _read_stdin())
     try:
@@ -365,8 +372,7 @@ def _missing_path_hint(path: Path) -> str:
     if "~" in path.parts:
         return "write the full path: only a shell expands ~"
     names = [entry.name for entry in path.parent.iterdir()] if path.parent.is_dir() else []
-    hint = did_you_mean(path.name, names) if closest_match(path.name, names) else ""
-    return hint or "the path is relative to the cluster file"
+    return suggest_spelling(path.name, names) or "the path is relative to the cluster file"
 
 
 def _walk(root: Path, folder: Path, prefix: str, private: FileIds) -> Iterator[tuple[str, Path, int]]:

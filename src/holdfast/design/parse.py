@@ -40,25 +40,18 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
     draft = make_draft(data, all_components)
     sources, source_errors = _read_sources(draft.spec, all_components, data, read_source)
     sites = draft.spec.by_site
-    placement_errors = dict.fromkeys(
-        error
-        for site_spec in sites
-        for error in _find_placement_errors(replace(draft, spec=site_spec), all_components)
-    )
     # An option of a site, such as `vip`, is passed to an engine as an option of the engine's layer. If that option is
     # wrong, the engine repeats an error that the draft already has. Such repetitions are dropped.
     reported_messages = {error.message for error in draft.errors}
-    errors = [
-        *draft.errors,
-        *(error for error in placement_errors if error.message not in reported_messages),
-        *source_errors,
-    ]
+    errors = [*draft.errors, *source_errors]
+    for site_spec in sites:
+        placement_errors = _find_placement_errors(replace(draft, spec=site_spec), all_components)
+        errors += (error for error in placement_errors if error.message not in reported_messages)
     # Check conflicts only in a valid file: otherwise an unparsable layer would be reported as missing.
-    errors = errors or list(
-        dict.fromkeys(error for site_spec in sites for error in layer_conflicts(site_spec, all_components))
-    )
+    if not errors:
+        errors = [error for site_spec in sites for error in layer_conflicts(site_spec, all_components)]
     if errors:
-        raise SpecError(_locate_errors(root, file, errors))
+        raise SpecError(locate_problems(text, file, errors))
     return replace(draft.spec, sources=MappingProxyType(sources))
 
 
@@ -66,7 +59,8 @@ def locate_problems(text: str, file: str, problems: Iterable[Problem]) -> Iterat
     """Yield the problems with their line and column in ``text``, which must be well-formed YAML."""
     root, _ = yamltext.read(text, file)
     assert root is not None
-    return _locate_errors(root, file, problems)
+    for problem in problems:
+        yield yamltext.locate(root, problem.path, problem.on_key).to_error(file, problem.message, problem.hint)
 
 
 def explicit_key_paths(text: str) -> frozenset[Path]:
@@ -84,11 +78,6 @@ def _not_a_mapping_error(root: Node | None, text: str, file: str) -> LocatedErro
     return root.at.to_error(file, f"the file must be a mapping of keys, not {kind}", hint)
 
 
-def _locate_errors(root: Node, file: str, errors: Iterable[Problem]) -> Iterator[LocatedError]:
-    for error in errors:
-        yield yamltext.locate(root, error.path, error.on_key).to_error(file, error.message, error.hint)
-
-
 def _find_placement_errors(draft: Draft, components: Mapping[str, Component]) -> Iterator[Problem]:
     """Yield the errors that appear once the components of one site are placed on hosts."""
     instances = [
@@ -104,6 +93,7 @@ def _can_be_checked(instance: Instance, draft: Draft) -> bool:
     """Return whether to run an engine's own checks; they are skipped if a layer they examine is unparsable."""
     if instance.layer.name in draft.spec.layers:
         return True
+    # The component has no layer in the spec. If it serves a kind of layer, an unparsable layer may be its own.
     return not draft.unparsed_layers or (not instance.component.kind and bool(draft.spec.layers))
 
 
@@ -113,13 +103,10 @@ def _find_engine_errors(draft: Draft, instances: Iterable[Instance]) -> Iterator
     paths_with_errors = {error.path[:2] for error in draft.errors}
     paths_with_invalid_values = {error.path[:2] for error in draft.errors if not error.on_key}
     for instance in instances:
-        for problem in instance.component.rules.check(
-            _without_other_invalid_layers(draft.spec, paths_with_invalid_values, instance.layer), instance.layer
-        ):
-            is_consequence = problem.path in paths_with_errors or (
-                len(problem.path) == 3 and problem.path[:2] in paths_with_invalid_values
-            )
-            if not is_consequence:
+        spec = _without_other_invalid_layers(draft.spec, paths_with_invalid_values, instance.layer)
+        for problem in instance.component.rules.check(spec, instance.layer):
+            is_option_of_invalid_layer = len(problem.path) == 3 and problem.path[:2] in paths_with_invalid_values
+            if problem.path not in paths_with_errors and not is_option_of_invalid_layer:
                 yield problem
 
 
@@ -164,9 +151,8 @@ def _read_sources(
 
 def _find_option_path(data: Mapping[str, Any], layer: str, value: str) -> Path:
     """Return the path of the layer's option that has ``value``, or the layer's own path if there is none."""
-    matching_keys = (
-        key
-        for key, option_value in data["layers"][layer].items()
-        if value in (option_value, getattr(option_value, "written", ""))
-    )
-    return ("layers", layer, *matching_keys)[:3]
+    for key, option_value in data["layers"][layer].items():
+        # A path that YAML has read as a number keeps its text in `written`.
+        if value in (option_value, getattr(option_value, "written", "")):
+            return ("layers", layer, key)
+    return ("layers", layer)

@@ -23,7 +23,7 @@ def schema(components: Mapping[str, Component] | None = None) -> dict[str, Any]:
         for kind, names in engines_by_kind(all_components).items()
     }
     layers = {
-        kind: {"anyOf": variants} if variants[1:] else variants[0] for kind, variants in variants_by_kind.items()
+        kind: {"anyOf": variants} if len(variants) > 1 else variants[0] for kind, variants in variants_by_kind.items()
     }
     root["properties"]["hosts"]["additionalProperties"] = False
     root["properties"]["layers"] |= {
@@ -34,7 +34,7 @@ def schema(components: Mapping[str, Component] | None = None) -> dict[str, Any]:
             "anyOf": [_require_kind(variant) for variants in variants_by_kind.values() for variant in variants]
         },
     }
-    return {"$schema": DIALECT, "title": "cluster.yaml", **_strip_noise(root)}
+    return {"$schema": DIALECT, "title": "cluster.yaml", **_strip_generated_keys(root)}
 
 
 def engines_by_kind(components: Mapping[str, Component]) -> dict[str, tuple[str, ...]]:
@@ -69,25 +69,27 @@ def _engine_schema(
         options["description"] = f"{component.name} has no options."
     descriptions = {key: layer_entry["properties"][key]["description"] for key in ("kind", "engine")}
     kind = {"const": component.kind, "description": descriptions["kind"], "default": component.kind}
-    engine = {"const": component.name, "description": descriptions["engine"]} | (
-        {"default": component.name} if is_default else {}
-    )
+    engine = {"const": component.name, "description": descriptions["engine"]}
+    required = list(options.get("required", []))
+    if is_default:
+        engine["default"] = component.name
+    else:
+        required.append("engine")
     option_properties = options.get("properties", {})
     properties = {"kind": kind, "engine": engine, "hosts": layer_entry["properties"]["hosts"], **option_properties}
-    required = [*options.get("required", []), *([] if is_default else ["engine"])]
     return options | {"properties": properties, "required": required, "additionalProperties": False}
 
 
-def _strip_noise(node: Any) -> Any:
+def _strip_generated_keys(node: Any) -> Any:
     """Drop the titles that Pydantic generates, and null defaults."""
     if isinstance(node, list):
-        return [_strip_noise(item) for item in node]
+        return [_strip_generated_keys(item) for item in node]
     if not isinstance(node, dict):
         return node
-    return {key: _strip_noise(value) for key, value in node.items() if not _is_noise(key, value)}
+    return {key: _strip_generated_keys(value) for key, value in node.items() if not _is_generated_key(key, value)}
 
 
-def _is_noise(key: str, value: Any) -> bool:
+def _is_generated_key(key: str, value: Any) -> bool:
     return (key == "title" and isinstance(value, str)) or (key == "default" and value is None)
 
 

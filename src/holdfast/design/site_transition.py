@@ -1,4 +1,4 @@
-"""Add or remove a whole site: decide which edits are safe, and plan a removal. Pure."""
+"""Add or remove a whole site: decide which edits are safe, and plan the removal of a site."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -160,18 +160,18 @@ def removal_phase(current: Layout, target: Design) -> Phase:
 
     The phase's ``before`` design is used only to query and stop members. It always lists the remaining site first.
     """
-    (remaining_site,), spec = _remaining_sites(current, target), target.spec
+    (remaining_site,) = _remaining_sites(current, target)
+    spec = target.spec
     removed_hosts = tuple(host for host in current.hosts if host.site != remaining_site)
     network = network_of(None, {host.name: host.address for host in removed_hosts})
     sites = (
-        Site(remaining_site, spec.network, spec.edge.vip or "", False),
-        Site(removed_hosts[0].site, network, "", True),
+        Site(remaining_site, spec.network, spec.edge.vip or "", standby=False),
+        Site(removed_hosts[0].site, network, vip="", standby=True),
     )
     layers = {name: replace(layer, hosts=current.layers[name]) for name, layer in spec.layers.items()}
     before = make_design(replace(spec, hosts=current.hosts, layers=layers, sites=sites), target.registry)
-    return Phase(
-        current, before, target, frozenset(before.at(removed_hosts[0].site).members), removed_hosts, frozenset()
-    )
+    leaving = frozenset(before.at(removed_hosts[0].site).members)
+    return Phase(current, before, target, leaving, released=removed_hosts, joining=frozenset())
 
 
 def describe_removal(phase: Phase, excluded_hosts: frozenset[str]) -> Iterator[str]:

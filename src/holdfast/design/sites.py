@@ -6,7 +6,7 @@ from dataclasses import replace
 from holdfast.design.cross_field_rules import addresses_of, find_address_errors, network_of
 from holdfast.design.document import Document, HostEntry
 from holdfast.design.errors import did_you_mean
-from holdfast.design.validation_messages import FieldError
+from holdfast.design.validation_messages import FieldProblem
 from holdfast.model.contract import Component
 from holdfast.model.floating_address import find_vip_error
 from holdfast.model.spec import Host, Layer, Site, SitePromises, Spec
@@ -24,23 +24,23 @@ def site_number_of(document: Document, standby: bool) -> int:
     return (document.standby_number or document.site_number + 1) if standby else document.site_number
 
 
-def find_site_errors(document: Document) -> Iterator[FieldError]:
+def find_site_errors(document: Document) -> Iterator[FieldProblem]:
     """Yield the errors that prevent dividing a document's hosts into its sites."""
     if document.sites and sorted(site.standby for site in document.sites.values()) != [False, True]:
         hint = "write `sites: {north: {}, south: {standby: true}}`"
-        yield FieldError(("sites",), "there must be two sites, and one of them is the standby", hint, on_key=True)
+        yield FieldProblem(("sites",), "there must be two sites, and one of them is the standby", hint, on_key=True)
         return
     if not document.sites and "site" in document.promises.model_fields_set:
-        yield FieldError(("promises", "site"), "this promise needs a second site", "add `sites`", on_key=True)
+        yield FieldProblem(("promises", "site"), "this promise needs a second site", "add `sites`", on_key=True)
     if site_number_of(document, standby=True) <= document.site_number:
-        yield FieldError(("standby_number",), "`standby_number` must be above `site_number`", "remove this line")
+        yield FieldProblem(("standby_number",), "`standby_number` must be above `site_number`", "remove this line")
     site_by_host = {host: site_of(document, host) for host in document.hosts}
     for host, name in site_by_host.items():
         if name and name not in document.sites:
             hint = did_you_mean(name, document.sites) if document.sites else "list both sites under `sites`"
-            yield FieldError(("hosts", host, "site"), f"site {name} of host {host} is not in `sites`", hint)
+            yield FieldProblem(("hosts", host, "site"), f"site {name} of host {host} is not in `sites`", hint)
     for name in sorted(document.sites.keys() - site_by_host.values()):
-        yield FieldError(("sites", name), f"site {name} has no host", f"add `site: {name}` to a host", on_key=True)
+        yield FieldProblem(("sites", name), f"site {name} has no host", f"add `site: {name}` to a host", on_key=True)
 
 
 def with_sites(spec: Spec, document: Document) -> Spec:
@@ -48,6 +48,7 @@ def with_sites(spec: Spec, document: Document) -> Spec:
     hosts = tuple(replace(host, site=site_of(document, host.name)) for host in spec.hosts)
     sites = []
     for name, entry in sorted(document.sites.items(), key=lambda item: item[1].standby):
+        # The top-level `network` and the edge's `vip` are defaults for the first site only.
         network, vip = (None, None) if entry.standby else (document.network, spec.edge.vip)
         addresses = {host.name: host.address for host in hosts if host.site == name}
         site_network = entry.network or network_of(network, addresses)
@@ -67,21 +68,27 @@ def _extend_to_both_sites(layer: Layer, hosts: tuple[Host, ...]) -> Layer:
     )
 
 
-def find_site_conflicts(spec: Spec, document: Document, components: Mapping[str, Component]) -> Iterator[FieldError]:
+def find_site_conflicts(
+    spec: Spec, document: Document, components: Mapping[str, Component]
+) -> Iterator[FieldProblem]:
     """Yield errors for addresses outside their site's network, and for layers that cannot run at two sites."""
     for site in spec.sites:
-        hosts = (host for host in spec.at(site.name).hosts if host.name in addresses_of(document))
-        for error in find_address_errors(site.network, True, {host.name: host.address for host in hosts}):
+        addresses = {
+            name: address for name, address in addresses_of(document).items() if site_of(document, name) == site.name
+        }
+        for error in find_address_errors(site.network, is_explicit=True, addresses=addresses):
             yield replace(error, hint=f"check the host's `site`, or set `sites.{site.name}.network`")
         if document.sites[site.name].vip and (vip_problem := find_vip_error(spec.at(site.name))):
-            yield FieldError(("sites", site.name, "vip"), *vip_problem)
+            yield FieldProblem(("sites", site.name, "vip"), *vip_problem)
     first, second = spec.sites
     if first.network.overlaps(second.network):
         message = f"the networks of {first.name} ({first.network}) and {second.name} ({second.network}) overlap"
-        yield FieldError(("sites", second.name), message, "for racks in one network, use `zone` instead", on_key=True)
+        yield FieldProblem(
+            ("sites", second.name), message, "for racks in one network, use `zone` instead", on_key=True
+        )
     for layer in spec.layers.values():
         if not components[layer.engine].two_sites:
             message = f"layer {layer.name_in_file} ({layer.engine}) cannot be replicated to a second site yet"
-            yield FieldError(
+            yield FieldProblem(
                 ("layers", layer.name_in_file), message, "remove the layer, or the second site", on_key=True
             )

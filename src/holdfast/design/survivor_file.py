@@ -1,4 +1,4 @@
-"""Rewrite a cluster file for the only surviving host. Pure."""
+"""Rewrite a cluster file for the only surviving host."""
 
 from io import StringIO
 from typing import Any
@@ -6,6 +6,7 @@ from typing import Any
 from ruamel.yaml import YAML
 
 from holdfast.components import registry
+from holdfast.design.cache_per_app import layers_as_written
 from holdfast.model.spec import Durability, Spec
 from holdfast.model.storage import offsite_folder_of
 
@@ -34,7 +35,7 @@ def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number:
     for name, options in document["layers"].items():
         if not options:
             continue
-        layer = spec.layers[name]
+        layer = layers_as_written(spec.layers)[name]
         for key in ("hosts", *registry()[layer.engine].rules.dropped_on_survivor):
             options.pop(key, None)
         if layer.kind == "backup" and options.get("to"):

@@ -1,4 +1,4 @@
-"""Plan the transfers of history between hosts. Pure.
+"""Plan the transfers of history between hosts.
 
 A host's history is the backups, logs or metrics that it has collected. When a layer that keeps a history gets a new
 host, a transfer copies the history there from one of the layer's old hosts.
@@ -29,10 +29,10 @@ def plan_transfers(
     available_hosts = {host.name for host in current.hosts} - leaving_early
     for component, locations in current.archives.items():
         new_hosts = history_hosts(desired, component)
-        seeded_hosts = {new_names.get(name, name) for name in locations} | _targets(current.transfers, component)
+        hosts_with_copy = {new_names.get(name, name) for name in locations} | _targets(current.transfers, component)
         # Prefer departing hosts as sources: each may hold data that the others have missed.
-        sources = sorted((name for name in locations if name in available_hosts), key=new_hosts.__contains__)
-        targets = (host for host in new_hosts if host not in seeded_hosts)
+        sources = sorted((name for name in locations if name in available_hosts), key=lambda name: name in new_hosts)
+        targets = (host for host in new_hosts if host not in hosts_with_copy)
         transfers += [Transfer(component, source, target) for source, target in zip(cycle(sources), targets)]
     return tuple(transfers)
 
@@ -69,10 +69,8 @@ def layout_during_transfers(start: Layout, end: Layout, transfers: tuple[Transfe
     transfers. Its ``transfers`` are only those that had already begun in the layout ``start``.
     """
     if end.standby_site:
-        with_transfers, sites = (
-            replace(end, transfers=transfers),
-            (*(end.sites - {end.standby_site}), end.standby_site),
-        )
+        with_transfers = replace(end, transfers=transfers)
+        sites = (*(end.sites - {end.standby_site}), end.standby_site)
         first, second = (
             layout_during_transfers(start.at(site), end.at(site), with_transfers.at(site).transfers) for site in sites
         )
@@ -81,6 +79,7 @@ def layout_during_transfers(start: Layout, end: Layout, transfers: tuple[Transfe
     archives = dict(end.archives)
     for component in {transfer.component for transfer in transfers}:
         hosts, targets = history_hosts(start, component), _targets(transfers, component)
+        # Keep the off-site locations, and those hosts that are still in the cluster.
         old_locations = (name for name in start.archives[component] if name in end.host_names or name not in hosts)
         archives[component] = tuple(
             name for name in dict.fromkeys((*old_locations, *archives[component])) if name not in targets

@@ -1,4 +1,4 @@
-"""Plan the intermediate designs that a running cluster passes through when members change hosts. Pure.
+"""Plan the intermediate designs that a running cluster passes through when members change hosts.
 
 The cluster first grows to all old and new members, and then removes the old ones, a minority at a time. Only members
 that cannot wait leave before it grows: those of a dead host, and those of a host whose name or address a new host
@@ -66,7 +66,7 @@ class Phase:
             eligible_hosts = (
                 member.host for member in self.staying_members(name) if self.after.declarations[member].offers
             )
-            candidates[name] = tuple(sorted(eligible_hosts, key=final_leaders.__contains__, reverse=True))
+            candidates[name] = tuple(sorted(eligible_hosts, key=lambda host: host not in final_leaders))
         return candidates
 
     @property
@@ -88,15 +88,10 @@ def plan_phases(current: Layout, target: Design, excluded_hosts: frozenset[str])
     leaving_early = {
         host.name for host in (*displaced_hosts(current, target), *dead_hosts(current, target, excluded_hosts))
     }
-    transfers = tuple(
-        transfer
-        for site in sorted(current.sites) or [""]
-        for transfer in plan_transfers(
-            current.at(site), final.at(site), leaving_early, _renamed_hosts(current, target)
-        )
-    )
-    layers = _layers(target)
-    desired = {name: layer.hosts for name, layer in layers.items()}
+    transfers: tuple[Transfer, ...] = ()
+    for site in sorted(current.sites) or [""]:
+        transfers += plan_transfers(current.at(site), final.at(site), leaving_early, _renamed_hosts(current, target))
+    desired = {name: layer.hosts for name, layer in _layers(target).items()}
     old_hosts, retained_hosts = _former_hosts(current, target, leaving_early)
     current_hosts = {host.name: host for host in current.hosts}
     target_hosts = {host.name: host for host in target.spec.hosts}
@@ -104,16 +99,14 @@ def plan_phases(current: Layout, target: Design, excluded_hosts: frozenset[str])
     before = _intermediate_design(target, (target_hosts | current_hosts).values(), desired | old_hosts)
     hosts = {name: tuple(sorted({*desired[name], *retained_hosts.get(name, ())})) for name in desired}
     if hosts == desired | old_hosts and not leaving_early and not current.unsettled_members and not transfers:
+        # No layer has to grow, so the first phase already removes members.
         hosts = _shrink(hosts, desired, current_hosts | target_hosts)
     phases = []
     while hosts != desired or transfers:
-        used_hosts = {
-            name: current_hosts[name]
-            for layer_hosts in hosts.values()
-            for name in layer_hosts
-            if name in current_hosts
-        }
-        used_hosts |= {name: host for name, host in current_hosts.items() if transfers and name not in leaving_early}
+        used_names = {name for layer_hosts in hosts.values() for name in layer_hosts}
+        used_hosts = {name: host for name, host in current_hosts.items() if name in used_names}
+        if transfers:
+            used_hosts |= {name: host for name, host in current_hosts.items() if name not in leaving_early}
         after = _intermediate_design(target, (used_hosts | target_hosts).values(), hosts | dict(final_hosts(target)))
         phases.append(_with_transfers(_make_phase(current, before, after), transfers))
         current, before = layout_of(after), after
@@ -209,7 +202,8 @@ def _shrink(hosts: Locations, desired: Locations, hosts_by_name: Mapping[str, Ho
         remaining = set(layer_hosts)
         for group in group_by_key((hosts_by_name[host].site, host) for host in layer_hosts).values():
             surplus = [host for host in group if host not in desired[name]]
-            remaining -= set(surplus[: (len(group) - 1) // 2] if len(group) > MIN_QUORUM_GROUP else surplus)
+            minority = (len(group) - 1) // 2
+            remaining -= set(surplus[:minority] if len(group) > MIN_QUORUM_GROUP else surplus)
         shrunk_layers[name] = desired[name] if remaining <= set(desired[name]) else tuple(sorted(remaining))
     return shrunk_layers
 
@@ -370,18 +364,14 @@ def _describe_arrivals(phase: Phase) -> Iterator[str]:
         names = _join_names(member.component for member in members)
         yield f"{host} joins {names}" + (f". It gets the data of {copied} from the others" if copied else "")
     for component, locations in layout_of(phase.after).archives.items():
-        if set(old_locations := phase.start.archives.get(component, locations)) != set(locations):
+        old_locations = phase.start.archives.get(component, locations)
+        if set(old_locations) != set(locations):
             yield f"{component} writes to {_join_names(locations)} instead of {_join_names(old_locations)}"
+        layer = layer_of(phase.after, component)
         for transfer in phase.transfers:
-            if (
-                transfer.component == component
-                and transfer.target in locations
-                and phase.after.members_on(transfer.source)
-            ):
-                yield (
-                    f"{transfer.target} gets the history of layer {layer_of(phase.after, component)} "
-                    f"from {transfer.source}"
-                )
+            is_incoming = transfer.component == component and transfer.target in locations
+            if is_incoming and phase.after.members_on(transfer.source):
+                yield f"{transfer.target} gets the history of layer {layer} from {transfer.source}"
     old_addresses = {cert.name: cert.addresses for cert in phase.before.certificates() if not cert.purpose}
     if any(
         set(cert.addresses) - set(old_addresses.get(cert.name, cert.addresses)) for cert in phase.after.certificates()

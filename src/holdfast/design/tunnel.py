@@ -8,7 +8,7 @@ from zlib import crc32
 from holdfast.design.cross_field_rules import addresses_of, network_of
 from holdfast.design.document import Document, HostEntry
 from holdfast.design.sites import site_number_of, site_of
-from holdfast.design.validation_messages import FieldError
+from holdfast.design.validation_messages import FieldProblem
 from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Spec
 
@@ -70,7 +70,7 @@ def _site_network(document: Document, host: str) -> IPv4Network:
     return (site and site.network) or configured_network or network_of(default_network, addresses)
 
 
-def find_tunnel_errors(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
+def find_tunnel_errors(document: Document, data: Mapping[str, Any]) -> Iterator[FieldProblem]:
     """Yield errors for missing or invalid host addresses.
 
     ``document`` is the result of `with_tunnel_addresses`; ``data`` is the cluster file as the user wrote it.
@@ -80,7 +80,7 @@ def find_tunnel_errors(document: Document, data: Mapping[str, Any]) -> Iterator[
     for name in entries:
         if isinstance(data["hosts"][name], dict) and required_key not in data["hosts"][name]:
             hint = "the other hosts connect to its public address" if document.wireguard else ""
-            yield FieldError(
+            yield FieldProblem(
                 ("hosts", name), f"missing key {required_key!r} in host {name}", hint, missing_key=required_key
             )
     if not document.wireguard:
@@ -88,15 +88,15 @@ def find_tunnel_errors(document: Document, data: Mapping[str, Any]) -> Iterator[
     for name, entry in entries.items():
         if entry.address and is_public(entry.address):
             message = f"address {entry.address} of host {name} is public, but a tunnel address must be private"
-            yield FieldError(("hosts", name, "address"), message, "leave it out, or use a private one")
+            yield FieldProblem(("hosts", name, "address"), message, "leave it out, or use a private one")
     for public, (owner, *others) in group_by_key((entry.public, name) for name, entry in entries.items()).items():
         message = f"duplicate public address {public}: host {owner} already has it"
         yield from (
-            FieldError(("hosts", name, "public"), message, "each host needs its own") for name in others if public
+            FieldProblem(("hosts", name, "public"), message, "each host needs its own") for name in others if public
         )
 
 
-def find_vip_in_tunnel(spec: Spec) -> Iterator[FieldError]:
+def find_vip_in_tunnel(spec: Spec) -> Iterator[FieldProblem]:
     """Yield an error for a floating address inside the tunnel."""
     if not spec.wireguard:
         return
@@ -105,16 +105,16 @@ def find_vip_in_tunnel(spec: Spec) -> Iterator[FieldError]:
             standby = site.site if site.site and site.site.standby else None
             parent_path = ("sites", standby.name) if standby else ("layers", site.of_kind("edge")[0].name)
             message = f"vip {vip} lies inside the tunnel, where visitors cannot reach it"
-            yield FieldError(
+            yield FieldProblem(
                 (*parent_path, "vip"), message, "use a public address that your provider moves, and set `announce`"
             )
 
 
-def find_unencrypted_traffic(document: Document) -> Iterator[FieldError]:
+def find_unencrypted_traffic(document: Document) -> Iterator[FieldProblem]:
     """Yield an error if hosts would communicate across the internet without WireGuard."""
     public = sorted(name for name, address in addresses_of(document).items() if is_public(address))
     if not document.wireguard and (len(public) > 1 or (public and document.sites)):
-        yield FieldError(
+        yield FieldProblem(
             ("hosts", public[0], "address"),
             f"{', '.join(public)} would talk over public addresses, and not all traffic between hosts is encrypted",
             "write `wireguard: true`, or give each host a private `address` and move its public one to `public`",

@@ -1,5 +1,6 @@
 """Translate Pydantic's validation errors into messages that use the terms of the cluster file."""
 
+import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -54,7 +55,7 @@ KeysAtPath = Callable[[Path], frozenset[str]]
 
 
 @dataclass(frozen=True, slots=True)
-class FieldError(Problem):
+class FieldProblem(Problem):
     """A Problem with the details that `drop_consequences` needs to distinguish causes from consequences.
 
     - ``missing_key``: the key whose absence the error reports.
@@ -68,9 +69,9 @@ class FieldError(Problem):
     undefined_name: str = ""
 
 
-def translate_errors(errors: Iterable[Any], data: Any, prefix: Path, known_keys: KeysAtPath) -> list[FieldError]:
+def translate_errors(errors: Iterable[Any], data: Any, prefix: Path, known_keys: KeysAtPath) -> list[FieldProblem]:
     """Translate a model's errors about the data at ``prefix``; ``known_keys`` gives the keys allowed at a path."""
-    field_errors: list[FieldError] = []
+    field_errors: list[FieldProblem] = []
     invalid_values: list[tuple[Path, Any]] = []
     for error in errors:
         path = (*prefix, *existing_path(data, error["loc"]))
@@ -80,22 +81,21 @@ def translate_errors(errors: Iterable[Any], data: Any, prefix: Path, known_keys:
             field_errors.append(_bad_key_error(path, error))
         elif error["type"] == "missing":
             key = str(error["loc"][-1])
-            field_errors.append(FieldError(path, f"missing key {key!r} in {describe_path(path)}", missing_key=key))
+            field_errors.append(FieldProblem(path, f"missing key {key!r} in {describe_path(path)}", missing_key=key))
         else:
             invalid_values.append((path, error))
     return field_errors + _value_errors(group_by_key(invalid_values))
 
 
-def drop_consequences(errors: Iterable[FieldError]) -> tuple[FieldError, ...]:
+def drop_consequences(errors: Iterable[FieldProblem]) -> tuple[FieldProblem, ...]:
     """Drop the errors that merely result from another one, so that each cause is reported once."""
     all_errors = tuple(errors)
     bad_keys = {error.path for error in all_errors if error.on_key}
     empty_parents = {error.path[:-1] for error in all_errors if error.is_empty_section and error.path not in bad_keys}
 
-    def is_consequence(error: FieldError) -> bool:
-        is_below_bad_key = any(
-            error.path[:length] in bad_keys for length in range(1, len(error.path) + (not error.on_key))
-        )
+    def is_consequence(error: FieldProblem) -> bool:
+        enclosing_path = error.path[:-1] if error.on_key else error.path
+        is_below_bad_key = any(enclosing_path[: len(path)] == path for path in bad_keys)
         is_misspelt = any(
             path[:-1] == error.path and closest_match(str(path[-1]), {error.missing_key}) for path in bad_keys
         )
@@ -135,13 +135,14 @@ def describe_path(path: Path) -> str:
         return f"item {path[-1] + 1} of {describe_path(path[:-1])}"
     if len(path) >= 2 and path[0] in {"hosts", "layers"}:
         subpath = ".".join(map(str, path[2:]))
-        return (f"{subpath} of " if subpath else "") + f"{str(path[0])[:-1]} {path[1]}"
+        owner = f"host {path[1]}" if path[0] == "hosts" else f"layer {path[1]}"
+        return f"{subpath} of {owner}" if subpath else owner
     return ".".join(map(str, path)) or "the file"
 
 
-def _unknown_key_error(path: Path, known_keys: KeysAtPath) -> FieldError:
+def _unknown_key_error(path: Path, known_keys: KeysAtPath) -> FieldProblem:
     message = f"unknown key {str(path[-1])!r} in {describe_path(path[:-1])}"
-    return FieldError(path, message, _unknown_key_hint(str(path[-1]), path[:-1], known_keys), on_key=True)
+    return FieldProblem(path, message, _unknown_key_hint(str(path[-1]), path[:-1], known_keys), on_key=True)
 
 
 def _unknown_key_hint(key: str, parent: Path, known_keys: KeysAtPath) -> str:
@@ -158,28 +159,28 @@ def _other_sections(parent: Path, known_keys: KeysAtPath) -> list[Path]:
     return [path for path in (*sections, *layers, ()) if path != parent]
 
 
-def _bad_key_error(path: Path, error: Any) -> FieldError:
+def _bad_key_error(path: Path, error: Any) -> FieldProblem:
     name = quote_input(str(path[-1]))
     text = _error_text(error).removesuffix(f", not {name}")
-    return FieldError(path, f"the name {name} in {describe_path(path[:-1])} {text}", _hint(error), on_key=True)
+    return FieldProblem(path, f"the name {name} in {describe_path(path[:-1])} {text}", _hint(error), on_key=True)
 
 
-def _value_errors(errors_by_path: Mapping[Path, list[Any]]) -> list[FieldError]:
+def _value_errors(errors_by_path: Mapping[Path, list[Any]]) -> list[FieldProblem]:
     parents = {path[:length] for path in errors_by_path for length in range(len(path))}
     # For an error inside a value, Pydantic also rejects the whole value. Keep only the more specific inner error.
     return [_value_error(path, errors) for path, errors in errors_by_path.items() if path not in parents]
 
 
-def _no_value_error(path: Path, expected: str) -> FieldError:
+def _no_value_error(path: Path, expected: str) -> FieldProblem:
     example = _EXAMPLES.get((str(path[0]), len(path)))
     omit_hint = "" if example or path[-1] in _REQUIRED or isinstance(path[-1], int) else ", or leave it out"
     if expected == "a mapping of keys":
         hint = f"indent its keys below it{omit_hint}" + (f", for example {example}" if example else "")
-        return FieldError(path, f"{describe_path(path)} has no value", hint, is_empty_section=True)
-    return FieldError(path, f"{describe_path(path)} has no value", f"give it {expected or 'one'}{omit_hint}")
+        return FieldProblem(path, f"{describe_path(path)} has no value", hint, is_empty_section=True)
+    return FieldProblem(path, f"{describe_path(path)} has no value", f"give it {expected or 'one'}{omit_hint}")
 
 
-def _value_error(path: Path, errors: list[Any]) -> FieldError:
+def _value_error(path: Path, errors: list[Any]) -> FieldProblem:
     kinds = [_EXPECTED_TYPES[error["type"]] for error in errors if error["type"] in _EXPECTED_TYPES]
     if not kinds and all(error["input"] is None for error in errors):
         return _no_value_error(path, "")
@@ -188,10 +189,10 @@ def _value_error(path: Path, errors: list[Any]) -> FieldError:
     # A value that may have several types gets one error for each of them.
     choices = sorted({_error_text(error) for error in errors if error["type"] not in _EXPECTED_TYPES})
     if len(choices) + len(kinds) > 1 and all(text.startswith("must be ") for text in choices):
-        return FieldError(path, f"{describe_path(path)} {' or '.join([*choices, *dict.fromkeys(kinds)])}")
+        return FieldProblem(path, f"{describe_path(path)} {' or '.join([*choices, *dict.fromkeys(kinds)])}")
     text, hint = choices[0], next(filter(None, map(_hint, errors)), "")
     separator = "" if text.startswith(("must ", "cannot ")) else ":"
-    return FieldError(path, f"{describe_path(path)}{separator} {text}", hint)
+    return FieldProblem(path, f"{describe_path(path)}{separator} {text}", hint)
 
 
 def _hint(error: Any) -> str:
@@ -199,11 +200,11 @@ def _hint(error: Any) -> str:
     return str(getattr(error.get("ctx", {}).get("error"), "hint", ""))
 
 
-def _wrong_type_error(path: Path, expected: list[str], value: Any) -> FieldError:
+def _wrong_type_error(path: Path, expected: list[str], value: Any) -> FieldProblem:
     if value is None:
         return _no_value_error(path, " or ".join(expected))
     message = f"{describe_path(path)} must be {' or '.join(expected)}, not {_describe_type(value)}"
-    return FieldError(path, message, _type_hint(path, expected, value))
+    return FieldProblem(path, message, _type_hint(path, expected, value))
 
 
 def _describe_type(value: Any) -> str:
@@ -251,9 +252,7 @@ def _error_text(error: Any) -> str:
 
 def _rephrase_library_message(message: str) -> str:
     message = message.replace("greater than or equal to", "at least").replace("less than or equal to", "at most")
-    for subject in ("Input", "String", "Value", "List", "Tuple", "Dictionary"):
-        message = message.replace(f"{subject} should ", "must ", 1) if message.startswith(subject) else message
-    return message.removesuffix(".")
+    return re.sub("^(Input|String|Value|List|Tuple|Dictionary) should ", "must ", message).removesuffix(".")
 
 
 def _choice_suggestion(value: Any, expected: str) -> str:

@@ -15,6 +15,7 @@ def with_vault(spec: Spec, vault: Mapping[str, str]) -> Spec:
     """Return the spec with the vault's secret variables, imports, staging copies, lost hosts and rotation phase."""
     variables: dict[str, tuple[str, ...]] = {}
     for name in sorted(vault):
+        # A variable that an operator has set is stored as PREFIX/LAYER/VARIABLE.
         prefix, _, rest = name.partition("/")
         layer, _, variable = rest.partition("/")
         if prefix == OPERATOR_SECRET_PREFIX:

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from itertools import takewhile
 from typing import Any
 
@@ -123,12 +124,17 @@ class _FatalSyntaxError(Exception):
         super().__init__(message)
 
 
+@lru_cache(maxsize=32)
 def read(text: str, file: str) -> tuple[Node | None, tuple[LocatedError, ...]]:
-    """Return the root node (None if there is none or parsing fails) and all syntax errors."""
+    """Return the root node (None if there is none or parsing fails) and all syntax errors.
+
+    The parser is slow, and a command often reads one text several times. So callers share the nodes, and must not
+    change them.
+    """
     try:
         _reject_unsafe_characters(text)
         builder = _Builder(text)
-        root = builder.document()
+        root = builder.read_document()
     except _FatalSyntaxError as error:
         tab_errors = _tab_errors(text, file)
         if any(tab_error.line == error.at.line for tab_error in tab_errors):
@@ -155,7 +161,7 @@ def locate(root: Node, path: Path, on_key: bool = False) -> Mark:
     """
     node, mark = root, root.at
     for step in path:
-        entry = child(node, step)
+        entry = _find_child(node, step)
         if entry is None:
             break
         node = entry.node
@@ -163,7 +169,7 @@ def locate(root: Node, path: Path, on_key: bool = False) -> Mark:
     return mark
 
 
-def child(node: Node, step: str | int) -> Entry | None:
+def _find_child(node: Node, step: str | int) -> Entry | None:
     """Return a mapping's entry or a list's item, or None."""
     if isinstance(node.value, dict):
         return node.value.get(str(step))
@@ -204,10 +210,8 @@ def _reject_unsafe_characters(text: str) -> None:
 def _tab_errors(text: str, file: str) -> tuple[LocatedError, ...]:
     matches = ((number, _TAB.match(line)) for number, line in enumerate(text.splitlines(), start=1))
     marks = [Mark(number, tab.end()) for number, tab in matches if tab]
-    return tuple(
-        at.to_error(file, f"line {at.line} is indented by a tab", "YAML allows spaces only: use two spaces")
-        for at in marks
-    )
+    hint = "YAML allows spaces only: use two spaces"
+    return tuple(at.to_error(file, f"line {at.line} is indented by a tab", hint) for at in marks)
 
 
 def find_missing_space(text: str) -> str:
@@ -292,9 +296,9 @@ class _Builder:
         self.errors: list[tuple[Mark, str, str]] = []
         self._events = _parse_events(text)
         self._anchors: dict[str, Node] = {}
-        self._nodes = 0
+        self._node_count = 0
 
-    def document(self) -> Node | None:
+    def read_document(self) -> Node | None:
         """Return the root node of the only document, or None if there is no document."""
         root: Node | None = None
         for event in self._events:
@@ -303,16 +307,16 @@ class _Builder:
                     _from_parser_mark(event.start_mark), "a second document begins here", "a cluster file holds one"
                 )
             if not isinstance(event, StreamStartEvent | StreamEndEvent | DocumentStartEvent | DocumentEndEvent):
-                root = self._node(event, 0)
+                root = self._read_node(event, 0)
         return root
 
-    def _node(self, event: Any, depth: int) -> Node:
+    def _read_node(self, event: Any, depth: int) -> Node:
         at = _from_parser_mark(event.start_mark)
         self._count_nodes(at, 1)
         if depth > MAX_DEPTH:
             raise _FatalSyntaxError(at, f"nested deeper than {MAX_DEPTH} levels")
         if isinstance(event, AliasEvent):
-            return self._alias(event, at)
+            return self._read_alias(event, at)
         node = self._build_value(event, at, depth)
         if event.anchor:
             self._anchors[event.anchor] = node
@@ -322,36 +326,37 @@ class _Builder:
         if event.tag:
             self.errors.append((at, f"the YAML tag {quote_input(str(event.tag))} is not supported", "remove it"))
         if isinstance(event, MappingStartEvent):
-            return self._mapping(at, depth)
+            return self._read_mapping(at, depth)
         if isinstance(event, SequenceStartEvent):
-            return self._sequence(at, depth)
+            return self._read_sequence(at, depth)
         assert isinstance(event, ScalarEvent)
-        return self._scalar(event, at)
+        return self._read_scalar(event, at)
 
-    def _scalar(self, event: ScalarEvent, at: Mark) -> Node:
+    def _read_scalar(self, event: ScalarEvent, at: Mark) -> Node:
         text = _join_surrogates(event.value)
         if match := _FORBIDDEN.search(text):
             self.errors.append((at, f"the character U+{ord(match[0]):04X} is not allowed in a value", "remove it"))
             return Node(at, "")
         return Node(at, parse_scalar(text) if event.style is None else text)
 
-    def _sequence(self, at: Mark, depth: int) -> Node:
-        items = tuple(self._node(event, depth + 1) for event in self._events_until(SequenceEndEvent))
+    def _read_sequence(self, at: Mark, depth: int) -> Node:
+        items = tuple(self._read_node(event, depth + 1) for event in self._events_until(SequenceEndEvent))
         return Node(at, items, 1 + sum(item.size for item in items))
 
-    def _mapping(self, at: Mark, depth: int) -> Node:
+    def _read_mapping(self, at: Mark, depth: int) -> Node:
         entries: dict[str, Entry] = {}
         for event in self._events_until(MappingEndEvent):
-            self._entry(event, depth, entries)
+            self._read_entry(event, depth, entries)
         return Node(at, entries, 1 + sum(1 + entry.node.size for entry in entries.values()))
 
-    def _entry(self, event: Any, depth: int, entries: dict[str, Entry]) -> None:
+    def _read_entry(self, event: Any, depth: int, entries: dict[str, Entry]) -> None:
         at = _from_parser_mark(event.start_mark)
         if not isinstance(event, ScalarEvent):
             hint = "quote text that begins with '*', '{' or '['"
             raise _FatalSyntaxError(at, "a key must be plain text, not a list, mapping or alias", hint)
-        name = "" if self._scalar(event, at).value == "" else _join_surrogates(event.value)
-        node = self._node(next(self._events), depth + 1)
+        # A key is always text. Reading it as a scalar reports any forbidden character, and then gives "".
+        name = "" if self._read_scalar(event, at).value == "" else _join_surrogates(event.value)
+        node = self._read_node(next(self._events), depth + 1)
         if name == "<<" and event.style is None:
             hint = "to reuse a value, give it an anchor (&name) and refer to it with an alias (*name)"
             self.errors.append((at, "YAML 1.2 has no merge keys (<<)", hint))
@@ -368,7 +373,7 @@ class _Builder:
     def _events_until(self, end: type) -> Iterator[Any]:
         return takewhile(lambda event: not isinstance(event, end), self._events)
 
-    def _alias(self, event: AliasEvent, at: Mark) -> Node:
+    def _read_alias(self, event: AliasEvent, at: Mark) -> Node:
         anchored_node = self._anchors.get(event.anchor)
         if anchored_node is None:
             written = quote_input(f"*{event.anchor}")
@@ -378,6 +383,6 @@ class _Builder:
         return replace(anchored_node, at=at)
 
     def _count_nodes(self, at: Mark, node_count: int) -> None:
-        self._nodes += node_count
-        if self._nodes > MAX_NODES:
+        self._node_count += node_count
+        if self._node_count > MAX_NODES:
             raise _FatalSyntaxError(at, f"more than {MAX_NODES} values: this is not a cluster file")

@@ -7,7 +7,7 @@ from typing import Any
 
 from holdfast.model.probes import Output
 
-# The remedy of an alert that only programs receive, so that no person has anything to do.
+# The remedy of an alert that is meant for a program, and requires no action from a person.
 NO_REMEDY = "nothing"
 
 

@@ -1,7 +1,7 @@
 """Alternative spellings of commands: those of version 1.0, and names that users of other tools try first.
 
-The command line accepts them without listing them. Locks, tasks and the history store commands in the spelling of
-1.0, because they are compared with what other versions have stored; `respell_command` translates them for display.
+The command line accepts them without listing them. In locks, tasks and the history, commands keep the spelling of
+1.0, so that all versions can compare them. `respell_command` translates such a command for display.
 """
 
 from collections.abc import Sequence

@@ -14,7 +14,7 @@ def data_task(
 ) -> Task:
     """Return a task that interrupts no clients, and may run as long as the amount of data requires.
 
-    ``fact`` names a fact of the member's reading that holds the time at which this work was last done. The task is
+    ``fact`` is the key in `Reading.facts` under which the member reports when it last did this work. The task is
     done once that time has reached ``requested_at``.
     """
     return Task(

@@ -5,7 +5,10 @@ from enum import StrEnum
 
 
 class Verdict(StrEnum):
-    """The outcome of a canary test. ``LOCKED``: the file survived, but only because of a lock that will expire."""
+    """The outcome of a canary test.
+
+    ``LOCKED`` means that the file survived, but only because of a lock that will expire.
+    """
 
     DELETABLE = "deletable"
     LOCKED = "locked"

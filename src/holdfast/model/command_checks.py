@@ -21,7 +21,9 @@ def command_findings(line: str, location: str) -> Iterator[Finding]:
     """Yield a finding for the first shell syntax in a command that is run without a shell."""
     tokens = _WORD.findall(line)
     for index, token in enumerate(tokens):
+        # Five words are enough for a shell and its options.
         is_script = _SCRIPT_FOLLOWS.search(" ".join(tokens[max(index - 5, 0) : index]))
+        # A shell would expand nothing that is escaped or in single quotes.
         expansion = not is_script and _EXPANSION.search(re.sub(r"\\.|'[^']*'", "", token))
         if shell_syntax := expansion or _OPERATOR.search(re.sub(_QUOTED, "_", token)):
             # The message shows only the shell syntax, because the rest of the word may be a secret.

@@ -135,7 +135,7 @@ class Declaration:
 
 @dataclass(frozen=True, slots=True)
 class Binding(Generic[T_co]):
-    """A need bound to the offer that meets it."""
+    """A need of ``client``, bound to the offer of ``server`` that meets it. ``host`` is the server's host."""
 
     client: Member
     server: Member

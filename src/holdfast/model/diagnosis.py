@@ -19,8 +19,9 @@ class Rank(IntEnum):
     FOLLOWS = 3
     # An effect that customers saw.
     NOTICED = 4
-    # A member is down (DOWN) or degraded (WEAK). That counts as the cause only if no better cause was logged.
+    # A member is down, for no logged reason.
     DOWN = 5
+    # A member is degraded, for no logged reason.
     WEAK = 6
 
     @property

@@ -1,4 +1,4 @@
-"""Wildcard names. As in a certificate, the star stands for exactly one label."""
+"""Wildcard DNS names. As in a certificate, the star stands for exactly one label."""
 
 from collections.abc import Collection
 

@@ -39,30 +39,25 @@ def mount_point(layer_name: str) -> str:
 
 def shared_folder_paths(spec: Spec, application: Layer) -> dict[str, str]:
     """Map each shared folder of an application, as written in its options, to its path under the mount point."""
-    layers_by_folder = (
-        application.options.shared_files(spec) if isinstance(application.options, ApplicationOptions) else {}
-    )
+    layers_by_folder = ApplicationOptions.of(application).shared_files(spec)
     # The main folder is the one that has the same name as the files layer. Under the mount point it is stored as
     # APPLICATION. Any other folder is stored as APPLICATION+FOLDER, which is unambiguous because no name can contain
     # a plus sign.
     main_folder = next(
         (folder for folder, layer in layers_by_folder.items() if folder.rpartition("/")[2] == layer), ""
     )
-    return {
-        folder: f"{mount_point(layer)}/{application.name}"
-        + ("" if folder == main_folder else f"+{folder.replace('/', '+')}")
-        for folder, layer in layers_by_folder.items()
-    }
+    paths = {}
+    for folder, layer in layers_by_folder.items():
+        suffix = "" if folder == main_folder else f"+{folder.replace('/', '+')}"
+        paths[folder] = f"{mount_point(layer)}/{application.name}{suffix}"
+    return paths
 
 
 def applications_using(spec: Spec, files_layer: Layer) -> tuple[Layer, ...]:
     """Return the applications that have folders in a layer of kind files, sorted by name."""
-    applications = (
-        application for application in spec.layers.values() if isinstance(application.options, ApplicationOptions)
-    )
     return tuple(
         application
-        for application in applications
+        for application in spec.of_kind("app")
         if files_layer.name in ApplicationOptions.of(application).shared_files(spec).values()
     )
 

@@ -9,8 +9,8 @@ HTTPS = re.compile(r"(?i)%\{HTTPS\}")
 # PHP settings that the cluster controls: sessions are in the cache, errors go to the journal, and the systemd unit
 # confines the application.
 MANAGED_SETTINGS = ("error_log", "open_basedir", "session.save_handler", "session.save_path")
-# Matches a line that changes one of those settings in a `.htaccess` or a `.user.ini`. The latter matters because
-# cPanel writes the paths of its own server into that file, and PHP obeys it.
+# Matches a line that changes one of those settings in a `.htaccess` or a `.user.ini`. A site that comes from cPanel
+# often has the old server's paths in its `.user.ini`, and PHP would use them.
 SETS_MANAGED_SETTING = re.compile(
     rf"(?m)^[ \t]*(?:php_value[ \t]+)?({'|'.join(map(re.escape, MANAGED_SETTINGS))})[ \t=].*\n?"
 )
@@ -69,6 +69,6 @@ def parse_php_settings(text: str) -> Iterator[Setting]:
             value = match[3] or match[4] or match[5] or ""
             if match[1].lower() == "flag":
                 value = "1" if value.lower() in ("on", "1") else "0"
-            yield Setting(
-                line.number, match[2], "" if value.lower() == "none" else value, len(modules) < len(line.sections)
-            )
+            is_conditional = len(modules) < len(line.sections)
+            # In Apache, the value "none" clears a setting.
+            yield Setting(line.number, match[2], "" if value.lower() == "none" else value, is_conditional)

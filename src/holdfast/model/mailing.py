@@ -14,6 +14,7 @@ def mail_mode_of(spec: Spec, layer: Layer) -> str:
     """Return how the relay handles a layer's mail: "send" or "catch"; "" if it accepts no mail from the layer."""
     if not isinstance(layer.options, ApplicationOptions):
         return ""
+    # Sending needs a mail service, whereas catching does not.
     return layer.options.mail if spec.mail or layer.options.mail == "catch" else ""
 
 
@@ -41,4 +42,5 @@ def blocked_mail_ports(spec: Spec, layer: Layer) -> tuple[int, ...]:
     If its mail is caught, all SMTP ports are blocked, so that a plugin cannot send real mail with its own account.
     """
     smtp_ports = (SMTP_PORT, IMPLICIT_TLS_PORT, SUBMISSION_PORT, *_ALTERNATIVE_PORTS)
-    return {"send": (SMTP_PORT,), "catch": smtp_ports}.get(mail_mode_of(spec, layer), ())
+    ports_by_mode = {"send": (SMTP_PORT,), "catch": smtp_ports}
+    return ports_by_mode.get(mail_mode_of(spec, layer), ())

@@ -7,7 +7,7 @@ from holdfast.model.spec import Spec
 
 
 def memory_claims(spec: Spec, host: str) -> dict[str, dict[str, object]]:
-    """Return layer → `Claim` as JSON data, for the layers that want memory on a host."""
+    """Return the `Claim` of each layer that needs memory on a host, as JSON data by layer name."""
     claims = {
         name: Claim(layer.kind, layer.options.memory_percent(host), layer.options.memory_bytes(host) // 2**20)
         for name, layer in sorted(spec.layers.items())

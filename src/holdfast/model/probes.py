@@ -1,4 +1,7 @@
-"""Probes and watches: each collects data on a server, and has a pure function that interprets the data."""
+"""Probes and watches: each collects data on a server, and has a pure function that interprets the data.
+
+A *gate* is a point at which an operation, such as an apply, waits until the probes show that members are healthy.
+"""
 
 import json
 from collections.abc import Callable, Mapping

@@ -114,7 +114,7 @@ class ProgressMeter:
 
 
 class GateClock:
-    """The clock of a health gate. It restarts whenever a member that the gate waits for makes progress.
+    """The clock of a health gate, which waits for members to become healthy. Any progress restarts the clock.
 
     ``idle_s`` is the time since the last progress, and the gate times out when it exceeds ``limit_s``. While a member
     receives a full copy of its data, that limit is at least `COPY_STALL_S`.

@@ -1,18 +1,11 @@
 """Quoting that passes a text unchanged as a single word, for each language that components generate.
 
-For JSON use `json.dumps`. Validation of the texts is in `model/fields.py`.
+For JSON use `json.dumps`, and for a shell `shlex.quote`. Validation of the texts is in `model/fields.py`.
 """
-
-import shlex
 
 # Prefix for a unit's command that runs as root, outside the sandbox. With a bare "+" the command would keep the
 # service's HOME and PATH, and so run whatever the service has put there.
 AS_ROOT = "+/usr/bin/env -i PATH=/usr/sbin:/usr/bin"
-
-
-def quote_shell(text: str) -> str:
-    """Quote a text as one word of a shell script."""
-    return shlex.quote(text)
 
 
 def systemd_value(text: str) -> str:
@@ -29,6 +22,7 @@ def systemd_word(text: str) -> str:
 
 def shell_argv(script: str, *arguments: str) -> tuple[str, ...]:
     """Return the argv of a constant shell script. The ``arguments`` are passed separately, as ``$1``, ``$2``, …"""
+    # The word after the script becomes $0, the name in the shell's error messages.
     return ("sh", "-c", script, "drill", *arguments)
 
 

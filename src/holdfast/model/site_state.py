@@ -9,7 +9,7 @@ from holdfast.model.stored_keys import stored_keys
 FOLDER = "/run/holdfast-site"
 # At most one of these two files exists. With neither, the site's role is still unknown and the host must not serve.
 IN_CHARGE, STANDBY = f"{FOLDER}/in-charge", f"{FOLDER}/standby"
-# A `SiteView` as JSON.
+# This file holds a `SiteView` as JSON.
 VIEW_FILE = f"{FOLDER}/view.json"
 # The current term as JSON. The file is written when a new term begins, and survives a reboot.
 TERM_FILE = "/var/lib/holdfast-site/term.json"
@@ -42,8 +42,9 @@ class Term:
 @stored_keys(accepts_writes="writes", is_following="follows", complete_until="until")
 @dataclass(frozen=True, slots=True)
 class Report:
-    """A member's report on its data, made during the term with the number ``term``.
+    """A member's report on its data.
 
+    - ``term``: the number of the `Term` in which the report was made.
     - ``accepts_writes``: whether the member accepts writes.
     - ``fenced``: whether the member refuses writes, and cannot start to accept them by itself.
     - ``is_following``: whether it receives changes from another member.

@@ -202,7 +202,7 @@ class Host:
 class Layer:
     """One layer of the stack: its name, kind, engine and hosts, and the engine's options.
 
-    ``owner`` is set for a cache layer that `design.cache_per_app` has made for one application, and names it.
+    ``owner`` names the application to which a cache layer belongs; see `design/cache_per_app.py`.
     """
 
     name: str
@@ -300,6 +300,7 @@ class Spec:
         if not site or (self.site and self.site.name == site):
             return self
         if self.other_site:
+            # This spec describes the opposite site, so the two change places.
             return replace(self.other_site, other_site=replace(self, other_site=None))
         specs = {candidate.name: self._restrict_to(candidate) for candidate in self.sites}
         return replace(specs.pop(site), other_site=specs.popitem()[1])
@@ -348,8 +349,8 @@ class Spec:
         databases = self.hosts_of("database")
         spare_hosts = [host for host in hosts if host not in databases]
         first, *others = (*spare_hosts, *reversed([host for host in hosts if host in databases]))
-        zone = self.host(first).zone
-        return tuple(sorted((first, *sorted(others, key=lambda host: self.host(host).zone == zone)[:1])))
+        others.sort(key=lambda host: self.host(host).zone == self.host(first).zone)
+        return tuple(sorted((first, *others[:1])))
 
     def spread_over_zones(self, chosen: Iterable[str], others: Iterable[str], count: int) -> tuple[str, ...]:
         """Return ``chosen``, filled up to ``count`` hosts from ``others`` and sorted. Unused zones are preferred."""
@@ -374,10 +375,7 @@ class Spec:
     @property
     def domains(self) -> tuple[str, ...]:
         """The domains of all applications and of their staging copies, sorted."""
-        all_options = (layer.options for layer in self.layers.values())
-        names = {
-            name for options in all_options if isinstance(options, ApplicationOptions) for name in options.domains
-        }
+        names = {name for layer in self.of_kind("app") for name in ApplicationOptions.of(layer).domains}
         return tuple(sorted(names | {staging.domain for staging in self.stagings.values()}))
 
 

@@ -27,11 +27,12 @@ class Staging:
 
 def stagings_in(vault: Mapping[str, str], layers: Iterable[str]) -> dict[str, Staging]:
     """Return the staging copies recorded in a vault's values, by layer."""
-    return {
-        name: Staging(*vault[STAGING_PREFIX + name].partition(" on ")[::2])
-        for name in layers
-        if STAGING_PREFIX + name in vault
-    }
+    stagings = {}
+    for name in layers:
+        if STAGING_PREFIX + name in vault:
+            domain, _, host = vault[STAGING_PREFIX + name].partition(" on ")
+            stagings[name] = Staging(domain, host)
+    return stagings
 
 
 @dataclass(frozen=True, slots=True)

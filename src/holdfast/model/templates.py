@@ -1,12 +1,13 @@
 """Load the texts in a component's folder: templates, programs that are copied to servers verbatim, and tables."""
 
+import shlex
 import sys
 from contextlib import suppress
 from functools import cache
 from importlib.resources import files
 from pathlib import Path
 
-from jinja2 import BytecodeCache, Environment, PackageLoader, StrictUndefined
+from jinja2 import BytecodeCache, Environment, PackageLoader, StrictUndefined, Template
 from jinja2.bccache import Bucket
 
 from holdfast.model import quoting
@@ -53,14 +54,22 @@ def _environment(package: str) -> Environment:
         auto_reload=False,
         bytecode_cache=_TemplateCache(package),
     )
-    environment.filters["sh"] = quoting.quote_shell
+    environment.filters["sh"] = shlex.quote
     environment.globals["as_root"] = quoting.AS_ROOT
     return environment
 
 
+@cache
+def _load_template(package: str, name: str) -> Template:
+    template = _environment(package).get_template(name)
+    # Jinja copies the globals for every rendering. From its ChainMap, that takes as long as a short template.
+    template.globals = dict(template.globals)
+    return template
+
+
 def render(package: str, template: str, **values: object) -> str:
     """Render ``templates/TEMPLATE`` of a component's package. Raises jinja2.UndefinedError for a missing name."""
-    return _environment(package).get_template(template).render(**values)
+    return _load_template(package, template).render(**values)
 
 
 @cache

@@ -1,11 +1,11 @@
 """Thresholds that several components use. A threshold of a single component is in its `readings.py`."""
 
-# From this disk usage on, `holdfast status` warns and the alert DiskNearlyFull fires.
+# At this disk usage or above, `holdfast status` warns and the alert DiskNearlyFull fires.
 DISK_NEARLY_FULL_PERCENT = 90
-# From this disk usage on, the shared folder and the edge refuse uploads. Uploads are copied to every host, so they
-# would fill all disks at once and stop the databases.
+# At this disk usage or above, the shared folder and the edge refuse uploads. Uploads are copied to every host, so
+# they would fill all disks at once and stop the databases.
 UPLOADS_REFUSED_PERCENT = 80
-# From this disk usage on, a repository refuses backups, and old access logs are deleted.
+# At this disk usage or above, a repository refuses backups, and old access logs are deleted.
 BACKUPS_REFUSED_PERCENT = 85
 # A certificate that expires within this many days causes a warning. Automatic renewal starts 30 days before the
 # expiry and is retried daily, so it has failed five times by then.

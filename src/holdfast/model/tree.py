@@ -1,4 +1,4 @@
-"""The files of an application's source, as a check reads them."""
+"""A read-only view of an application's source directory, for `holdfast check`."""
 
 from collections.abc import Callable
 from dataclasses import dataclass

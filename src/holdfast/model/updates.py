@@ -1,4 +1,7 @@
-"""Package updates: the values that the operator's side and the servers share."""
+"""Package updates: the values that the operator's computer and the servers exchange.
+
+Hosts are patched one at a time, each in its *turn*. A *health gate* is a wait until the cluster is healthy again.
+"""
 
 import re
 from collections.abc import Iterable, Mapping

@@ -1,13 +1,13 @@
 """When a replica may ask the archive for its log: not while a failover may wait for the answer."""
 
 import os
+import shlex
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
-from holdfast.model.quoting import quote_shell
 from holdfast.model.templates import render
 
 PACKAGE = "holdfast.components.pgbackrest"
@@ -37,7 +37,7 @@ def replica(tmp_path: Path) -> Replica:
     (tmp_path / "data").mkdir()
     (tmp_path / "data/postmaster.pid").touch()
     there = 'case "$4" in 00000002*) exit 0 ;; esac; exit 1'
-    programs = {"date": f"cat {quote_shell(str(tmp_path / 'now'))}", "pgbackrest": there}
+    programs = {"date": f"cat {shlex.quote(str(tmp_path / 'now'))}", "pgbackrest": there}
     for name, text in programs.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
         (tmp_path / name).chmod(0o755)
