@@ -1,4 +1,4 @@
-"""dashboard: one page that shows the cluster's health, and the reasons for it."""
+"""dashboard: the web console, a single page that shows the cluster's health, alerts, charts and logs."""
 
 from holdfast.components.dashboard.build import build, declare, place, web_console
 from holdfast.components.dashboard.probes import probes

@@ -53,7 +53,7 @@ def password_secret_name(user: str) -> str:
 
 
 def web_console(context: Context) -> WebConsole:
-    """Return what access to the page through SSH needs: the port, and the secret with each user's password."""
+    """Return the settings for `holdfast show console`: the local port, and the secret with each user's password."""
     return WebConsole(LOCAL_PORT, {user: password_secret_name(user) for user in page_of(context.layer).users})
 
 
@@ -100,6 +100,7 @@ def _private_file(name: str, content: str) -> File:
 
 
 def _restarting_file(path: str, content: str) -> File:
+    """Return a file that restarts the console when it changes."""
     return File(path, content, unit=SOCKET, effect=Effect.RESTART)
 
 

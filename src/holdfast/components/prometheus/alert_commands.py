@@ -47,16 +47,10 @@ def alert_commands(context: Context) -> AlertCommands | None:
         return None
     address = f"https://{context.host.address}:{ALERTMANAGER_PORT}"
     curl = (*CURL_WITH_CERTIFICATE, "--max-time", "20")
-    list_argv = (
-        *curl,
-        f"{address}/api/v2/alerts?active=true&silenced=false&inhibited=false&receiver={OPERATORS_RECEIVER}",
-    )
+    list_url = f"{address}/api/v2/alerts?active=true&silenced=false&inhibited=false&receiver={OPERATORS_RECEIVER}"
     receiver_count = len(MetricsOptions.of(context.layer).alerts)
-    return AlertCommands(
-        list_argv,
-        read_alerts,
-        shell_argv(TEST_ALERT_SCRIPT, str(receiver_count), address, *curl) if receiver_count else (),
-    )
+    test_argv = shell_argv(TEST_ALERT_SCRIPT, str(receiver_count), address, *curl) if receiver_count else ()
+    return AlertCommands((*curl, list_url), read_alerts, test_argv)
 
 
 def read_alerts(output: Output) -> tuple[ActiveAlert, ...]:

@@ -18,11 +18,9 @@ from holdfast.model.terms import AlertsTerms, MetricsStoreTerms
 
 # *Server* means Prometheus itself. The *mesh* is the connection between the two Alertmanagers.
 EXPORTER_PORT, SERVER_PORT, ALERTMANAGER_PORT, MESH_PORT = 9100, 9090, 9093, 9094
-EXPORTER_UNIT, SERVER_UNIT, ALERTMANAGER_UNIT = (
-    "prometheus-node-exporter.service",
-    "prometheus.service",
-    "prometheus-alertmanager.service",
-)
+EXPORTER_UNIT = "prometheus-node-exporter.service"
+SERVER_UNIT = "prometheus.service"
+ALERTMANAGER_UNIT = "prometheus-alertmanager.service"
 FOLDER = "/etc/prometheus"
 TLS = f"{FOLDER}/tls"
 # A script that checks whether Prometheus can open a data block.
@@ -55,22 +53,20 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
-    address, is_server = context.host.address, context.host.name in server_hosts(context.spec, context.layer)
+    is_server = context.host.name in server_hosts(context.spec, context.layer)
     return (
         Package("prometheus-node-exporter"),
         Directory(FOLDER),
         Directory(TLS),
-        *_certificates(context.host.name, is_server),
+        *_certificate_parts(context.host.name, is_server),
         File(f"{FOLDER}/web.yml", render(__package__, "web.yml.j2", tls=TLS)),
-        *_unit_files(
-            EXPORTER_UNIT, render(__package__, "exporter.j2", address=address, port=EXPORTER_PORT, folder=FOLDER)
-        ),
+        *_unit_files(EXPORTER_UNIT, _render_arguments(context, "exporter.j2", port=EXPORTER_PORT)),
         Unit(EXPORTER_UNIT),
-        *((*_server(context), *_alertmanager(context)) if is_server else ()),
+        *((*_server_parts(context), *_alertmanager_parts(context)) if is_server else ()),
     )
 
 
-def _certificates(host: str, is_server: bool) -> Iterable[Part]:
+def _certificate_parts(host: str, is_server: bool) -> Iterable[Part]:
     # These files are reread for every connection.
     yield File(f"{TLS}/host.crt", value_mark(f"pki/host/{host}.crt"))
     yield _secret_file(f"{TLS}/host.key", f"pki/host/{host}.key")
@@ -89,6 +85,11 @@ def _secret_file(path: str, secret_name: str) -> File:
     return File.private(path, value_mark(secret_name), "prometheus")
 
 
+def _render_arguments(context: Context, template: str, **variables: object) -> str:
+    """Render the file with a service's command-line arguments."""
+    return render(__package__, template, address=context.host.address, folder=FOLDER, **variables)
+
+
 def _unit_files(name: str, arguments: str, pre_start: str = "") -> Iterable[Part]:
     """Yield the arguments file and the drop-in of a packaged unit. ``pre_start`` is its ``ExecStartPre`` line."""
     yield File(f"/etc/default/{name.removesuffix('.service')}", arguments, unit=name, effect=Effect.RESTART)
@@ -101,21 +102,14 @@ def _json_file(path: str, data: object, unit: str) -> File:
     return File(path, f"{MANAGED_HEADER}{text}\n", unit=unit, effect=Effect.RELOAD)
 
 
-def _server(context: Context) -> Iterable[Part]:
+def _server_parts(context: Context) -> Iterable[Part]:
     config, rules_path = f"{FOLDER}/prometheus.yml", f"{FOLDER}/rules.yml"
-    scrape_targets, retention = context.bindings_of(MetricsTerms), MetricsOptions.of(context.layer).keep
+    scrape_targets, options = context.bindings_of(MetricsTerms), MetricsOptions.of(context.layer)
+    settings = rules.configuration(scrape_targets, context.bindings_of(AlertsTerms), rules_path, TLS)
     yield Package("prometheus")
-    yield _json_file(
-        config, rules.configuration(scrape_targets, context.bindings_of(AlertsTerms), rules_path, TLS), SERVER_UNIT
-    )
-    yield _json_file(
-        rules_path,
-        rules.rules(scrape_targets, runbook_url(context.spec, MetricsOptions.of(context.layer))),
-        SERVER_UNIT,
-    )
-    arguments = render(
-        __package__, "server.j2", address=context.host.address, port=SERVER_PORT, keep=retention, folder=FOLDER
-    )
+    yield _json_file(config, settings, SERVER_UNIT)
+    yield _json_file(rules_path, rules.rules(scrape_targets, runbook_url(context.spec, options)), SERVER_UNIT)
+    arguments = _render_arguments(context, "server.j2", port=SERVER_PORT, keep=options.keep)
     yield File(BLOCK_CHECK, render(__package__, "block.sh.j2"), mode=0o755)
     # If the server cannot open its storage, damaged blocks are moved into quarantine. If all blocks are intact, the
     # damage must be in the newest data (wal and chunks_head), which is moved instead.
@@ -126,7 +120,7 @@ def _server(context: Context) -> Iterable[Part]:
     yield Unit(SERVER_UNIT, verify=("promtool", "check", "config", config))
 
 
-def _alertmanager(context: Context) -> Iterable[Part]:
+def _alertmanager_parts(context: Context) -> Iterable[Part]:
     config, template_path, layer = f"{FOLDER}/alertmanager.yml", f"{FOLDER}/words.tmpl", context.layer
     yield Package("prometheus-alertmanager")
     for option, path in user_files(layer).items():
@@ -136,29 +130,15 @@ def _alertmanager(context: Context) -> Iterable[Part]:
     for option, secret in mail_service_secrets(context.spec, layer).items():
         yield secret
         yield _secret_file(f"{FOLDER}/service.{option}", secret.name)
-    console_url = page_url(context.spec, MetricsOptions.of(layer))
-    text = render(__package__, "words.tmpl.j2", cluster=context.spec.name, page=console_url)
+    options = MetricsOptions.of(layer)
+    text = render(__package__, "words.tmpl.j2", cluster=context.spec.name, page=page_url(context.spec, options))
     yield File(template_path, text, unit=ALERTMANAGER_UNIT, effect=Effect.RELOAD)
-    routing = routes.configuration(
-        MetricsOptions.of(layer), FOLDER, template_path, context.host.address, context.spec.mail
-    )
+    routing = routes.configuration(options, FOLDER, template_path, context.host.address, context.spec.mail)
     yield _json_file(config, routing, ALERTMANAGER_UNIT)
     peers = [context.spec.host(name) for name in server_hosts(context.spec, layer) if name != context.host.name]
-    arguments = render(
-        __package__,
-        "alertmanager.j2",
-        address=context.host.address,
-        port=ALERTMANAGER_PORT,
-        mesh=MESH_PORT,
-        peers=peers,
-        folder=FOLDER,
-    )
-    yield File(
-        f"{FOLDER}/mesh.yml",
-        render(__package__, "mesh.yml.j2", tls=TLS),
-        unit=ALERTMANAGER_UNIT,
-        effect=Effect.RESTART,
-    )
+    arguments = _render_arguments(context, "alertmanager.j2", port=ALERTMANAGER_PORT, mesh=MESH_PORT, peers=peers)
+    mesh_config = render(__package__, "mesh.yml.j2", tls=TLS)
+    yield File(f"{FOLDER}/mesh.yml", mesh_config, unit=ALERTMANAGER_UNIT, effect=Effect.RESTART)
     # Alertmanager's error does not show whether the notification log or the silences are damaged, so both are moved
     # into quarantine. The other Alertmanager then sends its copy of both.
     pre_start = quarantine_setting(
@@ -178,6 +158,7 @@ def history(_context: Context) -> History:
 
     The new server starts from these files as it would after a crash, and fills `chunks_head` again.
     """
+    # The name of a block's folder is a ULID: 26 characters, of which the first is a digit.
     block_pattern = "[0-9]" + "?" * 25
     return History(
         folder=TSDB,

@@ -99,12 +99,10 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Yield a problem for a receiver without exactly one channel, or with incomplete mail settings."""
     for index, receiver in enumerate(MetricsOptions.of(layer).alerts):
         path = ("layers", layer.name, "alerts", index)
-        if sum(map(bool, (getattr(receiver, name) for name in Receiver.model_fields))) != 1:
-            yield Problem(
-                path,
-                "a receiver needs exactly one of `mail`, `slack`, `teams` and `webhook`",
-                "write each as a separate item",
-            )
+        channels = [name for name in Receiver.model_fields if getattr(receiver, name)]
+        if len(channels) != 1:
+            message = "a receiver needs exactly one of `mail`, `slack`, `teams` and `webhook`"
+            yield Problem(path, message, "write each as a separate item")
         if receiver.mail and bool(receiver.mail.user) != bool(receiver.mail.password):
             yield Problem((*path, "mail"), "`user` and `password` must be given together", "give both or none")
         if receiver.mail and receiver.mail.server and not receiver.mail.sender:
@@ -129,10 +127,10 @@ def check_file_contents(
             problems.append(Problem(("layers", layer.name, *keys), "this file contains no URL", hint))
     if problems:
         return tuple(problems)
-    return (*key_files.find_malformed_files(layer, texts, expected_formats), *_weak_urls(spec, layer, texts))
+    return (*key_files.find_malformed_files(layer, texts, expected_formats), *_find_weak_urls(spec, layer, texts))
 
 
-def _weak_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Iterator[Finding]:
+def _find_weak_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Iterator[Finding]:
     """Report unencrypted URLs, and a heartbeat URL inside the cluster. The findings never quote a URL."""
     loopback = {"localhost", "127.0.0.1"}
     cluster_addresses = {*loopback, spec.edge.vip, *spec.domains}
@@ -152,7 +150,7 @@ def _weak_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Iterator[F
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Yield a finding if some failure could occur without anybody being notified."""
     options = MetricsOptions.of(layer)
-    if len(layer.hosts) == 1 < len(spec.hosts) and options.alerts and not options.heartbeat:
+    if len(layer.hosts) == 1 and len(spec.hosts) > 1 and options.alerts and not options.heartbeat:
         message = f"only {layer.hosts[0]} sends alerts: nobody is notified when it dies"
         yield Finding(message, f"layers.{layer.name}.hosts", "name two hosts")
     elif layer.hosts and not options.alerts:

@@ -22,7 +22,7 @@ UNIT, TIMER, MAINTENANCE_UNIT = f"{NAME}.service", f"{NAME}-upkeep.timer", f"{NA
 ARCHIVE = f"/var/lib/{NAME}-archive"
 # The server's live data, with one folder for each day.
 PARTITIONS = f"/var/lib/{NAME}/partitions"
-LOGIN, PASSWORD = "holdfast", "logs/password"
+LOGIN, PASSWORD_SECRET = "holdfast", "logs/password"
 # The URL names the fields that hold a line's time, message and origin.
 INSERT_PATH = "/insert/jsonline?_time_field=_time&_msg_field=_msg&_stream_fields=host,unit,file"
 # Compiling takes a minute on two processors, and longer on a small, busy server.
@@ -31,7 +31,7 @@ BUILD_TIMEOUT_S = 1800.0
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Offer log storage to every host. Each of the two log servers needs the other, to fetch missing lines."""
-    store = Offer(LogStoreTerms(path=INSERT_PATH, user=LOGIN, secret=PASSWORD), PORT)
+    store = Offer(LogStoreTerms(path=INSERT_PATH, user=LOGIN, secret=PASSWORD_SECRET), PORT)
     archive = Offer(KeptFilesTerms(layer.name, folders=(ARCHIVE,), user=NAME), PORT)
     offers = (store, archive) if is_archived(spec) else (store,)
     return Declaration(offers, needs=(Need("log-store", starts_first=False),))
@@ -46,7 +46,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one server."""
     host = context.host
     script, check_script = (render(__package__, f"{name}.sh.j2", server=SERVER) for name in ("build", "built"))
-    curl = render(__package__, "curl.j2", folder=FOLDER, login=LOGIN, password=value_mark(PASSWORD))
+    curl = render(__package__, "curl.j2", folder=FOLDER, login=LOGIN, password=value_mark(PASSWORD_SECRET))
     return (
         User(NAME),
         Directory(FOLDER),
@@ -55,8 +55,8 @@ def build(context: Context) -> tuple[Part, ...]:
         File(f"{FOLDER}/tls/ca.crt", value_mark("pki/ca.crt")),
         File(f"{FOLDER}/tls/host.crt", value_mark(f"pki/host/{host.name}.crt")),
         File.private(f"{FOLDER}/tls/host.key", value_mark(f"pki/host/{host.name}.key"), NAME),
-        Secret(PASSWORD, length=48),
-        File.private(f"{FOLDER}/password", value_mark(PASSWORD), NAME),
+        Secret(PASSWORD_SECRET, length=48),
+        File.private(f"{FOLDER}/password", value_mark(PASSWORD_SECRET), NAME),
         File.private(f"{FOLDER}/curl", curl, NAME),
         Step(
             "VictoriaLogs",
@@ -110,7 +110,7 @@ def _maintenance_parts(context: Context) -> Iterable[Part]:
 
 
 def history(context: Context) -> History:
-    """Return how the logs of a server that leaves reach its successor.
+    """Describe how the logs are transferred when the log server moves to another host.
 
     The archive is copied as files. The live lines are *backfilled*: the old server sends those that the new one
     lacks. Copying them as files would duplicate lines, because hosts also send their journals to a new server.

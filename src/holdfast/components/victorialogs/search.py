@@ -34,12 +34,14 @@ def _conditions(query: LogQuery) -> Iterator[str]:
         yield f"_time:[{begin}, {_format_time(query.until or datetime(2200, 1, 1, tzinfo=UTC))}]"
     for name, values in (("host", query.hosts), ("unit", query.units)):
         if values:
-            yield f"{{{name}=~{json.dumps('|'.join(map(re.escape, values)))}}}"
+            # A filter such as {host=~"a|b"}.
+            pattern = json.dumps("|".join(map(re.escape, values)))
+            yield f"{{{name}=~{pattern}}}"
     if query.level < LEAST_SEVERE_LEVEL:
         yield f"level:<={query.level}"
     for word in query.words:
         # Match the common capitalisations through the index. A case-insensitive search would read every line.
-        spellings = dict.fromkeys((word, *((word.capitalize(), word.upper()) if word.islower() else ())))
+        spellings = list(dict.fromkeys((word, word.capitalize(), word.upper()))) if word.islower() else [word]
         yield f"({' or '.join(json.dumps(spelling, ensure_ascii=False) for spelling in spellings)})"
 
 

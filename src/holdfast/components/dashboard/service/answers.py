@@ -3,7 +3,7 @@
 import json
 import time
 from collections.abc import Callable, Iterator, Mapping
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from typing import Any
 
 from .forecast import HORIZON_DAYS, forecast_exhaustion
@@ -17,8 +17,7 @@ QueryParameters = Mapping[str, str]
 HOUR_S, DAY_S = 3600.0, 86400.0
 # Maps each value of the metric holdfast_member_state to the state that it stands for.
 STATES = {-1: "unavailable", 0: "ok", 1: "starting", 2: "degraded", 3: "unknown", 4: "down"}
-SILENCE_DURATION = timedelta(hours=12)
-LONGEST_HOURS = 24.0 * 90
+MAX_CHART_HOURS = 24.0 * 90
 POINTS_PER_CURVE = 240
 SHORTEST_STEP_S, SHORTEST_RANGE_S = 15.0, 60.0
 LOG_FIELDS = ("_time", "host", "unit", "program", "level", "_msg")
@@ -64,12 +63,6 @@ def alerts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
     return sorted(active_alerts, key=lambda alert: (alert["acknowledged"], not alert["urgent"], alert["since"]))
 
 
-def acknowledge(sources: Sources, labels: Mapping[str, str], user: str) -> None:
-    """Silence an alert for `SILENCE_DURATION`, because ``user`` is working on it."""
-    now = datetime.now(UTC)
-    sources.acknowledge(labels, user, now.isoformat(), (now + SILENCE_DURATION).isoformat())
-
-
 def backups(sources: Sources, _parameters: QueryParameters) -> list[Data]:
     """Return when the newest backups were made, and when a restore test last passed (the fact "proven")."""
     by_member: dict[tuple[str, str], Data] = {}
@@ -102,7 +95,7 @@ def forecasts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
 
     Exhaustion is forecast from the last two weeks. Items that a person must renew are listed by their expiry date.
     """
-    end_s, predictions = time.time(), list(_expiries(sources))
+    end_s, predictions = time.time(), list(_list_expiring_items(sources))
     for title, usage_expression in sources.settings["limits"]:
         for labels, points in sources.curves(usage_expression, end_s - 14 * DAY_S, end_s, HOUR_S):
             if fit := forecast_exhaustion(points):
@@ -111,7 +104,7 @@ def forecasts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
     return sorted(predictions, key=lambda prediction: float(prediction["days"]))
 
 
-def _expiries(sources: Sources) -> Iterator[Data]:
+def _list_expiring_items(sources: Sources) -> Iterator[Data]:
     """Yield the items that expire on a known date. An item on several hosts appears once, with its earliest date."""
     for labels, days in sources.samples('min by (fact) (holdfast_member_fact{fact=~"days until .+ ends"})'):
         if days < HORIZON_DAYS:
@@ -120,7 +113,7 @@ def _expiries(sources: Sources) -> Iterator[Data]:
 
 def charts(sources: Sources, parameters: QueryParameters) -> list[Data]:
     """Return all charts, each with a curve for every host. The parameter ``hours`` says how far back they go."""
-    length_s = min(float(parameters.get("hours", "24")), LONGEST_HOURS) * HOUR_S
+    length_s = min(float(parameters.get("hours", "24")), MAX_CHART_HOURS) * HOUR_S
     end_s, step_s = time.time(), max(length_s / POINTS_PER_CURVE, SHORTEST_STEP_S)
     metric_charts = []
     for title, unit, expression in sources.settings["charts"]:

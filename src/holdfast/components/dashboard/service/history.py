@@ -15,7 +15,7 @@ LEADER_ROLES = ("leader", "primary", "writer", "holder")
 def find_leader_changes(curves: Iterable[Curve]) -> Iterator[Change]:
     """Yield an event whenever a leader role moved to another host.
 
-    Each curve has a point for each time at which its host held the role in its labels.
+    The labels of a curve name a member, a host and a role. Its points are the times at which that host had the role.
     """
     holders: dict[tuple[str, str], dict[float, str]] = {}
     for labels, points in curves:
@@ -34,15 +34,16 @@ def find_host_outages(curves: Iterable[Curve], step_s: float) -> Iterator[Change
     The value of each point is the fraction of the time step ``step_s`` during which the host answered.
     """
     for labels, points in curves:
-        start_s = silent_s = 0.0
+        start_s = downtime_s = 0.0
         for time_s, up_share in points:
-            start_s = start_s or (time_s if up_share < 1 else 0.0)
-            silent_s += (1 - up_share) * step_s
+            if up_share < 1 and not start_s:
+                start_s = time_s
+            downtime_s += (1 - up_share) * step_s
             if up_share == 1 and start_s:
-                yield start_s, f"{labels['host']} did not answer for {format_outage_duration(silent_s)}"
-                start_s = silent_s = 0.0
+                yield start_s, f"{labels['host']} did not answer for {format_outage_duration(downtime_s)}"
+                start_s = downtime_s = 0.0
         if start_s:
-            yield start_s, f"{labels['host']} did not answer for {format_outage_duration(silent_s)} until now"
+            yield start_s, f"{labels['host']} did not answer for {format_outage_duration(downtime_s)} until now"
 
 
 def deduplicate_actions(lines: Iterable[Change]) -> Iterator[Change]:

@@ -4,6 +4,7 @@ import base64
 import json
 import ssl
 from collections.abc import Iterable, Mapping
+from datetime import UTC, datetime, timedelta
 from http import HTTPStatus
 from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
@@ -13,6 +14,7 @@ from urllib.parse import urlencode
 # The timeout for connecting is short, so that a dead server is skipped quickly. The timeout for the answer is longer,
 # because a query may read much data.
 CONNECT_TIMEOUT_S, TIMEOUT_S = 2.0, 10.0
+SILENCE_DURATION = timedelta(hours=12)
 FORM_HEADERS = {"Content-Type": "application/x-www-form-urlencoded"}
 
 
@@ -32,14 +34,14 @@ class Sources:
 
     def samples(self, expression: str) -> list[tuple[dict[str, str], float]]:
         """Evaluate a PromQL expression now; return each series' labels and value. Raises SourceUnavailableError."""
-        result = self._metrics("query", query=expression)
+        result = self._query_metrics("query", query=expression)
         return [(series["metric"], float(series["value"][1])) for series in result]
 
     def curves(
         self, expression: str, begin_s: float, end_s: float, step_s: float
     ) -> list[tuple[dict[str, str], list[tuple[float, float]]]]:
         """Return each series' labels and points for a PromQL range query. Raises SourceUnavailableError."""
-        result = self._metrics("query_range", query=expression, start=begin_s, end=end_s, step=step_s)
+        result = self._query_metrics("query_range", query=expression, start=begin_s, end=end_s, step=step_s)
         return [
             (series["metric"], [(time_s, float(number)) for time_s, number in series["values"]]) for series in result
         ]
@@ -48,14 +50,16 @@ class Sources:
         """Return the active alerts, including acknowledged ones. Raises SourceUnavailableError."""
         receiver = self.settings["receiver"]
         path = f"alerts?active=true&inhibited=false&receiver={receiver}"
-        active_alerts: list[dict[str, Any]] = self._alertmanager("GET", path)
+        active_alerts: list[dict[str, Any]] = self._call_alertmanager("GET", path)
         return active_alerts
 
-    def acknowledge(self, labels: Mapping[str, str], user: str, begin: str, end: str) -> None:
-        """Silence the alert with these labels from ``begin`` to ``end``. Raises SourceUnavailableError."""
+    def acknowledge(self, labels: Mapping[str, str], user: str) -> None:
+        """Silence the alert with these labels, because ``user`` is working on it. Raises SourceUnavailableError."""
+        now = datetime.now(UTC)
+        begin, end = now.isoformat(), (now + SILENCE_DURATION).isoformat()
         matchers = [{"name": name, "value": text, "isRegex": False, "isEqual": True} for name, text in labels.items()]
         silence = {"matchers": matchers, "startsAt": begin, "endsAt": end, "createdBy": user, "comment": "seen"}
-        self._alertmanager("POST", "silences", json.dumps(silence))
+        self._call_alertmanager("POST", "silences", json.dumps(silence))
 
     def log_lines(self, query: str, limit: int) -> list[dict[str, Any]]:
         """Return the newest log lines that match a LogsQL query, oldest first. Raises SourceUnavailableError."""
@@ -69,18 +73,19 @@ class Sources:
         # Not splitlines(): log messages may contain other characters that it treats as line ends.
         return sorted(map(json.loads, filter(None, text.split("\n"))), key=lambda entry: str(entry["_time"]))
 
-    def _metrics(self, endpoint: str, **params: object) -> list[Any]:
+    def _query_metrics(self, endpoint: str, **params: object) -> list[Any]:
+        # The setting "figures" lists the servers that store metrics.
         text = self._request(self.settings["figures"], "POST", f"/api/v1/{endpoint}", urlencode(params), FORM_HEADERS)
         result: list[Any] = json.loads(text)["data"]["result"]
         return result
 
-    def _alertmanager(self, method: str, path: str, body: str = "") -> Any:
+    def _call_alertmanager(self, method: str, path: str, body: str = "") -> Any:
         headers = {"Content-Type": "application/json"}
         return json.loads(self._request(self.settings["alerts"], method, f"/api/v2/{path}", body, headers))
 
     def _request(self, servers: Iterable[str], method: str, path: str, body: str, headers: Mapping[str, str]) -> str:
         reasons = []
-        for server in sorted(servers, key=self._unreachable.__contains__):
+        for server in sorted(servers, key=lambda server: server in self._unreachable):
             connection = HTTPSConnection(server, timeout=CONNECT_TIMEOUT_S, context=self._tls)
             try:
                 connection.connect()

@@ -15,7 +15,7 @@ from socket import SHUT_RDWR, socket
 from typing import Any, ClassVar
 from urllib.parse import parse_qs, urlsplit
 
-from .answers import API_HANDLERS, acknowledge
+from .answers import API_HANDLERS
 from .login import Login
 from .sources import Sources, SourceUnavailableError
 
@@ -56,24 +56,22 @@ def _parse_form(text: str) -> dict[str, str]:
 class ConsoleServer(ThreadingHTTPServer):
     """Serves one of the sockets that systemd opened. ``tls`` is None for clients that connect through SSH."""
 
-    daemon_threads = True
-
     def __init__(self, listener: socket, tls: ssl.SSLContext | None) -> None:
         super().__init__(listener.getsockname(), ConsoleHandler, bind_and_activate=False)
         self.socket.close()
         self.socket, self.tls = listener, tls
-        self._open: deque[socket] = deque()
+        self._connections: deque[socket] = deque()
 
     def finish_request(self, request: Any, client_address: Any) -> None:
         """Handle a connection. The TLS handshake runs in its thread, so a slow client does not block others."""
         request.settimeout(ConsoleHandler.timeout)
         if self.tls:
             request = self.tls.wrap_socket(request, server_side=True, do_handshake_on_connect=False)
-        self._open.append(request)
-        if len(self._open) > MAX_CONNECTIONS:
+        self._connections.append(request)
+        if len(self._connections) > MAX_CONNECTIONS:
             # Drop the oldest connection, so that many idle ones cannot lock out the next client.
             with suppress(OSError):
-                self._open.popleft().shutdown(SHUT_RDWR)
+                self._connections.popleft().shutdown(SHUT_RDWR)
         try:
             if self.tls:
                 request.do_handshake()
@@ -83,7 +81,7 @@ class ConsoleServer(ThreadingHTTPServer):
             return
         finally:
             with suppress(ValueError):
-                self._open.remove(request)
+                self._connections.remove(request)
             request.close()
 
 
@@ -100,7 +98,7 @@ class ConsoleHandler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         """Serve the page, its files and its data to logged-in users, and the login form to others."""
         ConsoleHandler.last_request_s = time.monotonic()
-        url, user = urlsplit(self.path), self._user()
+        url, user = urlsplit(self.path), self._authenticate()
         if url.path == "/page.css":
             self._send_file(*STATIC[url.path])
         elif url.path == "/runbook":
@@ -136,17 +134,17 @@ class ConsoleHandler(BaseHTTPRequestHandler):
             self._redirect_to_page(session, "" if session else f"?{WRONG_PASSWORD_QUERY}")
         elif self.path == "/logout":
             self._redirect_to_page("", "")
-        elif not (user := self._user()):
+        elif not (user := self._authenticate()):
             self._send(HTTPStatus.UNAUTHORIZED)
         elif self.path == "/api/acknowledge" and self.headers.get_content_type() == "application/json":
-            self._send_json(lambda: acknowledge(self.sources, json.loads(body), user))
+            self._send_json(lambda: self.sources.acknowledge(json.loads(body), user))
         else:
             self._send(HTTPStatus.NOT_FOUND)
 
     def log_message(self, *_args: object) -> None:
         """Log no requests, for the users' privacy."""
 
-    def _user(self) -> str:
+    def _authenticate(self) -> str:
         try:
             cookies = SimpleCookie(self.headers.get("Cookie", ""))
         except CookieError:

@@ -47,7 +47,7 @@ def format_sample(name: str, labels: Mapping[str, str], value: int | str = 1) ->
     return f"holdfast_member_{name}{{{label_text}}} {value}\n"
 
 
-def list_complaints(member_readings: Mapping[str, Reading]) -> list[str]:
+def list_problems(member_readings: Mapping[str, Reading]) -> list[str]:
     """Return one sentence for every member that is degraded or down."""
     states = (State.DEGRADED, State.DOWN)
     return [
@@ -61,16 +61,14 @@ def main(probes_path: str, textfile_path: str) -> None:
     """Probe once and write the metrics. Problems that are new since the last run also go to the journal."""
     settings = json.loads(Path(probes_path).read_text())
     member_readings = collect_readings(settings)
-    files.replace(
-        Path(textfile_path),
-        "".join(format_metrics(member_readings, {entry["member"]: entry["vital"] for entry in settings})),
-    )
-    complaints_file = Path(f"{textfile_path}.complaints")
-    previous_complaints = complaints_file.read_text().splitlines() if complaints_file.exists() else []
-    for complaint in list_complaints(member_readings):
-        if complaint not in previous_complaints:
-            print(complaint)
-    files.replace(complaints_file, "\n".join(list_complaints(member_readings)))
+    is_vital = {entry["member"]: entry["vital"] for entry in settings}
+    files.replace(Path(textfile_path), "".join(format_metrics(member_readings, is_vital)))
+    problems_file = Path(f"{textfile_path}.complaints")
+    previous_problems = problems_file.read_text().splitlines() if problems_file.exists() else []
+    for problem in list_problems(member_readings):
+        if problem not in previous_problems:
+            print(problem)
+    files.replace(problems_file, "\n".join(list_problems(member_readings)))
 
 
 if __name__ == "__main__":

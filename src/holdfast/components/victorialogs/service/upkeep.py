@@ -36,9 +36,9 @@ FORM_CONTENT_TYPE = "application/x-www-form-urlencoded"
 LINES_CONTENT_TYPE = "application/stream+json"
 # New lines become searchable after a short delay, and not in order. After this time, all of them are searchable.
 SETTLED_S = 15.0
-# If this server has no line at all from some journal or log file of a host, it fetches only the lines of that source
-# that are older than this. Newer ones may still be on their way.
-SILENT_S = 86400.0
+# A source (see below) may have no lines on this server yet. Its lines are then fetched only when they are this old,
+# because newer ones may still be on their way.
+NEW_SOURCE_DELAY_S = 86400.0
 # A host retries a server every ten seconds. So if no line has arrived for this long, the host has nothing to send.
 STALLED_S = 30.0
 DAY_S, HOUR_S, MINUTE_S = 86400, 3600, 60
@@ -129,7 +129,7 @@ def copy_missing_lines(local: LogServerClient, remote: LogServerClient, end_time
     """
     local_hours, copied_count = local.count_lines("*", HOUR_S), 0
     for (source, begin_s), count in sorted(remote.count_lines("*", HOUR_S).items()):
-        end_s = min(begin_s + HOUR_S, end_times.get(source, time.time() - SILENT_S))
+        end_s = min(begin_s + HOUR_S, end_times.get(source, time.time() - NEW_SOURCE_DELAY_S))
         if local_hours.get((source, begin_s), 0) >= count or end_s <= begin_s:
             continue
         hour_condition = span_condition(source, begin_s, end_s)
