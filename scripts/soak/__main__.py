@@ -6,9 +6,8 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, SeedOption
+from holdfast.cli.common import FileOption, SeedOption, YesOption
 from holdfast.cli.ownership import files_owned_by_user
-from holdfast.cli.terminal import YesOption
 from holdfast.lab.computer import require_lab
 from holdfast.model.errors import KnownError, UsageError
 from holdfast.runner.vault import make_private_folder

@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.cli.common import print_json
 from holdfast.cli.dispatch import PACKAGE, load_command
-from holdfast.cli.terminal import Format, emit
 from holdfast.cli.verbs import VERBS
 from holdfast.model.errors import Exit
 from holdfast.wire.local import LocalWire
@@ -153,7 +153,7 @@ def test_signs_that_a_terminal_does_not_know_are_replaced(desk: Desk) -> None:
 def test_data_lose_no_sign(monkeypatch: pytest.MonkeyPatch) -> None:
     stream = io.TextIOWrapper(io.BytesIO(), encoding="latin-1")
     monkeypatch.setattr("sys.stdout", stream)
-    emit(Format.JSON, {"flow": "a → b"}, "")
+    print_json({"flow": "a → b"})
     stream.flush()
     assert json.loads(stream.buffer.getvalue()) == {"flow": "a → b"}
 
@@ -316,7 +316,7 @@ def test_the_list_of_verbs_loads_none_of_them() -> None:
     )
     done = subprocess.run([sys.executable, "-c", loaded], capture_output=True, text=True, check=True, timeout=60)
     modules = set(ast.literal_eval(done.stdout))
-    light = {f"{PACKAGE}.{name}" for name in ("dispatch", "ownership", "show_version", "terminal", "verbs")}
+    light = {f"{PACKAGE}.{name}" for name in ("common", "dispatch", "ownership", "show_version", "verbs")}
     light |= {PACKAGE, "holdfast.views", "holdfast.views.terminal"}
     assert {each for each in modules if project.layer(each) not in ("", "model")} == light
     assert not modules & {"holdfast.model.spec", "holdfast.model.component"}

@@ -105,6 +105,17 @@ def test_an_interrupted_import_changes_nothing_and_is_continued(old: Path, live:
     assert (live / "2/2").stat().st_ctime_ns == staged.st_ctime_ns
 
 
+def test_an_upload_that_arrives_during_the_copy_is_kept(tmp_path: Path, live: Path) -> None:
+    write(tmp_path / "old", {"photos/imported": "imported"})
+    write(live, {"photos/obsolete": "obsolete"})
+    tree = FileTree(tmp_path / "old", {"photos/imported": 8})
+    uploads = {"photos/uploaded": "uploaded", "new/uploaded": "uploaded"}
+    uploading_reporter = transfer.Reporter(lambda *_: nullcontext(lambda _: write(live, uploads)), print)
+    size = asyncio.run(transfer.replace_files(LocalWire(), local_folder(live), tree, uploading_reporter))
+    assert read(live) == {"photos/imported": "imported", **uploads}
+    assert size.file_count == 3
+
+
 def test_files_folders_and_links_take_each_others_places(old: Path, live: Path, tmp_path: Path) -> None:
     shutil.copytree(old / "1", tmp_path / "outside")
     before = read(tmp_path / "outside")

@@ -2,8 +2,7 @@
 
 import asyncio
 
-from holdfast.cli.common import FileOption, WithoutOption
-from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, WithoutOption, emit
 from holdfast.runner.runs import record_run
 from holdfast.views.alerts import alerts_lines
 from holdfast.views.terminal import say
@@ -16,7 +15,7 @@ def alert_list(
     """Show the firing alerts, urgent ones first, each with what to do."""
     cluster = open_cluster(file, without=without)
     alerts = asyncio.run(cluster.alerts())
-    data = {"schema_version": 1, "cluster": cluster.design.spec.name, "alerts": [alert.as_json() for alert in alerts]}
+    data = {"cluster": cluster.design.spec.name, "alerts": [alert.as_json() for alert in alerts]}
     emit(output, data, alerts_lines(alerts))
 
 

@@ -5,8 +5,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import AppOption, FileOption
-from holdfast.cli.terminal import YesOption
+from holdfast.cli.common import AppOption, FileOption, YesOption
 from holdfast.model.errors import UsageError
 from holdfast.workflows.clusters import CLUSTER_FILE
 from holdfast.workflows.importing import import_site

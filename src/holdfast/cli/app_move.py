@@ -6,9 +6,8 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption
+from holdfast.cli.common import FileOption, YesOption
 from holdfast.cli.init import parse_servers
-from holdfast.cli.terminal import YesOption
 from holdfast.model.errors import UsageError
 from holdfast.moving.wordpress import MoveOptions
 from holdfast.workflows.clusters import CLUSTER_FILE
@@ -44,13 +43,14 @@ def app_move(
     folder is not changed. The command asks before it changes a server. If it stops, run it again to continue; servers
     and options that you then leave out keep their earlier values.
     """
-    login = {"user": mail_user, "password": mail_user and PASSWORD_FILE, "ca": mail_ca}
-    service = _mail_service(mail, mail_sender or mail_user, login)
-    options = MoveOptions(parse_servers(servers or (), vip, ()), url and host_of_url(url), acme, service, rehearse)
+    login = {"user": mail_user, "password": PASSWORD_FILE if mail_user else "", "ca": mail_ca}
+    service = _parse_mail_options(mail, mail_sender or mail_user, login)
+    new_host = host_of_url(url) if url else ""
+    options = MoveOptions(parse_servers(servers or (), vip, standby=()), new_host, acme, service, rehearse)
     move_site(file, folder, dump, options, replace_data, yes)
 
 
-def _mail_service(server: str, sender: str, login: Mapping[str, str]) -> dict[str, str]:
+def _parse_mail_options(server: str, sender: str, login: Mapping[str, str]) -> dict[str, str]:
     """Return the options for the key `mail` of the cluster file, or {} if ``server`` is empty. Raises UsageError."""
     if not server:
         if sender or any(login.values()):

@@ -4,14 +4,13 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, TimeoutOption, WithoutOption
-from holdfast.cli.terminal import YesOption
+from holdfast.cli.common import FileOption, TimeoutOption, WithoutOption, YesOption
 from holdfast.model.errors import UsageError
 from holdfast.runner import gate
 from holdfast.runner.operation import Operation, Restart
 from holdfast.views.terminal import say
 from holdfast.workflows.changes import show_and_perform
-from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 
 
 def app_restart(
@@ -23,11 +22,10 @@ def app_restart(
     timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
     without: WithoutOption = None,
 ) -> None:
-    """Restart an application or another layer, one member at a time, each when the previous one is healthy."""
-    design = open_design(file)
-    component = design.member_name_for(layer)
+    """Restart an application or another layer. Each member must be healthy again before the next one restarts."""
+    cluster = open_cluster(file, timeout_s, without)
+    component = cluster.design.member_name_for(layer)
     if not component:
-        raise UsageError(f"{file} has no layer {layer}; it has {', '.join(design.spec.layers)}")
-    cluster = cluster_of(file, design, timeout_s, without)
+        raise UsageError(f"{file} has no layer {layer}; it has {', '.join(cluster.design.spec.layers)}")
     show_and_perform(cluster, Operation(f"restart {layer}", (Restart(component),)), yes)
     say("restarted. Next: holdfast status")

@@ -17,7 +17,7 @@ def app_run(
 ) -> None:
     """Run a command with an application's files, environment and user, on one of its hosts.
 
-    Its output and exit code are those of the command.
+    Holdfast prints the command's output, and exits with the command's exit code.
     """
     cluster = open_cluster(file)
     component = cluster.design.member_name_for(resolve_application(file, cluster.design.spec, app))

@@ -1,4 +1,4 @@
-"""The ``apply`` command: bring the servers to the design."""
+"""The ``apply`` command: change the servers so that they match the cluster file."""
 
 import asyncio
 import json
@@ -7,8 +7,14 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, SkipPreflightOption, TakeOverOption, TimeoutOption, WithoutOption
-from holdfast.cli.terminal import YesOption
+from holdfast.cli.common import (
+    FileOption,
+    SkipPreflightOption,
+    TakeOverOption,
+    TimeoutOption,
+    WithoutOption,
+    YesOption,
+)
 from holdfast.runner import gate
 from holdfast.runner.errors import RunError
 from holdfast.runner.plan import Plan, parse_saved_plan
@@ -25,17 +31,14 @@ def apply(
     take_over: TakeOverOption = False,
     skip_preflight: SkipPreflightOption = False,
 ) -> None:
-    """Bring the servers to the design, stage by stage behind health gates. A second run changes nothing."""
+    """Change the servers so that they match the cluster file.
+
+    The changes are made in stages. Each stage must be healthy before the next begins. A second run changes nothing.
+    """
     cluster = open_cluster(file, timeout_s, without)
     plan = _read_plan(saved) if saved else asyncio.run(cluster.plan())
-    apply_plan(
-        cluster,
-        plan,
-        yes or saved is not None,
-        diffs=saved is None,
-        take_over=take_over,
-        skip_preflight=skip_preflight,
-    )
+    is_saved = saved is not None
+    apply_plan(cluster, plan, yes or is_saved, diffs=not is_saved, take_over=take_over, skip_preflight=skip_preflight)
 
 
 def _read_plan(path: Path) -> Plan:

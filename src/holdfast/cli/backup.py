@@ -6,8 +6,16 @@ from dataclasses import asdict
 
 import typer
 
-from holdfast.cli.common import FileOption, FromOption, TimeoutOption, WithoutOption
-from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
+from holdfast.cli.common import (
+    FileOption,
+    Format,
+    FromOption,
+    OutputOption,
+    TimeoutOption,
+    WithoutOption,
+    YesOption,
+    emit,
+)
 from holdfast.model.backup import BackupListing
 from holdfast.model.errors import Exit
 from holdfast.runner import gate
@@ -41,29 +49,26 @@ def backup_check(
     """
     cluster = without_standby(open_cluster(file, without=without))
     backups = asyncio.run(cluster.backups(thorough=True))
+    # A canary is the test file that Holdfast tries to delete.
     canaries = asyncio.run(try_canaries(cluster))
     unlisted_names = find_unlisted_backups(cluster.design, cluster.excluded_hosts, backups)
     check_results = {"unlisted": unlisted_names, "canaries": [asdict(canary) for canary in canaries]}
     emit(output, _as_json(cluster, backups) | check_results, backups_lines(backups, canaries))
-    faults = [
+    problems = [
         f"{entry.database} on {entry.location}: {problem}"
         for entry in backups
         for problem in (entry.unrestorable_reason, entry.newest_backup_problem)
         if problem
     ]
     if unlisted_names:
-        faults.append(f"no repository lists a backup of: {', '.join(unlisted_names)}. Next: holdfast backup run")
-    if faults or not backups:
-        print_error("; ".join(faults) or "no backups")
+        problems.append(f"no repository lists a backup of: {', '.join(unlisted_names)}. Next: holdfast backup run")
+    if problems or not backups:
+        print_error("; ".join(problems) or "no backups")
         raise typer.Exit(Exit.DEGRADED)
 
 
 def _as_json(cluster: Cluster, backups: Sequence[BackupListing]) -> dict[str, object]:
-    return {
-        "schema_version": 1,
-        "cluster": cluster.design.spec.name,
-        "backups": [entry.as_json() for entry in backups],
-    }
+    return {"cluster": cluster.design.spec.name, "backups": [entry.as_json() for entry in backups]}
 
 
 def backup_run(

@@ -4,8 +4,7 @@ from typing import Annotated, Any
 
 import typer
 
-from holdfast.cli.common import FileOption
-from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, emit
 from holdfast.design.explain import as_json
 from holdfast.design.failures import cost_of, double_failures, find_smallest_remedy, single_failures
 from holdfast.design.load import explain
@@ -32,11 +31,10 @@ def check(
     all_findings = collect_findings(file, design)
     settings_rows = explain(file) if show_all else ()
     data: dict[str, Any] = {
-        "schema_version": 1,
         "cluster": spec.name,
         "digest": design.digest,
         "sources": list(spec.sources),
-        "findings": [_finding_json(finding) for finding in all_findings],
+        "findings": [_finding_as_json(finding) for finding in all_findings],
     }
     if show_all:
         data["settings"] = as_json(settings_rows)
@@ -54,7 +52,7 @@ def check(
     summarize_file(file, design)
 
 
-def _finding_json(finding: Finding) -> dict[str, str]:
+def _finding_as_json(finding: Finding) -> dict[str, str]:
     severity = "info" if finding.severity is Severity.LOW else "warning"
     return {
         "kind": "finding",

@@ -4,8 +4,7 @@ import asyncio
 
 import typer
 
-from holdfast.cli.common import FileOption, WithoutOption
-from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, WithoutOption, emit
 from holdfast.model.errors import Exit
 from holdfast.runner.plan import Plan
 from holdfast.views.changes import plan_lines
@@ -18,7 +17,7 @@ def check_drift(
     output: OutputOption = Format.TEXT,
     without: WithoutOption = None,
 ) -> None:
-    """Show where servers differ from what Holdfast left there (drift). Exit code 6 when they do."""
+    """Show what was changed on the servers since the last apply (drift). The exit code is 6 if there is drift."""
     full_plan = asyncio.run(open_cluster(file, without=without).plan())
     drifted_changes = tuple(change for change in full_plan.changes if change.drift)
     drift = Plan(full_plan.cluster, full_plan.digest, drifted_changes, (), full_plan.unreachable)

@@ -4,8 +4,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption
-from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, emit
 from holdfast.model.errors import Exit, UsageError
 from holdfast.views.checklist import checklist_lines
 from holdfast.views.go_live import ITEMS, Result, evaluate_checklist
@@ -36,9 +35,7 @@ def check_go_live(
         {"name": item.name, "goal": item.goal, **outcome._asdict(), "remedy": item.remedy}
         for item, outcome in outcomes
     ]
-    emit(
-        output, {"schema_version": 1, "cluster": cluster.design.spec.name, "items": items}, checklist_lines(outcomes)
-    )
+    emit(output, {"cluster": cluster.design.spec.name, "items": items}, checklist_lines(outcomes))
     results = {outcome.result for _, outcome in outcomes}
     if Result.OPEN in results:
         raise typer.Exit(Exit.DEGRADED)

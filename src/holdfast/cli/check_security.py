@@ -2,9 +2,7 @@
 
 import typer
 
-from holdfast.audit.result import Audit
-from holdfast.cli.common import FileOption, ListsOption, WithoutOption
-from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.cli.common import FileOption, Format, ListsOption, OutputOption, WithoutOption, emit
 from holdfast.model.errors import Exit
 from holdfast.model.finding import Severity
 from holdfast.views.audit import audit_lines
@@ -28,10 +26,6 @@ def check_security(
     result, folder = audit_cluster(open_cluster(file, without=without), lists)
     emit(output, result.as_json(), audit_lines(result))
     say(f"the report: {folder}/report.html (also report.md, {AUDIT_FILE})")
-    raise typer.Exit(_exit_code(result))
-
-
-def _exit_code(result: Audit) -> Exit:
     if any(finding.severity > Severity.LOW for finding in result.findings):
-        return Exit.DEGRADED
-    return Exit.UNKNOWN if result.incomplete_checks else Exit.OK
+        raise typer.Exit(Exit.DEGRADED)
+    raise typer.Exit(Exit.UNKNOWN if result.incomplete_checks else Exit.OK)

@@ -4,8 +4,7 @@ import asyncio
 
 import typer
 
-from holdfast.cli.common import FileOption, WithoutOption
-from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, WithoutOption, emit
 from holdfast.model.errors import Exit
 from holdfast.views.preflight import preflight_lines
 from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster

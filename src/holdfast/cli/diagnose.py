@@ -5,10 +5,9 @@ from datetime import datetime, timedelta
 from typing import Annotated
 
 import typer
-from rich.console import Group
+from rich.console import Group, RenderableType
 
-from holdfast.cli.common import FileOption, WithoutOption, parse_time
-from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, WithoutOption, emit, parse_time
 from holdfast.design.cluster_status import HEALTHY
 from holdfast.model.logs import LogQuery
 from holdfast.runner.diagnosis import diagnose as diagnose_outage
@@ -40,17 +39,17 @@ def diagnose(
     since, until = (moment - WINDOW_BEFORE, moment + WINDOW_AFTER) if moment else (now - DEFAULT_WINDOW, None)
     cluster = cluster_of(file, design, without=without)
     status = None if moment else asyncio.run(cluster.status(thorough=True))
-    data = {"schema_version": 1} | ({"now": status.as_json()} if status else {})
-    pages = [current_problem_lines(status)] if status else []
+    data = {"now": status.as_json()} if status else {}
+    current_problems: tuple[RenderableType, ...] = (current_problem_lines(status), BLANK.text) if status else ()
     try:
         lines = asyncio.run(cluster.logs(LogQuery(since=since, until=until, limit=MAX_LOG_LINES)))
     except RunError as error:
         if moment:
             raise
-        emit(output, data, Group(*pages, BLANK.text, f"Past outages cannot be explained: {error}"))
+        emit(output, data, Group(*current_problems, f"Past outages cannot be explained: {error}"))
         return
     symptoms = [symptom for engine in design.components.values() for symptom in engine.diagnostics.symptoms]
     diagnosis = diagnose_outage(lines, symptoms, moment or now)
     is_healthy = status is None or status.health == HEALTHY
-    pages.append(diagnosis_lines(diagnosis, since, until or now, is_healthy))
-    emit(output, data | diagnosis.as_json(), Group(*(block for page in pages for block in (page, BLANK.text))))
+    last_outage = diagnosis_lines(diagnosis, since, until or now, is_healthy)
+    emit(output, data | diagnosis.as_json(), Group(*current_problems, last_outage, BLANK.text))

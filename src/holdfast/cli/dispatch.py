@@ -1,7 +1,7 @@
 """Find and run the commands of the command line, which the code calls *verbs*.
 
-`holdfast app run` is the function `app_run`, in `app_run.py` if that module exists and otherwise in `app.py`. A
-verb's module is imported on demand, which keeps startup fast. `tests/cli/test_command_line.py` loads them all.
+`holdfast lab up` is the function `lab_up`. It is looked up in `lab_up.py` if that module exists, and otherwise in
+`lab.py`. A verb's module is imported on demand, which keeps startup fast.
 """
 
 import signal
@@ -13,7 +13,7 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from holdfast.cli.terminal import report_error
+from holdfast.cli.common import report_error
 from holdfast.cli.verbs import AFTER_CTRL_C, LOOK, VERBS
 from holdfast.model.aliases import ALIASES, expand_alias
 from holdfast.model.errors import KnownError, StoppedError
@@ -137,7 +137,7 @@ def load_command(verb_path: str) -> Any:
     """Load a verb: its options from the signature of its function, its help from the function's docstring."""
     verb, name = VERBS[verb_path], verb_path.rpartition(" ")[2]
     # A verb without examples has no function of its own. It only groups other verbs.
-    command = _function_command(verb_path) if verb.examples else None
+    command = _load_function_as_command(verb_path) if verb.examples else None
     if not any(other_verb.startswith(f"{verb_path} ") for other_verb in VERBS):
         return command
     return VerbGroup(
@@ -152,7 +152,7 @@ def load_command(verb_path: str) -> Any:
     )
 
 
-def _function_command(verb_path: str) -> Any:
+def _load_function_as_command(verb_path: str) -> Any:
     function_name = verb_path.replace(" ", "_").replace("-", "_")
     module_name = function_name if find_spec(f"{PACKAGE}.{function_name}") else verb_path.partition(" ")[0]
     function = getattr(import_module(f"{PACKAGE}.{module_name}"), function_name)

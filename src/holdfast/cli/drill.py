@@ -4,28 +4,20 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import AppOption, FileOption, SeedOption
-from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
+from holdfast.cli.common import AppOption, FileOption, Format, OutputOption, SeedOption, YesOption, emit
 from holdfast.design.design import to_json_data
 from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported_faults
-from holdfast.drills.record import worst
+from holdfast.drills.record import Verdict, worst
 from holdfast.drills.record_json import as_json
-from holdfast.model.errors import UsageError
+from holdfast.model.errors import Exit, UsageError
 from holdfast.views.report.terminal import drill_summary_lines, proof_table_lines
 from holdfast.views.terminal import say
 from holdfast.workflows.clusters import CLUSTER_FILE, open_design
-from holdfast.workflows.drill_environment import environment_of
-from holdfast.workflows.drill_suite import (
-    choose_seed,
-    confirm_by_name,
-    exit_code_for,
-    find_scenario,
-    run_single_drill,
-    run_suite,
-)
+from holdfast.workflows.drill_suite import choose_seed, run_single_drill, run_suite
 from holdfast.workflows.load import LoadOptions, run_load_test
 
 DEFAULT_DURATION_S = 60.0
+EXIT_CODES = {Verdict.KEPT: Exit.OK, Verdict.BROKEN: Exit.UNSAFE, Verdict.UNKNOWN: Exit.UNKNOWN}
 
 
 def drill_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
@@ -37,7 +29,6 @@ def drill_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TE
         f"{drill.name:<30} {'':<8} {drill.title}: not possible, {drill.reason}" for drill in unsupported_drills
     ]
     data = {
-        "schema_version": 1,
         "drills": [to_json_data(scenario) for scenario in drill_scenarios],
         "faults": [fault.name for fault in faults_of(design)],
         "unsupported": [to_json_data(drill) for drill in unsupported_drills],
@@ -53,14 +44,10 @@ def drill_run(
     yes: YesOption = False,
 ) -> None:
     """Run one drill: put the cluster under load, inject the fault, undo it, and count what was lost."""
-    design = open_design(file)
-    scenario = find_scenario(design, name)
-    environment = environment_of(file, design)
-    confirm_by_name(environment, yes)
-    record, folder = run_single_drill(file, environment, scenario, choose_seed(seed))
+    record, folder = run_single_drill(file, name, choose_seed(seed), yes)
     emit(output, as_json(record), drill_summary_lines(record))
     say(f"full results: {folder}")
-    raise typer.Exit(exit_code_for(record.verdict))
+    raise typer.Exit(EXIT_CODES[record.verdict])
 
 
 def drill_prove(
@@ -72,17 +59,10 @@ def drill_prove(
     yes: YesOption = False,
 ) -> None:
     """Run the standard suite of drills and write the report: Markdown, one HTML page, JUnit, JSON."""
-    design = open_design(file)
-    selected = tuple(find_scenario(design, name) for name in only or ()) or tuple(
-        scenario for scenario in scenarios(design) if full or scenario.is_in_fast_suite
-    )
-    environment = environment_of(file, design)
-    confirm_by_name(environment, yes)
-    name = "full" if full else "fast"
-    proof, folder = run_suite(file, environment, name, selected, choose_seed(seed), output is Format.TEXT)
+    proof, folder = run_suite(file, full, only or (), choose_seed(seed), yes, shows_each_drill=output is Format.TEXT)
     emit(output, as_json(proof), proof_table_lines(proof))
     say(f"the report: {folder}/report.html (also report.md, junit.xml, proof.json)")
-    raise typer.Exit(exit_code_for(worst(record.verdict for record in proof.drills)))
+    raise typer.Exit(EXIT_CODES[worst(record.verdict for record in proof.drills)])
 
 
 def drill_load(

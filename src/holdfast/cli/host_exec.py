@@ -5,13 +5,12 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption
-from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, emit
 from holdfast.drills.faults.targets import candidate_hosts
 from holdfast.model.errors import Exit
 from holdfast.views.terminal import on_interrupt, print_error
 from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
-from holdfast.workflows.remote_command import find_static_hosts, run_on_each_host
+from holdfast.workflows.remote_command import find_named_hosts, run_on_each_host
 
 
 def host_exec(
@@ -30,14 +29,14 @@ def host_exec(
     """
     design = open_design(file)
     cluster = cluster_of(file, design)
-    hosts = find_static_hosts(design, target) or candidate_hosts(target, design, asyncio.run(cluster.status()))
+    hosts = find_named_hosts(design, target) or candidate_hosts(target, design, asyncio.run(cluster.status()))
     with on_interrupt("the command may still be running on some hosts"):
         results = asyncio.run(run_on_each_host(cluster, hosts, command, print_live=output is Format.TEXT))
     if output is Format.JSON:
         data = [
             {"host": result.host, "exit_code": result.exit_code, "output": list(result.output)} for result in results
         ]
-        emit(output, {"schema_version": 1, "hosts": data}, "")
+        emit(output, {"hosts": data}, "")
     for result in results:
         if result.error:
             print_error(result.error)

@@ -5,8 +5,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, ListsOption
-from holdfast.cli.terminal import YesOption
+from holdfast.cli.common import FileOption, ListsOption, YesOption
 from holdfast.model.errors import UsageError
 from holdfast.model.updates import TIMEOUT_S
 from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster

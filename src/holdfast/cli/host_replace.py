@@ -4,11 +4,10 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, SkipPreflightOption, TakeOverOption, TimeoutOption
-from holdfast.cli.terminal import YesOption
+from holdfast.cli.common import FileOption, SkipPreflightOption, TakeOverOption, TimeoutOption, YesOption
 from holdfast.model.errors import UsageError
 from holdfast.runner import gate
-from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 from holdfast.workflows.replace import rebuild_member, replace_hosts
 
 
@@ -34,14 +33,13 @@ def host_replace(
 
     With --layer, no server is replaced: the named host copies a database or the shared files again from the others.
     """
-    design = open_design(file)
-    host_names = [host.name for host in design.spec.hosts]
+    cluster = open_cluster(file, timeout_s)
+    host_names = [host.name for host in cluster.design.spec.hosts]
     if unknown_hosts := [host for host in hosts if host not in host_names]:
         raise UsageError(f"no host {unknown_hosts[0]} in {file}; known: {', '.join(host_names)}")
     if layer:
         if len(hosts) > 1 or host_key:
             raise UsageError("--layer rebuilds one member on its present server: name one host, and no --host-key")
-        rebuild_member(cluster_of(file, design, timeout_s), layer, hosts[0], yes)
+        rebuild_member(cluster, layer, hosts[0], yes)
         return
-    cluster = cluster_of(file, design, timeout_s)
     replace_hosts(cluster, hosts, host_key or [], yes=yes, take_over=take_over, skip_preflight=skip_preflight)

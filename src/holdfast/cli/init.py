@@ -51,7 +51,8 @@ def init(
     """
     given_servers = _with_network(parse_servers(servers or (), vip, standby or ()), public or (), subnet)
     given_answers, prices = _read_answers(file, answers, answer or ()), load_prices(file)
-    if ask or (not (given_answers or given_servers or file.exists()) and sys.stdin.isatty()):
+    has_input = given_answers or given_servers or file.exists()
+    if ask or (not has_input and sys.stdin.isatty()):
         given_answers = interview(dict(given_answers.texts) if given_answers else {}, prices)
     if not plan_first_file(file, given_answers, prices, given_servers):
         raise typer.Exit(Exit.UNFIT)
@@ -67,7 +68,7 @@ def _read_answers(file: Path, answers_file: Path | None, options: Sequence[str])
             raise UsageError(f"--answer {quote_input(option)}: write it as KEY=ANSWER, such as data=5GB")
         with _as_usage_error(f"--answer {key}:"):
             answer_texts[key.strip()] = validate_answer(key.strip(), text)
-    # Each answer is valid on its own. What can still fail is a database that does not suit the chosen software.
+    # Each answer has been validated on its own, but the chosen database may not suit the chosen software.
     with _as_usage_error("--answer database:"):
         return interpret_answers(answer_texts) if options else saved_answers
 

@@ -25,7 +25,7 @@ def interview(earlier_answers: dict[str, str], prices: Prices) -> Answers:
     """
     index, answers = 0, interpret_answers(earlier_answers)
     say(_INSTRUCTIONS)
-    while index < len(keys := [key for key in QUESTIONS if key not in NOT_ASKED and is_relevant(answers, key)]):
+    while index < len(keys := _list_relevant_questions(answers)):
         key, question = keys[index], QUESTIONS[keys[index]]
         examples = [f"For example: {question.examples}"] if question.examples else []
         say("\n  ".join((f"\n{index + 1}/{len(keys)} {question.text}", *format_menu(question.menu), *examples)))
@@ -34,14 +34,19 @@ def interview(earlier_answers: dict[str, str], prices: Prices) -> Answers:
             continue
         index, answers = index + 1, new_answers
         meaning = answers if key == "database" and answers.databases else format_answer(answers, key)
-        unused_note = "".join(
-            f"\n  Not used: {phrase}" for unused_key, phrase in answers.unused_parts if unused_key == key
-        )
-        say(f"  {'Understood' if key in answers.texts else 'Assumed'}: {meaning}{unused_note}")
+        say(f"  {'Understood' if key in answers.texts else 'Assumed'}: {meaning}")
+        for unused_key, phrase in answers.unused_parts:
+            if unused_key == key:
+                say(f"  Not used: {phrase}")
         if any(deal_breaker.key == key for deal_breaker in deal_breakers(answers, prices)):
             break
     say("")
     return answers
+
+
+def _list_relevant_questions(answers: Answers) -> list[str]:
+    """Return the keys of the questions to ask. They depend on the answers given so far."""
+    return [key for key in QUESTIONS if key not in NOT_ASKED and is_relevant(answers, key)]
 
 
 def _ask_question(answers: Answers, key: str) -> Answers | None:
@@ -60,11 +65,10 @@ def _with_answer(answers: Answers, key: str, text: str) -> Answers:
     If this changes the answer to "software", the answer to "database" is dropped, because it depends on the software.
     """
     answer_texts = {**answers.texts, key: text}
-    if (
-        key == "software"
-        and "database" in answer_texts
-        and format_answer(interpret_answers({key: text}), key) != format_answer(answers, key)
-    ):
+    is_new_software = key == "software" and format_answer(interpret_answers({key: text}), key) != format_answer(
+        answers, key
+    )
+    if is_new_software and "database" in answer_texts:
         say(f"  Not used any more: {answer_texts.pop('database')}")
     return interpret_answers(answer_texts)
 

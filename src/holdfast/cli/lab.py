@@ -7,8 +7,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption
-from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, YesOption, emit
 from holdfast.design.design import to_json_data
 from holdfast.design.lab_copy import rewrite_for_lab
 from holdfast.design.load import cluster_text
@@ -65,9 +64,8 @@ def lab_copy(
         raise UsageError(f"{folder} is not empty, and holds no earlier copy: name a new folder")
     folder.mkdir(parents=True, exist_ok=True)
     target.write_text(rewritten_file.text)
-    omissions_note = (
-        f", without {', '.join(rewritten_file.omitted_settings)}" if rewritten_file.omitted_settings else ""
-    )
+    omitted_settings = ", ".join(rewritten_file.omitted_settings)
+    omissions_note = f", without {omitted_settings}" if omitted_settings else ""
     say(f"wrote {target}{omissions_note}. Next, in {folder}: sudo holdfast lab up")
 
 
@@ -78,8 +76,8 @@ def lab_down(file: FileOption = CLUSTER_FILE) -> None:
     """
     folder = state_folder(file)
     with on_interrupt("run holdfast lab down again to continue"):
-        # Removing machines needs root. It is skipped if this folder's lab is already gone and this computer cannot
-        # run a lab, so that a user without root can still set aside the state that the lab has left.
+        # Removing machines needs root. If the machines are already gone, a user without root skips that step, and can
+        # still set the lab's state aside.
         if lab_state.has_lab(folder) or not lab_obstacle():
             lab_of(file, open_design(file)).down()
         if lab_state.retire_lab_state(folder):
@@ -90,7 +88,7 @@ def lab_status(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TE
     """Show which machines are on."""
     states = lab_of(file, open_design(file)).status()
     lines = "\n".join(f"{machine.name:<12} {machine.address:<16} {machine.power}" for machine in states)
-    emit(output, {"schema_version": 1, "machines": [to_json_data(machine) for machine in states]}, lines)
+    emit(output, {"machines": [to_json_data(machine) for machine in states]}, lines)
 
 
 def lab_shell(
@@ -122,17 +120,18 @@ def lab_heal(file: FileOption = CLUSTER_FILE) -> None:
 def lab_power_off(names: NamesArgument, file: FileOption = CLUSTER_FILE) -> None:
     """Cut the power of machines at the same moment: like real ones, they lose what they have not flushed to disk."""
     lab_of(file, open_design(file)).power_off(*names)
-    say(f"{_names_with_is_or_are(names)} off. Next: holdfast status; holdfast lab power on {' '.join(names)}")
+    say(f"{_format_sentence_subject(names)} off. Next: holdfast status; holdfast lab power on {' '.join(names)}")
 
 
 def lab_power_on(names: NamesArgument, file: FileOption = CLUSTER_FILE) -> None:
     """Switch machines on again."""
     lab_of(file, open_design(file)).power_on(*names)
-    say(f"{_names_with_is_or_are(names)} on. Next: holdfast status")
+    say(f"{_format_sentence_subject(names)} on. Next: holdfast status")
 
 
-def _names_with_is_or_are(names: list[str]) -> str:
-    return f"{', '.join(names)} {'are' if names[1:] else 'is'}"
+def _format_sentence_subject(names: list[str]) -> str:
+    """Return the names with the matching verb: "a is", or "a, b are"."""
+    return f"{', '.join(names)} {'are' if len(names) > 1 else 'is'}"
 
 
 def lab_soak(

@@ -7,8 +7,7 @@ from pathlib import Path
 
 import typer
 
-from holdfast.cli.common import FileOption, TimeoutOption
-from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, TimeoutOption, emit
 from holdfast.design.design import Design
 from holdfast.lab.computer import require_lab
 from holdfast.model.errors import Exit
@@ -34,14 +33,14 @@ def lab_demo(
     design = open_design(file)
     result = run_demo(file, design, timeout_s)
     emit(output, result.as_json(), "\n" + "\n".join(describe_demo(result)) + "\n")
-    for line in _closing_lines(file, design):
+    for line in _suggest_next_steps(file, design):
         say(line)
     if result.promises_kept is None:
         raise typer.Exit(Exit.UNKNOWN)
     raise typer.Exit(Exit.OK if result.promises_kept else Exit.UNSAFE)
 
 
-def _closing_lines(file: Path, design: Design) -> tuple[str, ...]:
+def _suggest_next_steps(file: Path, design: Design) -> tuple[str, ...]:
     file_option = "" if file == CLUSTER_FILE else f" -f {shlex.quote(str(file))}"
     # sudo finds a program by its name only in the system's folders. Anywhere else, the full path is needed.
     is_installed = sys.argv[0] in ("/usr/bin/holdfast", "/usr/local/bin/holdfast")

@@ -9,8 +9,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, WithoutOption, parse_time
-from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, WithoutOption, emit, parse_time
 from holdfast.design.design import Design
 from holdfast.model.errors import UsageError
 from holdfast.model.logs import LEVELS, LogQuery
@@ -65,7 +64,7 @@ def logs(
         asyncio.run(_follow(cluster, query, output))
         return
     entries = asyncio.run(cluster.logs(query))
-    data = {"schema_version": 1, "lines": [entry.as_json() for entry in entries]}
+    data = {"lines": [entry.as_json() for entry in entries]}
     emit(output, data, Page(tuple(map(log_line, entries))))
 
 

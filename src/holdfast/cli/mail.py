@@ -6,8 +6,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, WithoutOption
-from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, WithoutOption, YesOption, emit
 from holdfast.host import records
 from holdfast.model.errors import UsageError
 from holdfast.model.mail import ADDRESS
@@ -64,11 +63,11 @@ def mail_list(
 ) -> None:
     """List the mail that has not left its host, the oldest first.
 
-    A mail is waiting for the mail service, was refused by that service, is held because its application exceeded the
-    sending limit, or was caught because its application is set not to send mail.
+    Each mail has one of four states. Waiting: the mail service has not taken it yet. Refused: the service rejected
+    it. Held: its application exceeded the sending limit. Caught: its application is configured not to send mail.
     """
-    mails = find_mails(open_cluster(file, without=without), file, (), app)
-    data = {"schema_version": 1, "mails": [{"host": host, **records.dump(mail)} for host, mail in mails]}
+    mails = find_mails(open_cluster(file, without=without), app=app)
+    data = {"mails": [{"host": host, **records.dump(mail)} for host, mail in mails]}
     emit(output, data, mail_lines(mails))
 
 
@@ -80,9 +79,9 @@ def mail_show(
 ) -> None:
     """Print the text of a mail that has not left its host. The JSON output contains the mail's whole source."""
     cluster = open_cluster(file, without=without)
-    mails = find_mails(cluster, file, (name,), "")
+    mails = find_mails(cluster, ids=(name,))
     source = act_on_mails(cluster, "show", mails)
-    emit(output, {"schema_version": 1, "id": name, "source": source}, readable_mail(source))
+    emit(output, {"id": name, "source": source}, readable_mail(source))
 
 
 def mail_retry(
@@ -97,7 +96,7 @@ def mail_retry(
     Held mail may be spam, so it is sent only with --held or by its ID. Caught mail is never sent.
     """
     cluster = open_cluster(file, without=without)
-    mails = select_for_retry(find_mails(cluster, file, ids or (), app, held), include_held=bool(ids) or held)
+    mails = select_for_retry(find_mails(cluster, ids or (), app, held), include_held=bool(ids) or held)
     act_on_mails(cluster, "retry", mails)
     say(f"{counted(len(mails), 'mail')} will be tried within a minute" if mails else "there is no such mail to send")
 
@@ -112,7 +111,7 @@ def mail_drop(
 ) -> None:
     """Delete mail that has not left its host; by default all of it."""
     cluster = open_cluster(file, without=without)
-    if mails := find_mails(cluster, file, ids or (), app, held):
+    if mails := find_mails(cluster, ids or (), app, held):
         states = [mail.state for _, mail in mails]
         kinds = join_names([f"{states.count(state)} {state}" for state in MailState if state in states])
         confirm(f"Delete {counted(len(mails), 'mail')} for good ({kinds})?", yes)

@@ -7,8 +7,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, WithoutOption
-from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, WithoutOption, emit
 from holdfast.model.errors import Exit
 from holdfast.views.changes import plan_lines
 from holdfast.views.terminal import print_error, say

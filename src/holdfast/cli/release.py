@@ -1,7 +1,6 @@
 """The ``release`` commands: deploy an application, or roll it back."""
 
-from holdfast.cli.common import AppOption, FileOption, TimeoutOption, WithoutOption
-from holdfast.cli.terminal import YesOption
+from holdfast.cli.common import AppOption, FileOption, TimeoutOption, WithoutOption, YesOption
 from holdfast.runner import gate
 from holdfast.workflows.clusters import CLUSTER_FILE
 from holdfast.workflows.release import release_source, roll_back_release
@@ -13,7 +12,7 @@ def release(
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
 ) -> None:
-    """Deploy the application's source directory, host by host behind health gates.
+    """Deploy the application's source directory. Each host must be healthy before the next one is changed.
 
     If the new release fails or does not become healthy, the previous release is restored automatically.
     """

@@ -1,7 +1,6 @@
 """The ``remove`` command: take a cluster off its servers."""
 
-from holdfast.cli.common import FileOption, WithoutOption
-from holdfast.cli.terminal import YesOption
+from holdfast.cli.common import FileOption, WithoutOption, YesOption
 from holdfast.workflows.changes import remove_from_servers
 from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 

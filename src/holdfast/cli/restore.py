@@ -5,8 +5,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, FromOption, TimeoutOption, WithoutOption, parse_time
-from holdfast.cli.terminal import YesOption
+from holdfast.cli.common import FileOption, FromOption, TimeoutOption, WithoutOption, YesOption, parse_time
 from holdfast.model.errors import UsageError
 from holdfast.model.restore import BEFORE_DROP, LATEST, UNDO
 from holdfast.runner import gate
@@ -78,15 +77,18 @@ def restore(
             raise UsageError("--survivor continues with all data of this host: it takes no target and no layer")
         continue_from_survivor(survivor, file, timeout_s, yes)
         return
-    target_spec, target_args = _parse_target(to, before_drop, latest, undo, datetime.now().astimezone())
+    target = _parse_target(to, before_drop, latest, undo)
     if beside and (table or database):
         raise UsageError("--beside makes a copy of everything: leave out --table and --database")
     cluster = without_standby(open_cluster(file, timeout_s, without))
-    target_spec, target_args = _add_folder(target_spec, target_args, source, resolve_source_folder(cluster, source))
+    source_folder = resolve_source_folder(cluster, source)
+    if source_folder and target in (UNDO, BEFORE_DROP):
+        raise UsageError("--from requires --to or --latest")
     options = RestoreOptions(
         layer=layer,
-        target_spec=target_spec,
-        target_args=target_args,
+        target=target,
+        source_site=source,
+        source_folder=source_folder,
         as_copy=beside,
         database=database,
         table=table,
@@ -97,31 +99,10 @@ def restore(
     restore_layer(cluster, options, yes)
 
 
-def _parse_target(to: str, before_drop: bool, latest: bool, undo: bool, now: datetime) -> tuple[str, tuple[str, ...]]:
-    """Return the recovery target in two forms, ``target_spec`` and ``target_args``. Raises UsageError.
-
-    ``target_spec`` is the form that the engines take: a keyword such as `LATEST`, or an ISO 8601 time in UTC.
-    ``target_args`` are the command-line arguments that select the same target.
-    """
-    keywords = [
-        keyword for keyword, is_given in ((BEFORE_DROP, before_drop), (LATEST, latest), (UNDO, undo)) if is_given
-    ]
+def _parse_target(to: str, before_drop: bool, latest: bool, undo: bool) -> str:
+    """Return the recovery target: a keyword such as `LATEST`, or an ISO 8601 time in UTC. Raises UsageError."""
+    flags = {BEFORE_DROP: before_drop, LATEST: latest, UNDO: undo}
+    keywords = [keyword for keyword, is_given in flags.items() if is_given]
     if len(keywords) + bool(to) != 1:
         raise UsageError("choose one recovery target: --to '2026-12-18 14:03:00', --before-drop, --latest or --undo")
-    if keywords:
-        return keywords[0], (f"--{keywords[0]}",)
-    timestamp = parse_time("--to", to, now).isoformat()
-    return timestamp, ("--to", timestamp)
-
-
-def _add_folder(
-    target_spec: str, target_args: tuple[str, ...], source: str, folder: str
-) -> tuple[str, tuple[str, ...]]:
-    """Return ``target_spec`` and ``target_args``, extended so that they select the backups of another site.
-
-    ``source`` is the value of --from, and ``folder`` is that site's folder in the off-site storage. If ``folder`` is
-    "", the target is returned unchanged.
-    """
-    if folder and target_spec in (UNDO, BEFORE_DROP):
-        raise UsageError("--from requires --to or --latest")
-    return (f"{target_spec}@{folder}", (*target_args, "--from", source)) if folder else (target_spec, target_args)
+    return keywords[0] if keywords else parse_time("--to", to, datetime.now().astimezone()).isoformat()

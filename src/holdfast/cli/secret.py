@@ -8,13 +8,12 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import AppOption, FileOption, TimeoutOption
-from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
+from holdfast.cli.common import AppOption, FileOption, Format, OutputOption, TimeoutOption, YesOption, emit
 from holdfast.model.errors import UsageError
 from holdfast.model.parts import operator_secret
 from holdfast.runner import gate
 from holdfast.runner.errors import RunError
-from holdfast.views.terminal import say, stdout_console
+from holdfast.views.terminal import say, show
 from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster, open_design, resolve_application
 from holdfast.workflows.rotate import rotate_secrets
 
@@ -48,7 +47,7 @@ def secret_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.T
     """Print the names of the variables that were set with `secret set`, by application. No value is printed."""
     names_by_layer = open_design(file).spec.secret_variables
     lines = [f"{layer}  {name}" for layer, names in names_by_layer.items() for name in names]
-    data = {"schema_version": 1, "secrets": {layer: list(names) for layer, names in names_by_layer.items()}}
+    data = {"secrets": {layer: list(names) for layer, names in names_by_layer.items()}}
     emit(output, data, "\n".join(lines) or "no secrets are set")
 
 
@@ -86,8 +85,7 @@ def secret_recovery_key(file: FileOption = CLUSTER_FILE) -> None:
     vault = open_cluster(file).vault
     if vault.is_new:
         raise RunError(f"{vault.path} does not exist: the first apply creates the key")
-    recovery_key = vault.recovery_key
-    stdout_console.print(recovery_key, markup=False, highlight=False)
+    show(vault.recovery_key)
     if vault.has_unsaved_changes:
         # The vault had no recovery key, so one was generated just now.
         vault.save()

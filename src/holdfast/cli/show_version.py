@@ -1,9 +1,9 @@
 """The ``show version`` command, which needs no cluster file."""
 
 from holdfast import __version__
-from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.cli.common import Format, OutputOption, emit
 
 
 def show_version(output: OutputOption = Format.TEXT) -> None:
     """Print the version."""
-    emit(output, {"schema_version": 1, "version": __version__}, f"holdfast {__version__}")
+    emit(output, {"version": __version__}, f"holdfast {__version__}")

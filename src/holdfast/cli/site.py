@@ -4,8 +4,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, TimeoutOption
-from holdfast.cli.terminal import YesOption
+from holdfast.cli.common import FileOption, TimeoutOption, YesOption
 from holdfast.model.errors import UsageError
 from holdfast.runner import gate
 from holdfast.views.terminal import say

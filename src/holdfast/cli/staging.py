@@ -6,8 +6,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import AppOption, FileOption, TimeoutOption
-from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
+from holdfast.cli.common import AppOption, FileOption, Format, OutputOption, TimeoutOption, YesOption, emit
 from holdfast.components.staging import tasks
 from holdfast.components.staging.names import StagingNames
 from holdfast.model.errors import UsageError
@@ -57,19 +56,14 @@ def staging_status(app: AppOption = "", file: FileOption = CLUSTER_FILE, output:
     listing = asyncio.run(fetch_listing(cluster, layer, staging))
     created_s = float(asyncio.run(cluster.observe((member,)))[member].facts.get("made", 0))
     created_at, changes = datetime.fromtimestamp(created_s, UTC), promotion.list_changes(listing)
-    data = {"schema_version": 1, "domain": staging.domain, "host": staging.host, "made": created_at.isoformat()}
+    data = {"domain": staging.domain, "host": staging.host, "made": created_at.isoformat()}
     change_data = [
         {"name": change.name, "kind": change.kind, "left_out": change.exclusion_reason} for change in changes
     ]
-    heading = (
-        f"https://{staging.domain}/ on {staging.host}, with the data of {created_at.astimezone():%Y-%m-%d %H:%M %Z}"
-    )
-    stop_notice = [f"the copy is stopped: {listing.obstacle}"] if listing.obstacle else []
-    lines = (
-        heading,
-        *stop_notice,
-        *(change_lines(changes) or ["its code has not changed since it was made or promoted"]),
-    )
+    lines = [f"https://{staging.domain}/ on {staging.host}, with the data of {created_at.astimezone():%F %H:%M %Z}"]
+    if listing.obstacle:
+        lines.append(f"the copy is stopped: {listing.obstacle}")
+    lines += change_lines(changes) or ["its code has not changed since it was made or promoted"]
     emit(output, data | {"stopped": listing.obstacle, "changes": change_data}, "\n".join(lines))
 
 
@@ -92,7 +86,7 @@ def staging_run(
     app: AppOption = "",
     file: FileOption = CLUSTER_FILE,
 ) -> None:
-    """Run a command with the copy's files, environment and user. Its output and exit code are the command's."""
+    """Run a command with the copy's files, environment and user. Holdfast passes on its output and exit code."""
     cluster, layer, _ = open_staging(file, app)
     raise typer.Exit(asyncio.run(run_as_application(cluster, StagingNames(layer).member, tuple(command))))
 

@@ -7,8 +7,7 @@ from typing import Annotated, NoReturn
 import typer
 from rich.live import Live
 
-from holdfast.cli.common import FileOption, WithoutOption
-from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.cli.common import FileOption, Format, OutputOption, WithoutOption, emit
 from holdfast.design import cluster_status
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster

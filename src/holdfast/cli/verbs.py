@@ -50,9 +50,7 @@ VERBS = {
         "Whether new servers and their network are fit for the cluster.",
         ("holdfast check servers", "holdfast check servers -o json"),
     ),
-    "check drift": Verb(
-        LOOK, "Where servers differ from what Holdfast left there (drift).", ("holdfast check drift",)
-    ),
+    "check drift": Verb(LOOK, "What was changed on the servers since the last apply.", ("holdfast check drift",)),
     "check security": Verb(
         LOOK,
         "Vulnerabilities, open ports, readable secrets and logins: a report for your auditor.",
@@ -165,7 +163,7 @@ VERBS = {
     ),
     "apply": Verb(
         CHANGE,
-        "Bring the servers to the design, behind health gates.",
+        "Make the servers match the cluster file.",
         (
             "holdfast apply",
             "holdfast apply --without c    # c is broken and stays out",

@@ -129,23 +129,8 @@ async def require_free_space(fleet: Fleet, database: Database, dump_bytes: int) 
             raise DumpError(f"{sizes}; nothing was changed. Make room on that disk, or get a larger one")
 
 
-async def open_session(fleet: Fleet, database: Database, password: str, ca: Path) -> BulkSession:
-    """Connect to a database through a host of its application. Raises WireError if that fails on every host."""
-    reasons = []
-    for host in database.hosts:
-        try:
-            if host not in fleet.wires:
-                raise WireError(fleet.unreachable.get(host, f"{host}: no answer"))
-            port = await fleet.wires[host].forward(database.port)
-            address = SqlAddress(port, database.name, database.name, password, ca)
-            return await OPENERS[database.terms.dialect.driver](address, LOGIN_TIMEOUT_S)
-        except (WireError, NotSentError) as error:
-            reasons.append(f"{host}: {error}" if isinstance(error, NotSentError) else str(error))
-    raise WireError("\n".join((*reasons, "cannot connect to the database: see holdfast status")))
-
-
 @dataclass(frozen=True, slots=True)
-class Access:
+class DatabaseAccess:
     """Opens sessions for an import. ``password`` is the application's, and ``ca`` is the cluster's CA file."""
 
     fleet: Fleet
@@ -156,8 +141,26 @@ class Access:
     @asynccontextmanager
     async def as_application(self) -> AsyncIterator[BulkSession]:
         """Yield a session of the application on the leader. Raises WireError."""
-        async with _closing(await open_session(self.fleet, self.database, self.password, self.ca)) as session:
+        async with _closing_session(await self._connect_as_application()) as session:
             yield session
+
+    async def _connect_as_application(self) -> BulkSession:
+        """Connect to the database through a host of its application. Raises WireError if that fails on every host."""
+        fleet, database, reasons = self.fleet, self.database, []
+        for host in database.hosts:
+            try:
+                if host not in fleet.wires:
+                    raise WireError(fleet.unreachable.get(host, f"{host}: no answer"))
+                local_port = await fleet.wires[host].forward(database.port)
+                return await self._log_in(local_port, database.name, self.password)
+            except (WireError, NotSentError) as error:
+                reasons.append(f"{host}: {error}" if isinstance(error, NotSentError) else str(error))
+        raise WireError("\n".join((*reasons, "cannot connect to the database: see holdfast status")))
+
+    async def _log_in(self, local_port: int, name: str, password: str) -> BulkSession:
+        """Log in as the user ``name`` to the database of the same name."""
+        open_session = OPENERS[self.database.terms.dialect.driver]
+        return await open_session(SqlAddress(local_port, name, name, password, self.ca), LOGIN_TIMEOUT_S)
 
     @asynccontextmanager
     async def as_temporary_account(self, name: str) -> AsyncIterator[BulkSession]:
@@ -178,8 +181,9 @@ class Access:
                 reason = result.stderr.strip().rpartition("\n")[2]
                 raise DumpError(f"{host} cannot create the account {name}: {reason}. {advice}")
             # Connect directly instead of through a router, because the account may exist on this member only.
-            login = SqlAddress(await wire.forward(port, address), name, name, password, self.ca)
-            async with _closing(await OPENERS[terms.dialect.driver](login, LOGIN_TIMEOUT_S)) as session:
+            async with _closing_session(
+                await self._log_in(await wire.forward(port, address), name, password)
+            ) as session:
                 yield session
         except NotSentError as error:
             raise WireError(f"{name} cannot log in on {host}: {error}. {advice}") from error
@@ -194,7 +198,7 @@ class Access:
 
 
 @asynccontextmanager
-async def _closing(session: BulkSession) -> AsyncIterator[BulkSession]:
+async def _closing_session(session: BulkSession) -> AsyncIterator[BulkSession]:
     try:
         yield session
     except BaseException:
@@ -241,7 +245,9 @@ def _describe_location(query: Query) -> str:
     return f"line {query.line}{table}: " if query.line else ""
 
 
-async def load(access: Access, source: InputFile, tables: Iterable[str], replace: bool, is_trial: bool) -> LoadResult:
+async def load(
+    access: DatabaseAccess, source: InputFile, tables: Iterable[str], replace: bool, is_trial: bool
+) -> LoadResult:
     """Load a dump completely or not at all. Raises DumpError, WireError.
 
     The data is first loaded where the application cannot see it. That step returns a *switch script*, which then puts
@@ -273,7 +279,7 @@ async def load(access: Access, source: InputFile, tables: Iterable[str], replace
         raise
 
 
-async def _clean_up(access: Access) -> None:
+async def _clean_up(access: DatabaseAccess) -> None:
     if clean := access.database.dumps.clean:
         # If the database is unreachable, the leftovers only take up space until the next import.
         with suppress(WireError, DumpError, TimeoutError):

@@ -1,4 +1,4 @@
-"""What an application's folder on a server contains, and how that differs from the files of an import."""
+"""List an application's folder on a server, and compare its contents with the files of an import."""
 
 import os
 from collections import Counter
@@ -95,7 +95,10 @@ def _select_flattened(
 
 
 def list_unwanted(inventory: Inventory, wanted_files: Collection[str]) -> list[str]:
-    """Return the topmost entries that are neither one of the wanted files nor a folder above one."""
+    """Return the entries to delete so that only ``wanted_files`` and their folders remain.
+
+    If a whole folder is to be deleted, its contents are not listed separately.
+    """
     folders = {name.rpartition("/")[0] for name in wanted_files}
     folders |= {"", *(str(parent) for folder in folders for parent in Path(folder).parents)}
     return [

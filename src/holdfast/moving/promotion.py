@@ -110,26 +110,28 @@ def find_conflicts(source: Path, changes: Sequence[Change], private_files: FileI
     does not count as removed by the user.
     """
     removed_paths = {source / change.name for change in changes if not change.new_digest}
-    for change in (item for item in changes if item.new_digest or os.path.lexists(source / item.name)):
+    for change in changes:
         path = source / change.name
-        ancestors = [
-            folder for folder in path.parents if folder.is_relative_to(source) and folder not in removed_paths
-        ]
-        if (
-            any(parent.is_symlink() or (parent.exists() and not parent.is_dir()) for parent in ancestors)
-            or path.is_symlink()
-        ):
+        if not change.new_digest and not os.path.lexists(path):
+            continue
+        ancestors = {folder for folder in path.parents if folder.is_relative_to(source)}
+        if path.is_symlink() or any(map(_is_link_or_file, ancestors - removed_paths)):
             yield f"{change.name}: its path passes through a link or a file"
-        elif any((folder / VENV_MARKER).exists() for folder in path.parents if folder.is_relative_to(source)):
+        elif any((folder / VENV_MARKER).exists() for folder in ancestors):
             yield f"{change.name}: it is in a Python environment, which would run it on this computer"
         elif path.is_dir() and not removed_paths.issuperset(entry for entry in path.rglob("*") if not entry.is_dir()):
             yield f"{change.name}: you have a folder of that name"
         elif path.is_file() and (path.stat().st_dev, path.stat().st_ino) in private_files:
             yield f"{change.name}: it is the cluster file, or a key file that the cluster file names"
-        elif (local_digest := _local_digest(path)) not in (change.old_digest, change.new_digest) and (
-            local_digest or not is_built
-        ):
-            yield f"{change.name}: you have {'changed' if local_digest else 'removed'} it, too"
+        elif (local_digest := _local_digest(path)) not in (change.old_digest, change.new_digest):
+            if local_digest:
+                yield f"{change.name}: you have changed it, too"
+            elif not is_built:
+                yield f"{change.name}: you have removed it, too"
+
+
+def _is_link_or_file(path: Path) -> bool:
+    return path.is_symlink() or (path.exists() and not path.is_dir())
 
 
 def _local_digest(path: Path) -> str:
@@ -172,6 +174,7 @@ def apply_changes(source: Path, changes: Sequence[Change], folder: Path) -> None
 
     After an interruption, it is safe to apply the same changes again.
     """
+    # Removals come first, because a new file may take the place of a removed folder, or the other way round.
     for change in sorted(changes, key=lambda change: bool(change.new_digest)):
         path = source / change.name
         if change.new_digest:

@@ -21,7 +21,7 @@ from tempfile import TemporaryFile
 
 from holdfast.model.errors import UsageError
 from holdfast.model.templates import program_source
-from holdfast.moving.inventory import measure_folder, read_inventory, select_changed
+from holdfast.moving.inventory import list_unwanted, measure_folder, read_inventory, select_changed
 from holdfast.moving.source import PIECE_BYTES
 from holdfast.moving.uploads import INCOMING, FileTree, Size, UploadFolder, free_bytes
 from holdfast.runner.errors import RunError
@@ -79,6 +79,18 @@ async def require_space(fleet: Fleet, imports: Sequence[tuple[UploadFolder, File
             )
 
 
+async def replace_files(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Reporter) -> Size:
+    """Replace the contents of ``folder`` with ``tree``, and return the folder's new size. Raises WireError."""
+    # List the folder before the transfer. Only listed files may be deleted afterwards, because a file that the
+    # application writes during the transfer is in no backup yet.
+    inventory = await read_inventory(wire, folder)
+    changed_tree, unwanted = select_changed(tree, inventory), list_unwanted(inventory, tree.sizes)
+    counts = f"{len(changed_tree.sizes):,} of {len(tree.sizes):,}"
+    reporter.notice(f"{counts} files are new or changed in {folder.folder} on {folder.member.host}")
+    await deliver(wire, folder, changed_tree, reporter)
+    return await publish(wire, folder, changed_tree, unwanted)
+
+
 async def deliver(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Reporter) -> None:
     """Copy files into the subfolder `INCOMING`, with a bulk load if possible. Raises WireError."""
     if folder.bulk_load:
@@ -86,7 +98,7 @@ async def deliver(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Re
         # If an interrupted import has left INCOMING in the shared folder, resume there and skip the bulk load.
         is_fresh = (await wire.run(folder.command_inside(("test", "-e", INCOMING)))).exit_code != 0
         is_loaded = is_fresh and tree.sizes and await _bulk_load(wire, folder, spool_path, tree, reporter)
-        await _run_to_end(wire, ("rm", "-rf", spool_path))
+        await _run_without_timeout(wire, ("rm", "-rf", spool_path))
         if is_loaded:
             return
     await send(wire, folder, tree, reporter)
@@ -95,7 +107,7 @@ async def deliver(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Re
 async def _bulk_load(wire: Wire, folder: UploadFolder, spool_path: str, tree: FileTree, reporter: Reporter) -> bool:
     """Send files to the spool and load them from there. If that is impossible, report why and return False."""
     assert folder.bulk_load
-    await _run_to_end(wire, ("install", "-d", "-m", "700", folder.bulk_load.spool, spool_path))
+    await _run_without_timeout(wire, ("install", "-d", "-m", "700", folder.bulk_load.spool, spool_path))
     spool = UploadFolder(folder.member, ".", lambda argv: ("env", f"STATE_DIRECTORY={spool_path}", *argv))
     # Twice the size is needed, because the spool and this host's copy of the shared folder may be on one disk.
     if await free_bytes(wire, spool) < 2 * tree.size.size_bytes:
@@ -131,7 +143,7 @@ async def send(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Repor
                 on_progress(done_bytes)
 
     # Create the folder first: if two rsync processes created it at the same time, one would fail.
-    await _run_to_end(wire, folder.command_inside(("mkdir", "-p", INCOMING)))
+    await _run_without_timeout(wire, folder.command_inside(("mkdir", "-p", INCOMING)))
     stream_count = MAX_STREAMS if folder.is_shared else 1
     batch_size = max(FILES_PER_STREAM, len(names) // stream_count + 1)
     try:
@@ -150,11 +162,11 @@ async def publish(wire: Wire, folder: UploadFolder, sent_files: FileTree, unwant
     """
     argv = folder.command_inside(("python3", "-I", "-c", program_source("holdfast.moving", "publish"), INCOMING))
     destinations = {sent_files.staged_name(name): name for name in sent_files.sizes}
-    await _run_to_end(wire, argv, json.dumps({"sent": destinations, "unwanted": unwanted}).encode())
+    await _run_without_timeout(wire, argv, json.dumps({"sent": destinations, "unwanted": unwanted}).encode())
     return await measure_folder(wire, folder)
 
 
-async def _run_to_end(wire: Wire, argv: Sequence[str], stdin: bytes = b"") -> str:
+async def _run_without_timeout(wire: Wire, argv: Sequence[str], stdin: bytes = b"") -> str:
     """Return the output of a command, however long it takes. Raises WireError."""
     return "\n".join([line async for line in wire.lines(argv, single_chunk(stdin))])
 

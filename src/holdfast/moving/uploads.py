@@ -1,8 +1,10 @@
 """Import an old site's files from a folder, a tar archive or a zip archive into a folder of the application."""
 
+import io
 import os
 import secrets
 import shutil
+import stat
 import tarfile
 import zipfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -118,7 +120,7 @@ class BulkLoad:
 
 @dataclass(frozen=True, slots=True)
 class LocalCopy:
-    """A copy of a shared folder on the host's own disk. ``freshness_check``: `SharedFolderTerms.is_current_argv`."""
+    """A copy of a shared folder on the host's own disk. The command ``freshness_check`` fails if it is outdated."""
 
     path: str
     freshness_check: tuple[str, ...]
@@ -139,10 +141,6 @@ class UploadFolder:
         """Return the command that runs ``argv`` in the folder. Its PATH excludes the programs of the release."""
         script = 'cd "$STATE_DIRECTORY/$0" && PATH=/usr/bin:/bin exec "$@"'
         return self.wrap_command(("sh", "-c", script, self.folder, *argv))
-
-    def script_command(self, script: str, mark: str = "") -> tuple[str, ...]:
-        """Return the command that runs a script in the folder, with ``mark`` and the host's name as its arguments."""
-        return self.command_inside(("sh", "-euc", script, "import", mark, self.member.host))
 
 
 def find_upload_folders(design: Design, application: str, folder: str) -> tuple[UploadFolder, ...]:
@@ -183,7 +181,9 @@ def assign_to_folders(path: Path, folders: Sequence[str]) -> dict[str, OldUpload
     prefixes = sorted((Path(folder).parts for folder in folders if folder != "."), key=len, reverse=True)
     sizes: dict[tuple[str, ...], list[int]] = {}
     for parts, size in listing:
-        sizes.setdefault(next((prefix for prefix in prefixes if _is_below(parts, prefix)), ()), []).append(size)
+        # A file that is in none of the folders gets the empty prefix.
+        matching_prefix = next((prefix for prefix in prefixes if _is_below(parts, prefix)), ())
+        sizes.setdefault(matching_prefix, []).append(size)
     if () not in sizes:
         return {
             "/".join(prefix): OldUploads(path, Size(len(file_sizes), sum(file_sizes)), prefix, skipped)
@@ -240,8 +240,11 @@ def open_uploads(old_files: OldUploads) -> Iterator[Iterator[Upload]]:
         yield (replace(entry, name="/".join(_split_name(entry.name)[len(old_files.prefix) :])) for entry in selected)
 
 
-class _Header(tarfile.TarInfo):
-    """A strict tar header. `tarfile` takes a missing or damaged header for the end, and reads names of any size."""
+class _StrictTarHeader(tarfile.TarInfo):
+    """A tar header with stricter checks.
+
+    By default, `tarfile` treats a missing or damaged header as the end of the archive, and reads names of any size.
+    """
 
     @classmethod
     def fromtarfile(cls, archive: tarfile.TarFile) -> Self:
@@ -272,7 +275,7 @@ def _open_entries(path: Path, on_skip: OnSkip) -> Iterator[Iterator[Upload]]:
             else:
                 with (
                     open_decompressed(file) as content,
-                    tarfile.open(fileobj=content, mode="r|", tarinfo=_Header) as stream,
+                    tarfile.open(fileobj=content, mode="r|", tarinfo=_StrictTarHeader) as stream,
                 ):
                     yield _iter_tar(stream, on_skip)
                     # The checksum of a compressed file is at its very end.
@@ -291,19 +294,15 @@ def _iter_folder(root: Path, on_skip: OnSkip, prefix: str = "") -> Iterator[Uplo
             yield from _iter_folder(root, on_skip, f"{name}/")
         elif entry.is_file(follow_symlinks=False):
             metadata = entry.stat()
-            yield Upload(name, metadata.st_size, metadata.st_mtime, partial(_open_file, entry.path))
+            yield Upload(name, metadata.st_size, metadata.st_mtime, partial(io.FileIO, entry.path))
         else:
             on_skip(name)
 
 
-def _open_file(path: str) -> IO[bytes]:
-    return Path(path).open("rb")
-
-
 def _iter_zip(archive: zipfile.ZipFile, on_skip: OnSkip) -> Iterator[Upload]:
     for member in archive.infolist():
-        # The upper 16 bits are the file's Unix mode.
-        if not member.is_dir() and (member.external_attr >> 16) & 0o170000 in (0, 0o100000):
+        # The upper 16 bits are the file's Unix mode. Its file type is 0 if the archive does not record it.
+        if not member.is_dir() and stat.S_IFMT(member.external_attr >> 16) in (0, stat.S_IFREG):
             modified_s = datetime(*member.date_time).timestamp()
             yield Upload(member.filename, member.file_size, modified_s, partial(archive.open, member))
         elif not member.is_dir():
@@ -366,7 +365,7 @@ def _unpack(upload: Upload, path: Path) -> int:
 
 
 async def find_distinct_folders(fleet: Fleet, folders: tuple[UploadFolder, ...]) -> list[UploadFolder]:
-    """Return the folders, but only one host's entry for a folder that several hosts share. Raises WireError."""
+    """Return ``folders`` without duplicates: a folder that hosts share is returned only once. Raises WireError."""
     mark, distinct_folders = secrets.token_hex(8), list[UploadFolder]()
     for folder in folders:
         if folder.member.host not in fleet.wires:
@@ -390,7 +389,9 @@ async def free_bytes(wire: Wire, folder: UploadFolder) -> int:
 
 
 async def _run_script(wire: Wire, folder: UploadFolder, script: str, mark: str = "") -> str:
-    result = await run_data_command(wire, folder.script_command(script, mark))
+    """Run a shell script in the folder, with ``mark`` and the host's name as its arguments. Return its stdout."""
+    argv = folder.command_inside(("sh", "-euc", script, "import", mark, folder.member.host))
+    result = await run_data_command(wire, argv)
     if result.exit_code:
         reason = " / ".join(result.stderr.strip().splitlines()[-3:])
         raise WireError(f"{folder.member.host}: folder {folder.folder} of the application cannot be read: {reason}")

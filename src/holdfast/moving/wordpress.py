@@ -188,15 +188,15 @@ def find_origin(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
             urls.setdefault(name, text.decode(errors="replace"))
     if b"home" not in urls:
         raise KnownError(f"{dump.path} has no table {table} with the site's address: is it the dump of this site?")
-    configured_urls = (site.constants.get(name, "") for name in ("WP_HOME", "WP_SITEURL"))
-    hosts = dict[str, None]()
-    for url in (
-        *(value for value in configured_urls if re.fullmatch(r"https?://[\w.:/-]+", value)),
-        *(urls[name] for name in sorted(urls)),
-    ):
+    url_constants = (site.constants.get(name, "") for name in ("WP_HOME", "WP_SITEURL"))
+    # A constant may also be a PHP expression, which cannot be evaluated here.
+    literal_urls = [value for value in url_constants if re.fullmatch(r"https?://[\w.:/-]+", value)]
+    hosts = []
+    for url in literal_urls + [urls[name] for name in sorted(urls)]:
         if not (match := _ROOT_URL.fullmatch(url.lower())):
             raise KnownError(f"WordPress is at {quote_input(url)}, not at the top of a domain: {MANUAL_ADVICE}")
-        hosts[match[1]] = None
+        if match[1] not in hosts:
+            hosts.append(match[1])
     for settings_file in filter(_SETTINGS_FILE.fullmatch, site.code_files):
         folders.update(_FOLDER.findall((site.folder / settings_file).read_bytes()))
     return Origin(tuple(hosts), tuple(sorted(folder.decode() for folder in folders - {LIVE_RELEASE.encode()})))
@@ -228,12 +228,8 @@ def _rewrite_settings(site: OldSite, origin: Origin, name: str) -> str:
     if name.endswith(".php"):
         new_text = wp_config.relocate_paths(old_text, origin.folders, len(PurePosixPath(name).parts) - 1)
     else:
-        longest_first = sorted(origin.folders, key=len, reverse=True)
-        new_text = (
-            re.sub(rf"(?:{'|'.join(map(re.escape, longest_first))})(?=/)", LIVE_RELEASE, old_text)
-            if longest_first
-            else old_text
-        )
+        old_folders = "|".join(map(re.escape, sorted(origin.folders, key=len, reverse=True)))
+        new_text = re.sub(rf"(?:{old_folders})(?=/)", LIVE_RELEASE, old_text) if old_folders else old_text
         new_text = without_canonical_redirect(SETS_MANAGED_SETTING.sub("\n", new_text), origin.hosts)
     new_text = wp_config.rewrite_config(new_text) if name == CONFIG else new_text
     return new_text if new_text != old_text else ""
@@ -279,19 +275,20 @@ class DumpRewriter:
     """
 
     def __init__(self, site: OldSite, origin: Origin, host: str) -> None:
-        self._relocate, self._posts_table = (
-            Relocation(origin.hosts, host, origin.folders, LIVE_RELEASE),
-            f"{site.table_prefix}posts",
-        )
+        self._relocate = Relocation(origin.hosts, host, origin.folders, LIVE_RELEASE)
+        self._posts_table = f"{site.table_prefix}posts"
         self.changed_counts, self.skipped_counts = Counter[str](), Counter[str]()
 
     def __call__(self, table: str, text: bytes, fits: FitsColumn) -> bytes:
         """Return the text to load: rewritten, or unchanged if the result would be corrupt or would not fit."""
         new_text = text if table == self._posts_table and _GUID.fullmatch(text) else self._relocate(text)
-        if new_text != text:
-            new_text = new_text if new_text and fits(new_text) else None
-            (self.changed_counts if new_text else self.skipped_counts)[table] += 1
-        return new_text or text
+        if new_text == text:
+            return text
+        if new_text and fits(new_text):
+            self.changed_counts[table] += 1
+            return new_text
+        self.skipped_counts[table] += 1
+        return text
 
 
 def render_cluster_file(name: str, site: OldSite, options: MoveOptions) -> str:

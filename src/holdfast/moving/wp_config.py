@@ -14,6 +14,7 @@ _REPLACED = re.compile(
 )
 _STRING = r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*\""""
 _STRING_OR_COMMENT = re.compile(rf"(?P<string>{_STRING})|/\*.*?\*/|(?://|#)[^\n]*", re.DOTALL)
+# The next two patterns are applied to the result of `_mask_non_code`, in which strings consist of underscores.
 _DEFINE = re.compile(r"""(?<![\w$>:])@?\\?define\s*\(\s*['"](_+)['"]\s*,""", re.IGNORECASE)
 _PREFIX = re.compile(r"""\$table_prefix\s*=\s*['"](_*)['"]\s*;""")
 _END_OF_LINE = re.compile(r"\s*;[ \t]*\r?\n?")
@@ -25,11 +26,10 @@ def read_constants(text: str) -> dict[str, str]:
 
     If a constant is defined twice, the first definition is used, as in PHP.
     """
-    definitions = [
-        (name, text[value_start : end - 1].strip().strip("'\""))
-        for name, _, value_start, end in _find_definitions(text)
-    ]
-    return dict(reversed(definitions))
+    constants: dict[str, str] = {}
+    for name, _, value_start, end in _find_definitions(text):
+        constants.setdefault(name, text[value_start : end - 1].strip().strip("'\""))
+    return constants
 
 
 def table_prefix(text: str) -> str | None:

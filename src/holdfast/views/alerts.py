@@ -1,26 +1,20 @@
 """Render active alerts for the terminal: the problem, its start time and its remedy."""
 
-from collections.abc import Iterable
+from collections.abc import Iterator, Sequence
 from datetime import UTC
 
-from rich.console import RenderableType
-
 from holdfast.model.alert import ActiveAlert
-from holdfast.views.page import Page, make_line
+from holdfast.views.page import Line, as_page, make_line, remedy_line
 from holdfast.views.text import clean
 
 
-def alerts_lines(alerts: Iterable[ActiveAlert]) -> RenderableType:
-    """Return every alert with its remedy."""
-    lines = []
+@as_page
+def alerts_lines(alerts: Sequence[ActiveAlert]) -> Iterator[Line]:
+    """Render every alert with its remedy and its links to the runbook."""
+    if not alerts:
+        yield make_line("no alert is firing")
     for alert in alerts:
         symbol, colour = ("✖", "red") if alert.urgent else ("▲", "yellow")
         start_text = f"since {alert.started_at.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
-        lines += [
-            make_line((f"{symbol} {clean(alert.message)}", colour), f" ({start_text})"),
-            make_line(f"→ {clean(alert.remedy)}", indent=2, hang=2),
-        ]
-        lines += [
-            make_line(f"→ {clean(link)}", indent=2, hang=2) for link in (alert.runbook, alert.runbook_url) if link
-        ]
-    return Page(tuple(lines) or (make_line("no alert is firing"),))
+        yield make_line((f"{symbol} {clean(alert.message)}", colour), f" ({start_text})")
+        yield from (remedy_line(advice) for advice in (alert.remedy, alert.runbook, alert.runbook_url) if advice)

@@ -3,12 +3,10 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from rich.console import RenderableType
-
 from holdfast.audit.result import Audit
 from holdfast.drills.record import Verdict
 from holdfast.views.findings import finding_lines
-from holdfast.views.page import BLANK, Page, make_line
+from holdfast.views.page import BLANK, Line, as_page, make_line
 from holdfast.views.report.document import banner, html_document, markdown_to_html
 from holdfast.views.report.markdown import bullets, escape_markdown, table
 from holdfast.views.symbols import SEVERITIES, StyledSymbol
@@ -35,41 +33,35 @@ def headline(audit: Audit) -> str:
     counts = Counter(finding.severity for finding in audit.findings)
     breakdown = ", ".join(f"{counts[severity]} {severity.label}" for severity in sorted(counts, reverse=True))
     summary = f"{counted(len(audit.findings), 'finding')} ({breakdown})" if audit.findings else "nothing was found"
-    return (
-        f"{summary}; {counted(len(audit.incomplete_checks), 'check')} could not be completed"
-        if audit.incomplete_checks
-        else summary
-    )
+    if audit.incomplete_checks:
+        summary += f"; {counted(len(audit.incomplete_checks), 'check')} could not be completed"
+    return summary
 
 
-def audit_lines(audit: Audit) -> RenderableType:
+@as_page
+def audit_lines(audit: Audit) -> Iterator[Line]:
     """Render an audit for the terminal, with the most severe findings first."""
     marker = UNKNOWN_SYMBOL if audit.incomplete_checks else CLEAN_SYMBOL
     if audit.findings:
         marker = SEVERITIES[audit.findings[0].severity]
+    yield make_line((f"{marker.symbol} {audit.cluster}", marker.style), f": {headline(audit)}")
+    yield BLANK
     new_findings = set(audit.new_findings)
-    lines = [make_line((f"{marker.symbol} {audit.cluster}", marker.style), f": {headline(audit)}"), BLANK]
     for finding in audit.findings:
         label = f"{finding.severity.label} new" if finding in new_findings else finding.severity.label
-        lines += finding_lines(finding, label)
+        yield from finding_lines(finding, label)
     for failed_check in audit.incomplete_checks:
         prefix = f"{format_list(failed_check.hosts)}: " if failed_check.hosts else ""
-        lines.append(
-            make_line((UNKNOWN_SYMBOL.symbol, UNKNOWN_SYMBOL.style), f" {prefix}{clean(failed_check.reason)}", hang=2)
-        )
+        yield make_line(UNKNOWN_SYMBOL, f" {prefix}{clean(failed_check.reason)}", hang=2)
     if audit.previous_audit_at:
         counts = f"{len(audit.new_findings)} new, {len(audit.resolved_findings)} gone"
-        changes = f"since the audit of {format_minute(audit.previous_audit_at)}: {counts}"
-        lines += [BLANK, make_line(changes)]
-        lines += [
-            make_line(("gone: ", "green"), f"{format_list(finding.hosts)}: {clean(finding.message)}", indent=2)
-            for finding in audit.resolved_findings
-        ]
-    lines += [
-        BLANK,
-        *(make_line((f"{check.name}: ", "dim"), (clean(check.scope), "dim")) for check in audit.checks),
-    ]
-    return Page(tuple(lines))
+        yield BLANK
+        yield make_line(f"since the audit of {format_minute(audit.previous_audit_at)}: {counts}")
+        for finding in audit.resolved_findings:
+            yield make_line(("gone: ", "green"), f"{format_list(finding.hosts)}: {clean(finding.message)}", indent=2)
+    yield BLANK
+    for check in audit.checks:
+        yield make_line((f"{check.name}: {clean(check.scope)}", "dim"))
 
 
 def format_minute(iso: str) -> str:
@@ -104,9 +96,8 @@ def _report_blocks(audit: Audit) -> Iterator[str]:
     )
     yield table(("severity", "where", "what", "evidence", "what to do"), finding_rows) or "None."
     if audit.previous_audit_at:
-        changes = [("new", finding) for finding in audit.new_findings] + [
-            ("gone", finding) for finding in audit.resolved_findings
-        ]
+        changes = [("new", finding) for finding in audit.new_findings]
+        changes += [("gone", finding) for finding in audit.resolved_findings]
         lines = (f"{change}: {finding.message} ({format_hosts(finding.hosts)})" for change, finding in changes)
         yield f"## What changed since {format_minute(audit.previous_audit_at)} UTC"
         yield bullets(map(escape_markdown, lines)) or "Nothing."

@@ -1,17 +1,17 @@
 """Render backups as a table of repositories and their restorable time ranges."""
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 
-from rich.console import RenderableType
 from rich.text import Text
 
 from holdfast.model.backup import BackupListing
 from holdfast.model.canary import Canary, Verdict
+from holdfast.model.grouping import group_by_key
 from holdfast.model.progress import format_decimal_size
-from holdfast.views.page import BLANK, Line, Page, columns, make_line
-from holdfast.views.text import clean, unique
+from holdfast.views.page import BLANK, Line, as_page, columns, make_line
+from holdfast.views.text import clean
 
 _TITLES = ("repository", "restorable from (UTC)", "to", "backups", "size", "last restore test")
 _VERDICTS = {
@@ -22,27 +22,26 @@ _VERDICTS = {
 }
 
 
-def backups_lines(backups: Iterable[BackupListing], canaries: Iterable[Canary] = ()) -> RenderableType:
+@as_page
+def backups_lines(repositories: Sequence[BackupListing], canaries: Sequence[Canary] = ()) -> Iterator[Line]:
     """Render each database's repositories and their problems, followed by the ``canaries``.
 
     A canary is the result of trying to delete a test file in an off-site storage with the credentials of a server.
     """
-    repositories = tuple(backups)
     if not repositories:
-        return Page((make_line(("✖ there are no backups", "bold red"), ": add `backup: {}` under `layers`"),))
-    lines: list[Line] = []
-    for database in unique(repo.database for repo in repositories):
-        database_repos = [repo for repo in repositories if repo.database == database]
-        rows = [[Text(title, "dim") for title in _TITLES], *map(_repository_row, database_repos)]
-        lines += [make_line((database, "bold")), *columns(rows, indent=2)]
-        lines += [
-            make_line((f"✖ {repo.location}: {problem}", "red"), indent=2, hang=2)
-            for repo in database_repos
-            for problem in _list_problems(repo)
-        ]
-        lines.append(BLANK)
-    canary_lines = [_canary_line(canary) for canary in canaries]
-    return Page((*lines, *canary_lines) if canary_lines else tuple(lines[:-1]))
+        yield make_line(("✖ there are no backups", "bold red"), ": add `backup: {}` under `layers`")
+        return
+    for database, repos in group_by_key((repo.database, repo) for repo in repositories).items():
+        if database != repositories[0].database:
+            yield BLANK
+        yield make_line((database, "bold"))
+        yield from columns([[Text(title, "dim") for title in _TITLES], *map(_repository_row, repos)], indent=2)
+        for repo in repos:
+            for problem in _list_problems(repo):
+                yield make_line((f"✖ {repo.location}: {problem}", "red"), indent=2, hang=2)
+    if canaries:
+        yield BLANK
+        yield from map(_canary_line, canaries)
 
 
 def _canary_line(canary: Canary) -> Line:

@@ -4,54 +4,41 @@ from collections.abc import Iterable, Iterator
 
 from holdfast.capacity.fixed_rate import Tally
 from holdfast.capacity.measure import Capacity
-from holdfast.views.page import BLANK, Line, Page, make_line
+from holdfast.views.page import BLANK, Line, as_page, make_line
 
 
-def capacity_lines(capacities: Iterable[Capacity], workload: str, limit_s: float) -> Page:
+@as_page
+def capacity_lines(capacities: Iterable[Capacity], workload: str, limit_s: float) -> Iterator[Line]:
     """Render the measured capacities; the first one must be the measurement with all hosts.
 
     ``workload`` describes the requests, and ``limit_s`` is the latency limit.
     """
-    conditions = f"{workload}; 95 % of the requests are answered within {limit_s * 1000:g} ms"
-    return Page(tuple(_result_lines(tuple(capacities), conditions)))
-
-
-def tally_lines(tally: Tally, workload: str, limit_s: float) -> Page:
-    """Render the failures and latencies of a fixed-rate test. The other arguments are as in `capacity_lines`."""
-    late_text = f"{tally.late_count:,} other requests took longer than {limit_s * 1000:g} ms"
-    latency_text = (
-        f"half were answered within {tally.median_s * 1000:.0f} ms, the slowest after {tally.slowest_s:.1f} s"
-    )
-    return Page(
-        (
-            make_line(
-                (f"{tally.failed_count:,} of {tally.request_count:,} requests failed", "bold"), f" ({workload})"
-            ),
-            *(make_line(f"{count:,}: {reason}", indent=4, hang=2) for reason, count in tally.reasons.items()),
-            *(
-                make_line(detail, indent=2)
-                for detail in (late_text, latency_text)
-                if tally.failed_count < tally.request_count
-            ),
-        )
-    )
-
-
-def _result_lines(capacities: tuple[Capacity, ...], conditions: str) -> Iterator[Line]:
     baseline, *degraded_capacities = capacities
-    yield make_line((f"{baseline.rate_per_s:.0f} requests a second", "bold"), f" are served in time ({conditions})")
+    full_rate_per_s = baseline.rate_per_s
+    conditions = f"{workload}; 95 % of the requests are answered within {limit_s * 1000:g} ms"
+    yield make_line((f"{full_rate_per_s:.0f} requests a second", "bold"), f" are served in time ({conditions})")
     yield make_line(
         f"a request takes {baseline.request_ms:.1f} ms of processor time, summed over all hosts", indent=2
     )
     yield from _bottleneck_lines(baseline)
     for capacity in degraded_capacities:
-        yield BLANK
-        share = (
-            f" ({capacity.rate_per_s / baseline.rate_per_s:.0%} of the full capacity)" if baseline.rate_per_s else ""
-        )
+        share = f" ({capacity.rate_per_s / full_rate_per_s:.0%} of the full capacity)" if full_rate_per_s else ""
         summary = f"without host {capacity.stopped_host}: {capacity.rate_per_s:.0f} requests a second"
+        yield BLANK
         yield make_line((summary, "bold"), share)
         yield from _bottleneck_lines(capacity)
+
+
+@as_page
+def tally_lines(tally: Tally, workload: str, limit_s: float) -> Iterator[Line]:
+    """Render the failures and latencies of a fixed-rate test. The other arguments are as in `capacity_lines`."""
+    yield make_line((f"{tally.failed_count:,} of {tally.request_count:,} requests failed", "bold"), f" ({workload})")
+    for reason, count in tally.reasons.items():
+        yield make_line(f"{count:,}: {reason}", indent=4, hang=2)
+    if tally.failed_count < tally.request_count:
+        median, slowest = f"{tally.median_s * 1000:.0f} ms", f"{tally.slowest_s:.1f} s"
+        yield make_line(f"{tally.late_count:,} other requests took longer than {limit_s * 1000:g} ms", indent=2)
+        yield make_line(f"half were answered within {median}, the slowest after {slowest}", indent=2)
 
 
 def _bottleneck_lines(capacity: Capacity) -> Iterator[Line]:

@@ -1,9 +1,8 @@
 """Render plans (in Terraform's style) and tasks before they run, including the interruptions they cause."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from rich.console import RenderableType
 from rich.text import Text
 
 from holdfast.design.design import Design
@@ -14,7 +13,7 @@ from holdfast.model.parts import Effect
 from holdfast.model.task import Task
 from holdfast.runner.operation import MatchRelease, Patch, Restart
 from holdfast.runner.plan import Change, Plan
-from holdfast.views.page import BLANK, Line, Page, columns, make_line
+from holdfast.views.page import BLANK, Line, as_page, columns, make_line
 from holdfast.views.symbols import ACTIONS, EFFECTS
 from holdfast.views.text import clean, counted, format_list
 
@@ -26,43 +25,48 @@ _RESTART_NOTICE = (
 _KINDS = ("program", "package", "user", "directory", "archive", "file", "link", "unit", "step")
 
 
-def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> RenderableType:
+@as_page
+def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> Iterator[Line]:
     """Render a plan. ``diffs`` adds the changed lines of each file; ``verbose`` lists every change separately."""
-    changes_by_member = group_by_key(
-        (change.member, change) for change in plan.changes if change.effect is not Effect.TAKEOVER
-    )
-    lines: list[Line] = [_takeover_line(change) for change in plan.takeovers]
-    if lines:
-        lines.append(BLANK)
-    if changes_by_member:
-        title = make_line((plan.cluster, "bold"), (f": plan for design {plan.digest[:12]}", "dim"))
-        lines += [title, BLANK, *_member_lines(changes_by_member, plan.new_hosts, diffs, verbose), BLANK]
+    for takeover in plan.takeovers:
+        host_label = (f"✖ {takeover.member.host}", EFFECTS[Effect.TAKEOVER])
+        yield make_line(host_label, f": {clean(takeover.description)}", hang=2)
+    if plan.takeovers:
+        yield BLANK
+    if changes := [change for change in plan.changes if change.effect is not Effect.TAKEOVER]:
+        yield make_line((plan.cluster, "bold"), (f": plan for design {plan.digest[:12]}", "dim"))
+        yield BLANK
+        yield from _member_lines(changes, plan.new_hosts, diffs, verbose)
+        yield BLANK
     if plan.moves:
-        moves = (make_line(f"{number}. {clean(move)}", indent=2, hang=3) for number, move in enumerate(plan.moves, 1))
-        lines += [
-            make_line(("Hosts change in this order:", "bold")),
-            *moves,
-            make_line((_RESTART_NOTICE, "dim"), indent=2),
-            BLANK,
-        ]
-    lines += [make_line((f"note: {clean(note)}", "cyan"), hang=6) for note in plan.notes]
-    lines += [_unreachable_line(host, reason) for host, reason in sorted(plan.unreachable.items())]
-    return Page((*lines, Line(summarize_plan(plan))))
+        yield make_line(("Hosts change in this order:", "bold"))
+        for number, move in enumerate(plan.moves, 1):
+            yield make_line(f"{number}. {clean(move)}", indent=2, hang=3)
+        yield make_line((_RESTART_NOTICE, "dim"), indent=2)
+        yield BLANK
+    for note in plan.notes:
+        yield make_line((f"note: {clean(note)}", "cyan"), hang=6)
+    for host, reason in sorted(plan.unreachable.items()):
+        detail = f": {clean(reason)}; its changes are not in this plan"
+        yield make_line((f"✖ {host} did not answer", "bold red"), detail, hang=2)
+    yield Line(summarize_plan(plan))
 
 
-def step_lines(step: Task | Plan | Restart | MatchRelease | Patch) -> RenderableType:
-    """Render one step of an operation: its action, its reason and the interruption it causes."""
-    if isinstance(step, Plan):
-        return plan_lines(step, diffs=False)
-    cost = ("interrupts nothing", "green")
-    if step.interruption:
-        cost = (f"interrupts: {step.interruption}", EFFECTS[Effect.RESTART])
-    return Page(
-        (make_line((step.description, "bold"), hang=2), make_line(step.reason, indent=2), make_line(cost, indent=2))
-    )
+@as_page
+def step_lines(*steps: Task | Plan | Restart | MatchRelease | Patch) -> Iterator[Line]:
+    """Render the steps of an operation, each with its action, its reason and the interruption it causes."""
+    for step in steps:
+        if isinstance(step, Plan):
+            yield from plan_lines(step, diffs=False).lines
+            continue
+        yield make_line((step.description, "bold"), hang=2)
+        yield make_line(step.reason, indent=2)
+        interruption = (f"interrupts: {step.interruption}", EFFECTS[Effect.RESTART])
+        yield make_line(interruption if step.interruption else ("interrupts nothing", "green"), indent=2)
 
 
-def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
+@as_page
+def removal_lines(design: Design, without: frozenset[str]) -> Iterator[Line]:
     """Render what removing a cluster does, and which data stays. The hosts in ``without`` are not touched."""
     hosts = [host.name for host in design.spec.hosts if host.name not in without]
     data_folders = ((member, folder) for member in design.members for folder in data_folders_of(design, member))
@@ -71,14 +75,10 @@ def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
         (Text(name, "bold"), Text(folder), Text(f"on {format_list(data_hosts)}"))
         for (name, folder), data_hosts in hosts_by_folder.items()
     ]
-    return Page(
-        (
-            make_line((f"{design.spec.name} stops serving, and is removed from {format_list(hosts)}.", "bold red")),
-            make_line("Its firewall, configuration, releases and keys are removed. Files it replaced are restored."),
-            make_line("Packages, users and off-site backups stay, and so does this data:"),
-            *columns(rows, indent=2),
-        )
-    )
+    yield make_line((f"{design.spec.name} stops serving, and is removed from {format_list(hosts)}.", "bold red"))
+    yield make_line("Its firewall, configuration, releases and keys are removed. Files it replaced are restored.")
+    yield make_line("Packages, users and off-site backups stay, and so does this data:")
+    yield from columns(rows, indent=2)
 
 
 def _select_changes_to_summarize(changes: Sequence[Change], on_new_host: bool) -> Sequence[Change]:
@@ -95,20 +95,16 @@ def _select_changes_to_summarize(changes: Sequence[Change], on_new_host: bool) -
     return changes if is_new_member else ()
 
 
-def _member_lines(
-    changes_by_member: Mapping[Member, Sequence[Change]], new_hosts: Sequence[str], diffs: bool, verbose: bool
-) -> Iterable[Line]:
-    """Yield the changes of each member, starting with the changes that are only counted."""
-    summarized_changes = {
-        member: () if verbose else _select_changes_to_summarize(changes, member.host in new_hosts)
-        for member, changes in changes_by_member.items()
-    }
-    yield from columns(
-        _summary_rows({member: changes for member, changes in summarized_changes.items() if changes}), indent=2
-    )
-    for member, changes in changes_by_member.items():
-        if listed_changes := [change for change in changes if change not in summarized_changes[member]]:
-            yield from _member_block(member, listed_changes, diffs)
+def _member_lines(all_changes: Sequence[Change], new_hosts: Sequence[str], diffs: bool, verbose: bool) -> list[Line]:
+    """Return a table of the changes that are only counted, followed by the other changes of each member."""
+    summarized_by_member, detail_lines = {}, list[Line]()
+    for member, changes in group_by_key((change.member, change) for change in all_changes).items():
+        summarized_changes = () if verbose else _select_changes_to_summarize(changes, member.host in new_hosts)
+        if summarized_changes:
+            summarized_by_member[member] = summarized_changes
+        if listed_changes := [change for change in changes if change not in summarized_changes]:
+            detail_lines += _member_block(member, listed_changes, diffs)
+    return [*columns(_summary_rows(summarized_by_member), indent=2), *detail_lines]
 
 
 def _summary_rows(changes_by_member: Mapping[Member, Sequence[Change]]) -> Iterable[Sequence[Text]]:
@@ -135,7 +131,8 @@ def _member_block(member: Member, changes: Sequence[Change], diffs: bool) -> Ite
     for change in changes:
         yield _change_line(change)
         if diffs:
-            yield from diff_lines(change.diff, indent=10)
+            for line in change.diff.splitlines():
+                yield make_line((clean_line(line), _diff_style(line)), indent=10, hang=1)
 
 
 def _change_line(change: Change) -> Line:
@@ -151,13 +148,6 @@ def _effect_label(effect: Effect) -> Text:
     return Text("" if effect is Effect.NONE else f"[{effect.label}]", EFFECTS[effect])
 
 
-def diff_lines(diff: str, indent: int = 0) -> tuple[Line, ...]:
-    """Return the coloured lines of a unified diff."""
-    return tuple(
-        make_line((clean_line(line), _diff_style(line)), indent=indent, hang=1) for line in diff.splitlines()
-    )
-
-
 def clean_line(line: str) -> str:
     """Replace the control characters in a line with spaces, without collapsing whitespace."""
     return "".join(char if char.isprintable() else " " for char in line.expandtabs(4))
@@ -167,15 +157,6 @@ def _diff_style(line: str) -> str:
     if line.startswith(("+++", "---")):
         return "dim"
     return {"+": "green", "-": "red", "@": "cyan"}.get(line[:1], "")
-
-
-def _takeover_line(change: Change) -> Line:
-    return make_line((f"✖ {change.member.host}", EFFECTS[Effect.TAKEOVER]), f": {clean(change.description)}", hang=2)
-
-
-def _unreachable_line(host: str, reason: str) -> Line:
-    detail = f": {clean(reason)}; its changes are not in this plan"
-    return make_line((f"✖ {host} did not answer", "bold red"), detail, hang=2)
 
 
 def summarize_plan(plan: Plan) -> Text:
@@ -193,20 +174,15 @@ def summarize_plan(plan: Plan) -> Text:
 
 def _describe_interruptions(plan: Plan) -> Text:
     """Summarize the interruptions. Each member counts once, because several changed files cause a single restart."""
-    counts = Counter(map(max, group_by_key((change.member, change.effect) for change in plan.changes).values()))
-    phrases = [
-        Text(phrase, EFFECTS[effect])
-        for effect, phrase in (
-            (
-                Effect.TAKEOVER,
-                f"{counted(len(plan.takeovers), 'service')} that Holdfast does not manage (stopped permanently)",
-            ),
-            (Effect.FAILOVER, f"{counted(counts[Effect.FAILOVER], 'failover')} (planned, by switchover)"),
-            (Effect.RESTART, f"{counted(counts[Effect.RESTART], 'restart')} (one member at a time)"),
-        )
-        if counts[effect]
-    ]
-    if phrases:
+    effects_by_member = group_by_key((change.member, change.effect) for change in plan.changes)
+    counts = Counter(max(effects) for effects in effects_by_member.values())
+    services = counted(len(plan.takeovers), "service")
+    descriptions = {
+        Effect.TAKEOVER: f"{services} that Holdfast does not manage (stopped permanently)",
+        Effect.FAILOVER: f"{counted(counts[Effect.FAILOVER], 'failover')} (planned, by switchover)",
+        Effect.RESTART: f"{counted(counts[Effect.RESTART], 'restart')} (one member at a time)",
+    }
+    if phrases := [Text(phrase, EFFECTS[effect]) for effect, phrase in descriptions.items() if counts[effect]]:
         return Text("interrupts: ").append_text(Text(", ").join(phrases))
     reloads = counts[Effect.RELOAD]
     return Text("interrupts nothing" + (f" ({counted(reloads, 'reload')})" if reloads else ""), "green")

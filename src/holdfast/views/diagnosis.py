@@ -5,71 +5,62 @@ from datetime import datetime
 
 from holdfast.design.cluster_status import Status
 from holdfast.model.diagnosis import Diagnosis, Event
-from holdfast.views.page import BLANK, Line, Page, make_line
+from holdfast.views.page import BLANK, Line, as_page, make_line, remedy_line
 from holdfast.views.status import problem_report
-from holdfast.views.text import clean
+from holdfast.views.text import clean, unique
 
-EVIDENCE_LENGTH = 200
-# One of the next three lines opens the section "What to do".
-NO_ACTION_NEEDED = "  nothing: the cluster healed itself"
-SEE_ABOVE = "  first fix the current problems, as described above"
-IF_IT_RECURS = "  nothing, if the cluster is healthy again. If the outage happens again:"
-NO_FAILED_REQUESTS = "  the logs of that time show no failed request"
+MAX_EVIDENCE_LENGTH = 200
 
 
-def current_problem_lines(status: Status) -> Page:
+@as_page
+def current_problem_lines(status: Status) -> Iterator[Line]:
     """Render the cluster's current problems, with their causes and remedies."""
-    healthy_lines = (
-        make_line("  nothing: every member is healthy"),
-        make_line("  → if the site still fails: holdfast runbook"),
-    )
-    return Page(
-        (
-            make_line(("What is wrong now", "bold")),
-            *(problem_report(status) or healthy_lines),
-            *_warning_lines(status),
-        )
-    )
+    yield make_line(("What is wrong now", "bold"))
+    if problem_lines := problem_report(status):
+        yield from problem_lines
+    else:
+        yield make_line("  nothing: every member is healthy")
+        yield remedy_line("if the site still fails: holdfast runbook")
+    for warning in unique(clean(reading.warning) for _, reading in status.members if reading.warning):
+        yield make_line(("  ! ", "yellow"), warning, hang=4)
 
 
-def _warning_lines(status: Status) -> Iterator[Line]:
-    warnings = dict.fromkeys(clean(reading.warning) for _, reading in status.members if reading.warning)
-    return (make_line(("  ! ", "yellow"), warning, hang=4) for warning in warnings)
-
-
-def diagnosis_lines(diagnosis: Diagnosis, since: datetime, until: datetime, is_healthy: bool = True) -> Page:
+@as_page
+def diagnosis_lines(diagnosis: Diagnosis, since: datetime, until: datetime, is_healthy: bool) -> Iterator[Line]:
     """Render an outage: the first event and its evidence, later events, the effect on customers, and remedies.
 
     ``is_healthy`` means that the cluster has no current problem.
     """
     if not diagnosis.first_cause:
         span = f"between {since.astimezone():%Y-%m-%d %H:%M} and {until.astimezone():%H:%M}"
-        return Page((make_line(f"the logs {span} show no outage"), make_line("→ use --at to examine another time")))
-    sections = [
-        _section_lines("What happened first", (diagnosis.first_cause,)),
-        _section_lines("What else went wrong", diagnosis.other_failures),
-        _section_lines("What followed", diagnosis.consequences),
-        _section_lines("What customers noticed", diagnosis.customer_effects)
-        or [make_line(("What customers noticed", "bold")), make_line(NO_FAILED_REQUESTS)],
-    ]
-    remedies = dict.fromkeys(
-        event.remedy for event in (diagnosis.first_cause, *diagnosis.other_failures) if event.remedy
-    )
-    lines = [line for section in sections if section for line in (*section, BLANK)]
-    evidence = make_line("  ", (clean(diagnosis.first_cause.line)[:EVIDENCE_LENGTH], "dim"), hang=2)
-    actions = [make_line(f"→ {remedy}", indent=2, hang=2) for remedy in remedies]
-    introduction = SEE_ABOVE
-    if is_healthy:
-        introduction = IF_IT_RECURS if actions else NO_ACTION_NEEDED
-    return Page(
-        (*lines[:2], evidence, *lines[2:], make_line(("What to do", "bold")), make_line(introduction), *actions)
-    )
+        yield make_line(f"the logs {span} show no outage")
+        yield make_line("→ use --at to examine another time")
+        return
+    evidence = clean(diagnosis.first_cause.line)[:MAX_EVIDENCE_LENGTH]
+    yield from _section_lines("What happened first", (diagnosis.first_cause,), evidence)
+    yield from _section_lines("What else went wrong", diagnosis.other_failures)
+    yield from _section_lines("What followed", diagnosis.consequences)
+    customer_note = "" if diagnosis.customer_effects else "the logs of that time show no failed request"
+    yield from _section_lines("What customers noticed", diagnosis.customer_effects, customer_note)
+    remedies = unique(event.remedy for event in (diagnosis.first_cause, *diagnosis.other_failures) if event.remedy)
+    yield make_line(("What to do", "bold"))
+    if not is_healthy:
+        yield make_line("  first fix the current problems, as described above")
+    elif remedies:
+        yield make_line("  nothing, if the cluster is healthy again. If the outage happens again:")
+    else:
+        yield make_line("  nothing: the cluster healed itself")
+    yield from map(remedy_line, remedies)
 
 
-def _section_lines(title: str, events: Sequence[Event]) -> list[Line]:
-    """Return a title and a line for each event, or no lines if there are no events."""
-    lines = [make_line((title, "bold"))] if events else []
+def _section_lines(title: str, events: Sequence[Event], note: str = "") -> Iterator[Line]:
+    """Yield a title, a line for each event, and the note. An empty section is omitted."""
+    if not events and not note:
+        return
+    yield make_line((title, "bold"))
     for event in events:
         description = clean(event.description) + (f" ({event.count} times)" if event.count > 1 else "")
-        lines.append(make_line((f"  {event.at.astimezone():%H:%M:%S}  ", "dim"), description, hang=12))
-    return lines
+        yield make_line((f"  {event.at.astimezone():%H:%M:%S}  ", "dim"), description, hang=12)
+    if note:
+        yield make_line((note, "dim"), indent=2)
+    yield BLANK

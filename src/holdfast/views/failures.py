@@ -1,11 +1,11 @@
-"""Describe the cost of each failure, grouping failures that cost the same."""
+"""Describe the *cost* of failures: the outages and the data loss that each failure would cause."""
 
 from collections.abc import Iterable, Iterator, Sequence
 
 from holdfast.design.failures import Cost
 from holdfast.model.grouping import group_by_key
 from holdfast.model.outage import UNTIL_REPAIRED, Impact, Outage
-from holdfast.views.page import BLANK, Line, Page, make_line
+from holdfast.views.page import BLANK, Line, as_page, make_line
 from holdfast.views.text import format_list
 
 # The most failures to name in one group.
@@ -22,37 +22,32 @@ READS_NOTICE = (
 )
 
 
-def failure_lines(single_costs: Sequence[Cost], double_costs: Sequence[Cost], remedy: str) -> Page:
-    """Render the cost of each single failure, and of each pair of failures that is worse than both taken alone."""
-    lines = [
-        make_line(("When one thing fails", "bold")),
-        *_group_lines(single_costs),
-        BLANK,
-        make_line(("When two things fail at once (in addition to what each failure costs alone)", "bold")),
-        *_group_lines(additional_costs(single_costs, double_costs)),
-    ]
+@as_page
+def failure_lines(single_costs: Sequence[Cost], double_costs: Sequence[Cost], remedy: str) -> Iterator[Line]:
+    """Render the outages that each single failure causes, and the further outages that pairs of failures cause."""
+    yield make_line(("When one thing fails", "bold"))
+    yield from _group_lines(single_costs)
+    yield BLANK
+    yield make_line(("When two things fail at once (in addition to what each failure costs alone)", "bold"))
+    yield from _group_lines(additional_costs(single_costs, double_costs))
     if any(Impact.DATABASE in cost.impact_durations_s for cost in single_costs):
-        lines += [BLANK, make_line(READS_NOTICE)]
+        yield from (BLANK, make_line(READS_NOTICE))
     if remedy:
-        lines += [BLANK, make_line((f"→ {remedy}", "cyan"))]
-    return Page(tuple(lines))
+        yield from (BLANK, make_line((f"→ {remedy}", "cyan")))
 
 
 def additional_costs(single_costs: Iterable[Cost], double_costs: Iterable[Cost]) -> Iterator[Cost]:
-    """Yield the cost of each double failure, reduced to the lasting outages that neither failure causes alone."""
-    lasting_by_failure = {
-        cost.failure.name: [name for name, outage in cost.outages.items() if outage.lasts_until_repair]
-        for cost in single_costs
-    }
+    """For each pair of failures, yield the lasting outages that neither of the two failures causes alone."""
+    lasting_by_failure = {cost.failure.name: _select_lasting_outages(cost) for cost in single_costs}
     for cost in double_costs:
         caused_alone = {name for part in cost.failure.parts for name in lasting_by_failure[part]}
-        extra_outages = {
-            name: outage
-            for name, outage in cost.outages.items()
-            if outage.lasts_until_repair and name not in caused_alone
-        }
-        if extra_outages:
+        outages = _select_lasting_outages(cost)
+        if extra_outages := {name: outage for name, outage in outages.items() if name not in caused_alone}:
             yield Cost(cost.failure, extra_outages)
+
+
+def _select_lasting_outages(cost: Cost) -> dict[str, Outage]:
+    return {name: outage for name, outage in cost.outages.items() if outage.lasts_until_repair}
 
 
 def _group_lines(costs: Iterable[Cost]) -> Iterator[Line]:
@@ -80,10 +75,10 @@ def describe_visitor_impact(cost: Cost) -> str:
 
     If any effect lasts until the failure is repaired, the effects that end by themselves are omitted.
     """
-    phrases = (
-        f"{IMPACTS[impact]} "
-        f"{'until the failure is repaired' if seconds == UNTIL_REPAIRED else f'for up to {seconds:g} s'}"
-        for impact, seconds in reversed(tuple(cost.impact_durations_s.items()))
-        if seconds == UNTIL_REPAIRED or cost.longest_impact_s < UNTIL_REPAIRED
-    )
+    phrases = []
+    for impact, seconds in reversed(tuple(cost.impact_durations_s.items())):
+        if seconds == UNTIL_REPAIRED:
+            phrases.append(f"{IMPACTS[impact]} until the failure is repaired")
+        elif cost.longest_impact_s < UNTIL_REPAIRED:
+            phrases.append(f"{IMPACTS[impact]} for up to {seconds:g} s")
     return "; ".join(phrases) or "visitors notice nothing"

@@ -1,11 +1,9 @@
 """Render findings. Every check uses `finding_lines`, so that they all look alike."""
 
-from collections.abc import Iterable, Iterator
-
-from rich.console import RenderableType
+from collections.abc import Iterator, Sequence
 
 from holdfast.model.finding import Finding
-from holdfast.views.page import BLANK, Line, Page, make_line
+from holdfast.views.page import BLANK, Line, as_page, make_line, remedy_line
 from holdfast.views.symbols import SEVERITIES, StyledSymbol
 from holdfast.views.text import clean, counted, format_list
 
@@ -22,13 +20,15 @@ def finding_lines(finding: Finding, label: str = "", styled_symbol: StyledSymbol
     if finding.evidence:
         yield make_line((clean(finding.evidence), "dim"), indent=2)
     if finding.remedy:
-        yield make_line((f"→ {clean(finding.remedy)}", "cyan"), indent=2, hang=2)
+        yield remedy_line(finding.remedy)
 
 
-def findings_lines(findings: Iterable[Finding]) -> RenderableType:
-    """Return the weaknesses of a design, followed by their number."""
-    all_findings = tuple(findings)
-    if not all_findings:
-        return Page((make_line(("● no weakness found in this design", "green")),))
-    lines = [line for finding in all_findings for line in finding_lines(finding)]
-    return Page((*lines, BLANK, make_line((counted(len(all_findings), "finding"), "bold"))))
+@as_page
+def findings_lines(findings: Sequence[Finding]) -> Iterator[Line]:
+    """Render the weaknesses of a design, followed by their number."""
+    for finding in findings:
+        yield from finding_lines(finding)
+    if findings:
+        yield from (BLANK, make_line((counted(len(findings), "finding"), "bold")))
+    else:
+        yield make_line(("● no weakness found in this design", "green"))

@@ -126,11 +126,8 @@ def _check_certificate(facts: ChecklistFacts) -> Outcome:
         return Outcome(Result.MANUAL, "visitors come through a load balancer: open the site in a browser")
     if not (handshakes := facts.handshakes()):
         return Outcome(Result.SKIPPED, "the cluster has no edge")
-    errors = (
-        f"no handshake with {handshake.endpoint.host}: {handshake.error}"
-        for handshake in handshakes
-        if handshake.error
-    )
+    failures = (handshake for handshake in handshakes if handshake.error)
+    errors = (f"no handshake with {failure.endpoint.host}: {failure.error}" for failure in failures)
     return _make_outcome((finding.message for finding in tls.judge_handshakes(handshakes, facts.now)), errors)
 
 
@@ -167,16 +164,17 @@ def _check_backup(facts: ChecklistFacts) -> Outcome:
 
 
 def _check_restore(facts: ChecklistFacts) -> Outcome:
-    untested_reason = f"no restore test has passed within {MAX_AGE.days} days"
-    return _check_off_site(
-        facts,
-        lambda repo: repo.problem if repo.tested_at and facts.now - repo.tested_at < MAX_AGE else untested_reason,
-    )
+    def find_problem(repo: BackupListing) -> str:
+        is_tested = repo.tested_at and facts.now - repo.tested_at < MAX_AGE
+        return repo.problem if is_tested else f"no restore test has passed within {MAX_AGE.days} days"
+
+    return _check_off_site(facts, find_problem)
 
 
 def _check_ransomware(facts: ChecklistFacts) -> Outcome:
     if not facts.subject.offsite_locations:
         return _NO_STORAGE
+    # A canary is the result of trying to delete a test file in a storage with a server's credentials.
     results = [result for result in facts.canaries() if result.verdict is not canary.Verdict.UNKNOWN]
     untested_storages = sorted(set(facts.subject.offsite_locations) - {result.place for result in results})
     problems = (

@@ -5,33 +5,26 @@ from datetime import datetime
 from email import message_from_string, policy
 from unicodedata import category
 
-from rich.console import RenderableType
-from rich.text import Text
-
 from holdfast.model.mail_queue import MailState, QueuedMail
-from holdfast.views.page import Line, Page, make_line
+from holdfast.views.page import Line, as_page, make_line, remedy_line
 from holdfast.views.text import clean, format_list
 
 COLOURS = {MailState.WAITING: "yellow", MailState.REFUSED: "red", MailState.HELD: "red", MailState.CAUGHT: ""}
 SHOWN_HEADERS = ("Date", "From", "Reply-To", "To", "Cc", "Subject")
 
 
-def mail_lines(queued: Sequence[tuple[str, QueuedMail]]) -> RenderableType:
+@as_page
+def mail_lines(queued: Sequence[tuple[str, QueuedMail]]) -> Iterator[Line]:
     """Render each queued mail with its host and the reason it has not been delivered."""
-    return Page(
-        tuple(line for entry in queued for line in _entry_lines(*entry))
-        or (make_line("no mail is queued on the hosts that answered"),)
-    )
-
-
-def _entry_lines(host: str, mail: QueuedMail) -> Iterator[Line]:
-    accepted_at = f"{datetime.fromtimestamp(mail.accepted_s).astimezone():%Y-%m-%d %H:%M}"
-    yield make_line(
-        f"{clean(mail.id)}  {accepted_at}  {clean(mail.application)}@{host}  ", Text(mail.state, COLOURS[mail.state])
-    )
-    yield make_line(clean(f"to {format_list(mail.to, 3)}: {mail.subject}"), indent=2, hang=2)
-    if mail.reason:
-        yield make_line((f"→ {clean(mail.reason)}", "dim"), indent=2, hang=2)
+    if not queued:
+        yield make_line("no mail is queued on the hosts that answered")
+    for host, mail in queued:
+        accepted_at = f"{datetime.fromtimestamp(mail.accepted_s).astimezone():%Y-%m-%d %H:%M}"
+        heading = f"{clean(mail.id)}  {accepted_at}  {clean(mail.application)}@{host}  "
+        yield make_line(heading, (mail.state, COLOURS[mail.state]))
+        yield make_line(clean(f"to {format_list(mail.to, 3)}: {mail.subject}"), indent=2, hang=2)
+        if mail.reason:
+            yield remedy_line(mail.reason, "dim")
 
 
 def readable_mail(source: str) -> str:
@@ -49,4 +42,5 @@ def readable_mail(source: str) -> str:
     except (LookupError, ValueError, AttributeError, RecursionError):
         # Show malformed mail undecoded.
         pass
+    # Remove control characters, whose Unicode categories begin with C.
     return "".join(char for char in source if char in "\n\t" or category(char)[0] != "C")

@@ -1,4 +1,4 @@
-"""Render the progress of an import, and compare the data sent with the data that arrived."""
+"""Describe the contents of a dump, and compare the data that an import sent with the data that arrived."""
 
 from collections.abc import Iterable, Mapping
 
@@ -6,22 +6,11 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from holdfast.model.dump import DumpContents
-from holdfast.model.progress import format_decimal_size, format_time_left
 from holdfast.moving.uploads import Size
 from holdfast.views.page import Page, columns, heading_row
 from holdfast.views.text import clean, counted, format_list
 
 MAX_TABLES_SHOWN = 20
-
-
-def describe_pace(label: str, done_bytes: float, total_bytes: float, seconds: float) -> str:
-    """Describe a transfer's progress, speed and remaining time, after ``seconds`` of work."""
-    share = done_bytes / total_bytes if total_bytes else 1.0
-    bytes_per_s = done_bytes / seconds if seconds else 0.0
-    progress = f"{label}: {share:.0%} of {format_decimal_size(total_bytes)}, {format_decimal_size(bytes_per_s)}/s"
-    return (
-        f"{progress}, {format_time_left((total_bytes - done_bytes) / bytes_per_s)} left" if bytes_per_s else progress
-    )
 
 
 def describe_dump_contents(name: str, contents: DumpContents) -> Iterable[str]:
@@ -32,17 +21,16 @@ def describe_dump_contents(name: str, contents: DumpContents) -> Iterable[str]:
 
 
 def arrival_lines(
-    contents: DumpContents | None, loaded_rows: Mapping[str, int | None], files: Mapping[str, tuple[Size, Size]]
+    sent_rows: Mapping[str, int], loaded_rows: Mapping[str, int | None], files: Mapping[str, tuple[Size, Size]]
 ) -> RenderableType:
     """Render a table that compares the rows, files and bytes that were sent with those that arrived.
 
-    Every database table whose counts differ is listed, followed by the largest other tables. ``contents`` is the
-    summary of the dump, or None if no dump was sent. ``files`` maps each location of files to the size that was sent
-    and the size that arrived.
+    Every database table whose counts differ is listed, followed by the largest other tables. ``sent_rows`` and
+    ``loaded_rows`` map tables to their row counts. ``files`` maps each folder to its sent and its arrived size.
     """
     rows = [heading_row("", "sent", "arrived")]
-    if contents:
-        rows += [_comparison_row(*counts) for counts in _count_rows(contents.rows, loaded_rows)]
+    if sent_rows:
+        rows += [_comparison_row(*counts) for counts in _count_rows(sent_rows, loaded_rows)]
     for location, (sent_size, arrived_size) in files.items():
         rows.append(_comparison_row(f"files {location}", sent_size.file_count, arrived_size.file_count))
         rows.append(_comparison_row(f"bytes {location}", sent_size.size_bytes, arrived_size.size_bytes))

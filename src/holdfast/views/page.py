@@ -1,13 +1,17 @@
 """Lines of text that wrap with a hanging indent on a terminal, and stay unwrapped in a pipe."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from typing import ParamSpec
 
 from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.text import Text
 
-GAP = 2
+from holdfast.views.text import clean
+
+P = ParamSpec("P")
+COLUMN_GAP = 2
 _MIN_TEXT_WIDTH = 24
 
 
@@ -29,6 +33,11 @@ class Page:
         """Yield the lines: wrapped on a terminal, otherwise unchanged for programs such as grep."""
         for line in self.lines:
             yield from wrap_line(line, console, options.max_width) if console.is_terminal else (line.text,)
+
+
+def as_page(generate_lines: Callable[P, Iterable[Line]]) -> Callable[P, Page]:
+    """Decorate a generator of lines, so that calling it returns a Page of those lines."""
+    return lambda *args, **kwargs: Page(tuple(generate_lines(*args, **kwargs)))
 
 
 def wrap_line(line: Line, console: Console, width: int) -> Iterable[Text]:
@@ -54,6 +63,11 @@ def make_line(*parts: str | Text | tuple[str, str], indent: int = 0, hang: int =
 BLANK = Line(Text())
 
 
+def remedy_line(remedy: str, style: str = "cyan") -> Line:
+    """Return an indented line that begins with an arrow, and tells the operator what to do."""
+    return make_line((f"→ {clean(remedy)}", style), indent=2, hang=2)
+
+
 def heading_row(*headings: str) -> tuple[Text, ...]:
     """Return the heading row of a table."""
     return tuple(Text(heading, "bold") for heading in headings)
@@ -69,7 +83,7 @@ def columns(rows: Iterable[Sequence[Text]], indent: int = 0) -> tuple[Line, ...]
     widths = [
         max((row[index].cell_len for row in table if index < len(row)), default=0) for index in range(count - 1)
     ]
-    hang = indent + sum(widths) + GAP * len(widths)
+    hang = indent + sum(widths) + COLUMN_GAP * len(widths)
     return tuple(Line(_join_cells(row, widths, indent), hang) for row in table)
 
 
@@ -78,6 +92,6 @@ def _join_cells(cells: Sequence[Text], widths: Sequence[int], indent: int) -> Te
     for index, cell in enumerate(cells):
         line.append_text(cell)
         if index < len(widths):
-            line.append(" " * (widths[index] + GAP - cell.cell_len))
+            line.append(" " * (widths[index] + COLUMN_GAP - cell.cell_len))
     line.rstrip()
     return line

@@ -75,6 +75,7 @@ def _dependency_pairs(design: Design) -> tuple[tuple[str, str], ...]:
 
 
 def _is_above(clients: Mapping[str, set[str]], upper: str, lower: str) -> bool:
+    """Return whether ``upper`` is a direct or indirect client of ``lower``."""
     return any(client == upper or _is_above(clients, upper, client) for client in clients[lower])
 
 
@@ -93,6 +94,12 @@ def find_public_members(design: Design) -> tuple[Member, ...]:
     return tuple(
         member for member in design.members if any(offer.public for offer in design.declarations[member].offers)
     )
+
+
+def row_label(design: Design, component: str) -> tuple[str, ...]:
+    """Return the lines of a row's label: the component's layer, or else the kinds of service that it offers."""
+    layer = layer_of(design, component)
+    return (layer,) if layer else tuple(offered_ports(design, component))
 
 
 def layer_of(design: Design, component: str) -> str:

@@ -63,6 +63,7 @@ def drawable_links(layout: PictureLayout, links: Iterable[Link]) -> tuple[Link, 
 
 def curve_path(points: AttachmentPoints, link: Link) -> str:
     """Return the SVG path data of a link."""
+    # In SVG path data, M moves to a point, C draws a cubic Bézier curve, and V draws a vertical line.
     (x1, y1), (x2, y2) = points.start_point(link), points.end_point(link)
     if not _has_obstacles(points.layout, link):
         bend = (y2 - y1) / 2
@@ -80,7 +81,7 @@ def curve_path(points: AttachmentPoints, link: Link) -> str:
 def _has_obstacles(layout: PictureLayout, link: Link) -> bool:
     """Return whether other boxes may lie on the direct path from client to server."""
     client_row, server_row = layout.row_of(link.client.component), layout.row_of(link.server.component)
-    components_between = [row.component for row in layout.rows[client_row + 1 : server_row]]
+    components_between = list(layout.rows)[client_row + 1 : server_row]
     if link.client.host == link.server.host:
         return any(Member(name, link.server.host) in layout.boxes for name in components_between)
     return bool(components_between)

@@ -6,26 +6,26 @@ a system component. The *gutter* is the space between the boxes and the card's e
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from itertools import groupby
 
 from holdfast.design.design import Design
 from holdfast.model.member import Member
-from holdfast.views.picture import layer_of, offered_ports, row_components, system_components
+from holdfast.views.picture import row_components, system_components
 from holdfast.views.text import wrap_into_rows
 from holdfast.views.topology import hosts_in, list_zones
 
 MARGIN = 32
 LABELS_WIDTH = 104
 BOX_WIDTH, BOX_HEIGHT = 140, 46
-ROW_PITCH = 88
+ROW_HEIGHT = 88
 GUTTER = 26
 CARD_WIDTH = BOX_WIDTH + 2 * GUTTER
 CARD_GAP = 18
-# A HEAD is the height of the heading of a card or a zone.
-CARD_HEAD = 64
-ZONE_PAD, ZONE_HEAD, ZONE_GAP = 14, 34, 24
+CARD_HEADER_HEIGHT = 64
+ZONE_PADDING, ZONE_HEADER_HEIGHT, ZONE_GAP = 14, 34, 24
 TITLE_HEIGHT, ENTRY_HEIGHT = 118, 104
+ENTRY_BOX_WIDTH, ENTRY_BOX_HEIGHT = 224, 50
 CHIP_HEIGHT, CHIP_GAP = 22, 5
+CHIPS_WIDTH, CHIPS_MARGIN_TOP, CHIPS_MARGIN_BOTTOM = CARD_WIDTH - 12, 22, 10
 LEGEND_HEIGHT = 56
 MIN_WIDTH = 760
 
@@ -55,28 +55,11 @@ class Box:
         return self.y + self.height
 
 
-@dataclass(frozen=True, slots=True)
-class Row:
-    """A component's row. ``label_lines`` is the label on its left, and ``y`` the top edge of its boxes."""
-
-    component: str
-    label_lines: tuple[str, ...]
-    y: float
-
-
-@dataclass(frozen=True, slots=True)
-class Label:
-    """The label to the left of one or more adjacent rows. ``top`` and ``bottom`` enclose the boxes of these rows."""
-
-    lines: tuple[str, ...]
-    top: float
-    bottom: float
-
-
 @dataclass(frozen=True)
 class PictureLayout:
     """The picture's size and the positions of its elements.
 
+    - ``rows``: for each component, the y coordinate of the top edge of its boxes. The topmost row comes first.
     - ``zones``, ``host_boxes``: the frame of each zone and the card of each host, by name.
     - ``boxes``: the box of each member that does not belong to a system component.
     - ``chips``: the chip of each member of a system component.
@@ -85,7 +68,7 @@ class PictureLayout:
 
     width: float
     height: float
-    rows: tuple[Row, ...]
+    rows: Mapping[str, float]
     zones: Mapping[str, Box]
     host_boxes: Mapping[str, Box]
     boxes: Mapping[Member, Box]
@@ -94,46 +77,38 @@ class PictureLayout:
 
     def row_of(self, component: str) -> int:
         """Return the number of a component's row, from the top."""
-        return next(index for index, row in enumerate(self.rows) if row.component == component)
+        return list(self.rows).index(component)
 
 
 def lay_out(design: Design) -> PictureLayout:
     """Compute the positions of all elements in a design's picture."""
     top = TITLE_HEIGHT + ENTRY_HEIGHT
-    first_row_y = top + ZONE_HEAD + CARD_HEAD
-    components = row_components(design)
-    placed_rows = tuple(
-        Row(name, _row_label(design, name), first_row_y + index * ROW_PITCH) for index, name in enumerate(components)
+    first_row_y = top + ZONE_HEADER_HEIGHT + CARD_HEADER_HEIGHT
+    rows = {component: first_row_y + index * ROW_HEIGHT for index, component in enumerate(row_components(design))}
+    last_row_bottom = first_row_y + (len(rows) - 1) * ROW_HEIGHT + BOX_HEIGHT
+    chips_y = last_row_bottom + CHIPS_MARGIN_TOP
+    chip_rows = wrap_into_rows(system_components(design), chip_width, CHIPS_WIDTH, CHIP_GAP)
+    card_height = (
+        chips_y + len(chip_rows) * (CHIP_HEIGHT + CHIP_GAP) + CHIPS_MARGIN_BOTTOM - (top + ZONE_HEADER_HEIGHT)
     )
-    chips_y = first_row_y + len(components) * ROW_PITCH - (ROW_PITCH - BOX_HEIGHT) + 22
-    chip_rows = wrap_into_rows(system_components(design), chip_width, CARD_WIDTH - 12, CHIP_GAP)
-    card_height = chips_y + len(chip_rows) * (CHIP_HEIGHT + CHIP_GAP) + 10 - (top + ZONE_HEAD)
     zone_boxes, cards = _place_hosts(design, top, card_height)
     right_edge = max(zone.right for zone in zone_boxes.values())
-    width = max(right_edge + MARGIN, MIN_WIDTH)
-    entry_box = Box((MARGIN + LABELS_WIDTH + right_edge) / 2 - 112, TITLE_HEIGHT, 224, 50)
+    entry_x = (MARGIN + LABELS_WIDTH + right_edge - ENTRY_BOX_WIDTH) / 2
+    member_boxes = {
+        member: Box(cards[member.host].x + GUTTER, y, BOX_WIDTH, BOX_HEIGHT)
+        for component, y in rows.items()
+        for member in design.members_of(component)
+    }
     return PictureLayout(
-        width=width,
-        height=top + ZONE_HEAD + card_height + ZONE_PAD + LEGEND_HEIGHT,
-        rows=placed_rows,
+        width=max(right_edge + MARGIN, MIN_WIDTH),
+        height=top + ZONE_HEADER_HEIGHT + card_height + ZONE_PADDING + LEGEND_HEIGHT,
+        rows=rows,
         zones=zone_boxes,
         host_boxes=cards,
-        boxes=_place_members(design, placed_rows, cards),
+        boxes=member_boxes,
         chips=_place_chips(design, chip_rows, cards, chips_y),
-        entry_point=entry_box,
+        entry_point=Box(entry_x, TITLE_HEIGHT, ENTRY_BOX_WIDTH, ENTRY_BOX_HEIGHT),
     )
-
-
-def _row_label(design: Design, component: str) -> tuple[str, ...]:
-    """Return a row's label: the component's layer, or else the kinds of service that the component offers."""
-    layer = layer_of(design, component)
-    return (layer,) if layer else tuple(offered_ports(design, component))
-
-
-def merge_row_labels(layout: PictureLayout) -> tuple[Label, ...]:
-    """Return the row labels; adjacent rows of one layer share a label."""
-    groups = [(label, list(rows)) for label, rows in groupby(layout.rows, key=lambda row: row.label_lines)]
-    return tuple(Label(label, rows[0].y, rows[-1].y + BOX_HEIGHT) for label, rows in groups if label)
 
 
 def _place_hosts(design: Design, top: float, card_height: float) -> tuple[dict[str, Box], dict[str, Box]]:
@@ -142,25 +117,17 @@ def _place_hosts(design: Design, top: float, card_height: float) -> tuple[dict[s
     x = float(MARGIN + LABELS_WIDTH)
     for zone in list_zones(design):
         hosts = hosts_in(design, zone)
-        width = 2 * ZONE_PAD + len(hosts) * (CARD_WIDTH + CARD_GAP) - CARD_GAP
-        zone_boxes[zone] = Box(x, top, width, ZONE_HEAD + card_height + ZONE_PAD)
+        width = 2 * ZONE_PADDING + len(hosts) * (CARD_WIDTH + CARD_GAP) - CARD_GAP
+        zone_boxes[zone] = Box(x, top, width, ZONE_HEADER_HEIGHT + card_height + ZONE_PADDING)
         for index, host in enumerate(hosts):
-            left = x + ZONE_PAD + index * (CARD_WIDTH + CARD_GAP)
-            cards[host.name] = Box(left, top + ZONE_HEAD, CARD_WIDTH, card_height)
+            left = x + ZONE_PADDING + index * (CARD_WIDTH + CARD_GAP)
+            cards[host.name] = Box(left, top + ZONE_HEADER_HEIGHT, CARD_WIDTH, card_height)
         x += width + ZONE_GAP
     return zone_boxes, cards
 
 
-def _place_members(design: Design, placed_rows: Sequence[Row], cards: Mapping[str, Box]) -> dict[Member, Box]:
-    return {
-        member: Box(cards[member.host].x + GUTTER, row.y, BOX_WIDTH, BOX_HEIGHT)
-        for row in placed_rows
-        for member in design.members_of(row.component)
-    }
-
-
 def chip_width(name: str) -> float:
-    """Return the width of the chip that displays ``name``."""
+    """Return the width of the chip that displays ``name``: a fixed part for the state symbol, and 6 px per letter."""
     return 25 + 6 * len(name)
 
 

@@ -141,26 +141,16 @@ def _theme_css(theme: Theme) -> str:
         ".bracket": f"stroke:{theme.zone_edge}",
         ".alarm": f"fill:{theme.states[State.DOWN][0]}",
     }
-    lines = [_css_rule(selectors, colours) for selectors, colours in rules.items()]
-    lines += [_hue_css(index, colour) for index, colour in enumerate(theme.hues)]
-    lines += [_state_css(state, sign_colour, background) for state, (sign_colour, background) in theme.states.items()]
-    return "\n".join([*lines, _css_rule(".card.holder", f"stroke:{theme.accent}")])
+    for index, colour in enumerate(theme.hues):
+        rules[f".tie.h{index}"] = f"stroke:{colour}"
+        rules[f".stripe.h{index},.port.h{index}"] = f"fill:{colour}"
+    for state, (symbol_colour, background) in theme.states.items():
+        rules[f".sign.{state},.pill.{state}"] = f"fill:{symbol_colour}"
+        if state is not State.OK:
+            rules[f".box.{state},.chip.{state}"] = f"fill:{background};stroke:{symbol_colour}"
+    rules[".card.holder"] = f"stroke:{theme.accent}"
+    return "\n".join(_css_rule(selectors, colours) for selectors, colours in rules.items())
 
 
 def _css_rule(selectors: str, colours: str) -> str:
     return ",".join(f".holdfast {name}" for name in selectors.split(",")) + f"{{{colours}}}"
-
-
-def _hue_css(index: int, colour: str) -> str:
-    return _css_rule(f".tie.h{index}", f"stroke:{colour}") + _css_rule(
-        f".stripe.h{index},.port.h{index}", f"fill:{colour}"
-    )
-
-
-def _state_css(state: State, sign_colour: str, background: str) -> str:
-    highlight = (
-        ""
-        if state is State.OK
-        else _css_rule(f".box.{state},.chip.{state}", f"fill:{background};stroke:{sign_colour}")
-    )
-    return _css_rule(f".sign.{state},.pill.{state}", f"fill:{sign_colour}") + highlight

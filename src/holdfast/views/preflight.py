@@ -1,31 +1,25 @@
 """Render the result of a preflight for the terminal."""
 
-from rich.console import RenderableType
+from collections.abc import Iterator
 
 from holdfast.model.probes import State
 from holdfast.runner.preflight.findings import Preflight
 from holdfast.views.findings import finding_lines
-from holdfast.views.page import BLANK, Page, make_line
+from holdfast.views.page import BLANK, Line, as_page, make_line
 from holdfast.views.symbols import SEVERITIES, STATES
 from holdfast.views.text import counted, format_list, join_names
 
 
-def preflight_lines(preflight: Preflight) -> RenderableType:
+@as_page
+def preflight_lines(preflight: Preflight) -> Iterator[Line]:
     """Render each obstacle (a finding of the preflight) with its remedy, followed by a one-line summary."""
     obstacles = preflight.obstacles
-    lines = [
-        line
-        for obstacle in obstacles
-        for line in finding_lines(obstacle, "refused" if obstacle.fails_preflight else "warning")
-    ]
+    for obstacle in obstacles:
+        yield from finding_lines(obstacle, "refused" if obstacle.fails_preflight else "warning")
+    if obstacles:
+        yield BLANK
     marker = SEVERITIES[max(obstacle.severity for obstacle in obstacles)] if obstacles else STATES[State.OK]
-    return Page(
-        (
-            *lines,
-            *([BLANK] if lines else []),
-            make_line((marker.symbol, marker.style), f" {summarize_preflight(preflight)}", hang=2),
-        )
-    )
+    yield make_line(marker, f" {summarize_preflight(preflight)}", hang=2)
 
 
 def summarize_preflight(preflight: Preflight) -> str:

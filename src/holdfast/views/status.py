@@ -11,12 +11,12 @@ from holdfast.design.cluster_status import HEALTHY, Status
 from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.probes import APPLY_REMEDY, Reading, State
-from holdfast.views.page import BLANK, Line, Page, columns, make_line
+from holdfast.views.page import BLANK, Line, Page, columns, make_line, remedy_line
 from holdfast.views.symbols import HEALTH, LEADING_ROLES, STATES, urgency_key
 from holdfast.views.text import clean, counted, format_list, plural, unique
 
 NOT_AVAILABLE = "not available here"
-_RUNBOOK_HINT = "→ troubleshooting, step by step: holdfast runbook"
+_RUNBOOK_HINT = "troubleshooting, step by step: holdfast runbook"
 
 # The subject of a problem starts with this prefix if the problem concerns a whole host.
 _HOST_PREFIX = "host "
@@ -51,7 +51,7 @@ class StatusView:
 
 def problem_report(status: Status) -> tuple[Line, ...]:
     """Return the current problems with their causes and remedies; no lines for a healthy cluster."""
-    runbook = () if status.health == HEALTHY else (make_line((_RUNBOOK_HINT, "cyan"), indent=2, hang=2),)
+    runbook = () if status.health == HEALTHY else (remedy_line(_RUNBOOK_HINT),)
     return (*_violation_lines(status.violations), *_problem_lines(list_problems(status)), *runbook)
 
 
@@ -65,27 +65,23 @@ def headline(status: Status) -> Line:
     if status.term:
         line.append(f"   {status.term.site} in charge (term {status.term.number})")
         line.append("".join(f", standby {layer} {lag_s:.0f} s behind" for layer, lag_s in status.behind_s.items()))
-    hosts = counted(len(_hosts(status)), "host")
+    hosts = counted(len(_list_hosts(status)), "host")
     line.append(f"   {counted(len(status.members), 'member')} on {hosts}: {_format_state_counts(status)}")
     return Line(line.append(f"   design {status.digest[:12]}", "dim"), 2)
 
 
 def _format_state_counts(status: Status) -> str:
-    readings = sorted(
-        (reading for _, reading in status.members),
-        key=lambda reading: (not reading.available, urgency_key(reading.state)),
-    )
-    return (
-        ", ".join(f"{count} {word}" for word, count in Counter(reading.state_label for reading in readings).items())
-        or "none"
-    )
+    readings = [reading for _, reading in status.members]
+    readings.sort(key=lambda reading: (not reading.available, urgency_key(reading.state)))
+    counts = Counter(reading.state_label for reading in readings)
+    return ", ".join(f"{count} {state}" for state, count in counts.items()) or "none"
 
 
-def _hosts(status: Status) -> tuple[str, ...]:
+def _list_hosts(status: Status) -> tuple[str, ...]:
     return tuple(sorted({member.host for member, _ in status.members}))
 
 
-def _components(status: Status) -> tuple[str, ...]:
+def _list_components(status: Status) -> tuple[str, ...]:
     return unique(member.component for member, _ in status.members)
 
 
@@ -99,37 +95,33 @@ def _member_cell(reading: Reading | None) -> Text:
     style = "" if reading.role else marker.style
     if reading.role in LEADING_ROLES:
         style = "bold"
-    return Text.assemble((marker.symbol, marker.style), f" {label}" if not style else (f" {label}", style))
+    return Text.assemble(marker, (f" {label}", style))
 
 
 def _grid_lines(status: Status) -> tuple[Line, ...]:
     readings = dict(status.members)
-    hosts = _hosts(status)
+    hosts = _list_hosts(status)
     head = [Text(), *(Text(host, "bold") for host in hosts)]
     rows = [
         [Text(name), *(_member_cell(readings.get(Member(name, host))) for host in hosts)]
-        for name in _components(status)
+        for name in _list_components(status)
     ]
     return columns([head, *rows], indent=2)
 
 
 def _component_summary(status: Status) -> tuple[Line, ...]:
     rows = []
-    for name in _components(status):
+    for name in _list_components(status):
         members = [(member, reading) for member, reading in status.members if member.component == name]
         states = [reading.state for _, reading in members if reading.available]
-        rows.append(
-            [Text(name), _state_counts_cell(states), _roles_cell(members) if states else Text(NOT_AVAILABLE, "dim")]
-        )
+        roles = _roles_cell(members) if states else Text(NOT_AVAILABLE, "dim")
+        rows.append([Text(name), _state_counts_cell(states), roles])
     return columns(rows, indent=2)
 
 
 def _state_counts_cell(states: Iterable[State]) -> Text:
-    counts = Counter(states)
-    parts = [
-        Text(f"{STATES[state].symbol} {counts[state]}", STATES[state].style)
-        for state in sorted(counts, key=urgency_key)
-    ]
+    counts = Counter(sorted(states, key=urgency_key))
+    parts = (Text(f"{STATES[state].symbol} {count}", STATES[state].style) for state, count in counts.items())
     return Text("  ").join(parts)
 
 
@@ -199,12 +191,12 @@ def _problem_lines(all_problems: tuple[Problem, ...]) -> Iterable[Line]:
     yield from columns((_problem_row(problem) for problem in all_problems), indent=2)
     for remedy in unique(problem.remedy for problem in all_problems if problem.remedy):
         subjects = format_list([problem.subject for problem in all_problems if problem.remedy == remedy], limit=4)
-        yield make_line((f"→ {subjects}: {remedy}", "cyan"), indent=2, hang=2)
+        yield remedy_line(f"{subjects}: {remedy}")
 
 
 def _problem_row(problem: Problem) -> tuple[Text, ...]:
     marker = STATES[problem.state]
-    subject = Text.assemble((marker.symbol, marker.style), " ", (problem.subject, "bold"))
+    subject = Text.assemble(marker, " ", (problem.subject, "bold"))
     return subject, Text(problem.state.value, marker.style), Text(problem.reason or "no reason given")
 
 
@@ -215,6 +207,4 @@ def _violation_lines(sentences: tuple[str, ...]) -> Iterable[Line]:
     yield make_line((" SAFETY VIOLATED ", "bold white on red"))
     for sentence in sentences:
         yield make_line((f"✖ {clean(sentence)}", "bold red"), indent=2, hang=2)
-    yield make_line(
-        ("→ keep the evidence before anything is changed: holdfast status -o json", "cyan"), indent=2, hang=2
-    )
+    yield remedy_line("keep the evidence before anything is changed: holdfast status -o json")

@@ -1,6 +1,12 @@
-"""A design as a self-contained SVG picture, for light and dark themes, optionally coloured by a status."""
+"""A design as a self-contained SVG picture, for light and dark themes, optionally coloured by a status.
+
+`picture_layout.py` places the boxes, and `picture_palette.py` explains the CSS classes. The literal numbers in this
+module are offsets, corner radii and mean character widths, all in pixels.
+"""
 
 from collections.abc import Iterable, Mapping
+from functools import partial
+from itertools import groupby
 
 from holdfast.design import cluster_status
 from holdfast.design.cluster_status import Status
@@ -8,23 +14,9 @@ from holdfast.design.design import Design
 from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.views.picture import collect_links, find_public_members, offered_ports, peer_reasons
-from holdfast.views.picture_curves import (
-    AttachmentPoints,
-    curve_path,
-    drawable_links,
-    peer_path,
-)
-from holdfast.views.picture_layout import (
-    LABELS_WIDTH,
-    LEGEND_HEIGHT,
-    MARGIN,
-    Box,
-    Label,
-    PictureLayout,
-    lay_out,
-    merge_row_labels,
-)
+from holdfast.views.picture import collect_links, find_public_members, offered_ports, peer_reasons, row_label
+from holdfast.views.picture_curves import AttachmentPoints, curve_path, drawable_links, peer_path
+from holdfast.views.picture_layout import BOX_HEIGHT, LABELS_WIDTH, LEGEND_HEIGHT, MARGIN, Box, PictureLayout, lay_out
 from holdfast.views.picture_palette import HUES, SIGNS, css
 from holdfast.views.svg_elements import group, path, rect, tag, text, truncate, xml
 from holdfast.views.text import counted, format_list, unique
@@ -44,7 +36,9 @@ def topology_svg(design: Design, status: Status | None = None) -> str:
     """Return the picture of a design as an SVG document. With ``status``, the picture shows each member's state."""
     layout = lay_out(design)
     readings = dict(status.members) if status else {}
-    return _document(design, layout, [*_heading(design, layout, status), *_body(design, layout, status, readings)])
+    return _make_document(
+        design, layout, [*_draw_heading(design, layout, status), *_draw_body(design, layout, status, readings)]
+    )
 
 
 def topology_template(design: Design) -> str:
@@ -55,29 +49,29 @@ def topology_template(design: Design) -> str:
     """
     layout = lay_out(design)
     placeholder_readings = dict.fromkeys(design.members, Reading(State.STARTING))
-    return _document(
-        design, layout, _body(design, layout, None, placeholder_readings), top=layout.entry_point.y - MARGIN
+    return _make_document(
+        design, layout, _draw_body(design, layout, None, placeholder_readings), top=layout.entry_point.y - MARGIN
     )
 
 
-def _body(
+def _draw_body(
     design: Design, layout: PictureLayout, status: Status | None, readings: Mapping[Member, Reading]
 ) -> Iterable[str]:
     """Yield all elements below the heading."""
     holder = status.vip_holder if status else ""
     yield from (_draw_zone(name, box) for name, box in layout.zones.items())
-    yield from map(_draw_label, merge_row_labels(layout))
-    yield from _entry_point(design, layout, status)
+    yield from _draw_row_labels(design, layout)
+    yield from _draw_entry_point(design, layout, status)
     for host, box in layout.host_boxes.items():
         yield _draw_host(design, host, box, _failed_host_state(host, readings), host == holder)
     yield from _draw_peer_links(design, layout)
-    yield from _link_curves(design, layout, readings)
+    yield from _draw_links(design, layout, readings)
     yield from (_draw_member(design, layout, member, readings.get(member)) for member in layout.boxes)
     yield from (_draw_chip(member, box, readings.get(member)) for member, box in layout.chips.items())
     yield from _draw_legend(layout, bool(readings))
 
 
-def _document(design: Design, layout: PictureLayout, parts: Iterable[str], top: float = 0) -> str:
+def _make_document(design: Design, layout: PictureLayout, parts: Iterable[str], top: float = 0) -> str:
     width, height = f"{layout.width:g}", f"{layout.height - top:g}"
     title = xml(f"Topology of {design.spec.name}")
     hosts = counted(len(design.spec.hosts), "host")
@@ -95,7 +89,7 @@ def _document(design: Design, layout: PictureLayout, parts: Iterable[str], top: 
     return "\n".join(lines) + "\n"
 
 
-def _heading(design: Design, layout: PictureLayout, status: Status | None) -> Iterable[str]:
+def _draw_heading(design: Design, layout: PictureLayout, status: Status | None) -> Iterable[str]:
     count = counted(len(design.members), "member")
     yield text(MARGIN, 44, design.spec.name, "title")
     yield text(MARGIN, 66, f"{count} on {format_spread(design)} · design {design.name}", "sub")
@@ -120,22 +114,25 @@ def _draw_zone(name: str, box: Box) -> str:
     )
 
 
-def _draw_label(label: Label) -> str:
-    first_y = (label.top + label.bottom) / 2 + 4 - 7.5 * (len(label.lines) - 1)
-    lines = [
-        text(MARGIN, first_y + 15 * index, truncate(word, 12), "label") for index, word in enumerate(label.lines)
-    ]
-    x = MARGIN + LABELS_WIDTH - 12
-    return "".join(lines) + path(f"M{x:g} {label.top:g}V{label.bottom:g}", "bracket")
+def _draw_row_labels(design: Design, layout: PictureLayout) -> Iterable[str]:
+    """Yield the labels to the left of the rows. Adjacent rows of one layer share a label."""
+    for label, components in groupby(layout.rows, key=partial(row_label, design)):
+        row_tops = [layout.rows[component] for component in components]
+        top, bottom = row_tops[0], row_tops[-1] + BOX_HEIGHT
+        first_y = (top + bottom) / 2 + 4 - 7.5 * (len(label) - 1)
+        lines = [text(MARGIN, first_y + 15 * index, truncate(word, 12), "label") for index, word in enumerate(label)]
+        if lines:
+            yield "".join(lines) + path(f"M{MARGIN + LABELS_WIDTH - 12:g} {top:g}V{bottom:g}", "bracket")
 
 
-def _entry_point(design: Design, layout: PictureLayout, status: Status | None) -> Iterable[str]:
+def _draw_entry_point(design: Design, layout: PictureLayout, status: Status | None) -> Iterable[str]:
     public_members = find_public_members(design)
     if not public_members:
         return
     box, holder = layout.entry_point, status.vip_holder if status else ""
+    # The arrow to the holder of the floating address is drawn last, so that it lies on top.
     for host in sorted(unique(member.host for member in public_members), key=lambda name: name == holder):
-        yield _entry_arrow(box, layout.host_boxes[host], host, host == holder)
+        yield _draw_entry_arrow(box, layout.host_boxes[host], host, host == holder)
     ports_by_kind = {
         kind: numbers
         for member in public_members
@@ -158,7 +155,7 @@ def _entry_caption(design: Design, status: Status | None) -> str:
     return f"floating address, on {truncate(status.vip_holder, 14) or 'no host'}" if status else "floating address"
 
 
-def _entry_arrow(entry_box: Box, host_box: Box, host: str, holds_vip: bool) -> str:
+def _draw_entry_arrow(entry_box: Box, host_box: Box, host: str, holds_vip: bool) -> str:
     x1, y1, x2, y2 = entry_box.centre_x, entry_box.bottom, host_box.centre_x, host_box.y
     bend = (y2 - y1) / 2
     line = f"M{x1:g} {y1:g}C{x1:g} {y1 + bend:g} {x2:g} {y2 - bend - 8:g} {x2:g} {y2 - 8:g}"
@@ -193,15 +190,15 @@ def _draw_badge(right: float, y: float, word: str, class_: str = "badge") -> str
 
 
 def _draw_peer_links(design: Design, layout: PictureLayout) -> Iterable[str]:
-    for row in layout.rows:
-        reasons = peer_reasons(design, row.component)
-        hosts = [member.host for member in design.members_of(row.component)]
+    for component in layout.rows:
+        reasons = peer_reasons(design, component)
+        hosts = [member.host for member in design.members_of(component)]
         if reasons and len(hosts) > 1:
-            title = f"{row.component} among themselves: {', '.join(reasons)}"
-            yield path(peer_path(layout, row.component, hosts), "peer", title)
+            title = f"{component} among themselves: {', '.join(reasons)}"
+            yield path(peer_path(layout, component, hosts), "peer", title)
 
 
-def _link_curves(design: Design, layout: PictureLayout, readings: Mapping[Member, Reading]) -> Iterable[str]:
+def _draw_links(design: Design, layout: PictureLayout, readings: Mapping[Member, Reading]) -> Iterable[str]:
     drawn_links = drawable_links(layout, collect_links(design))
     points = AttachmentPoints(layout, drawn_links)
     unavailable_members = {member for member, reading in readings.items() if reading.state in _FAILED_STATES}
@@ -247,9 +244,8 @@ def _draw_detail(design: Design, member: Member, box: Box, reading: Reading | No
     role = reading.role if reading else ""
     if role in design.components[member.component].leading.roles:
         return _draw_badge(box.x + 32 + 6.6 * len(role), box.y + 25, role)
-    label = role or (
-        reading.state.value if reading and reading.state is not State.OK else _format_ports(design, member)
-    )
+    bad_state = reading.state.value if reading and reading.state is not State.OK else ""
+    label = role or bad_state or _format_ports(design, member)
     return text(box.x + 18, box.y + 36, truncate(label, 20), "detail") if label else ""
 
 

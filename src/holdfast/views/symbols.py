@@ -1,7 +1,7 @@
 """The symbol and colour of every state, shared by all views. The symbols are distinct without colour."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from holdfast.design import cluster_status
 from holdfast.model.finding import Severity
@@ -9,9 +9,8 @@ from holdfast.model.parts import Effect
 from holdfast.model.probes import State
 
 
-@dataclass(frozen=True, slots=True)
-class StyledSymbol:
-    """A symbol, one column wide, and its terminal style."""
+class StyledSymbol(NamedTuple):
+    """A symbol, one column wide, and its terminal style. It can be passed to `make_line` as a part of a line."""
 
     symbol: str
     style: str

@@ -1,8 +1,7 @@
 """Text tables of past runs and of settings."""
 
 import json
-from collections.abc import Iterable
-from datetime import UTC, datetime
+from collections.abc import Iterable, Sequence
 
 from rich.console import RenderableType
 from rich.text import Text
@@ -11,33 +10,25 @@ from holdfast.design.explain import Setting
 from holdfast.model.aliases import respell_command
 from holdfast.runner.runs import RunSummary
 from holdfast.views.page import Page, columns, heading_row, make_line
-from holdfast.views.text import clean
+from holdfast.views.text import clean, format_timestamp
 
 
-def history_lines(past_runs: Iterable[RunSummary]) -> RenderableType:
+def history_lines(runs: Sequence[RunSummary]) -> RenderableType:
     """Return a table of all runs, with the latest run last."""
-    runs = tuple(past_runs)
     if not runs:
         return Page((make_line("nothing was done to this cluster yet"),))
     return Page(columns([heading_row("run", "begun (UTC)", "who", "what", "design", "result"), *map(_run_row, runs)]))
 
 
 def _run_row(run: RunSummary) -> tuple[Text, ...]:
-    cells = (Text(clean(value)) for value in (run.by, respell_command(run.command or run.verb)))
     return (
         Text(run.id, "dim"),
-        Text(_format_time(run.begun)),
-        *cells,
+        Text(format_timestamp(run.begun)),
+        Text(clean(run.by)),
+        Text(clean(respell_command(run.command or run.verb))),
         Text(run.digest[:12], "dim"),
         _result_cell(run.result),
     )
-
-
-def _format_time(iso: str) -> str:
-    try:
-        return f"{datetime.fromisoformat(iso).astimezone(UTC):%Y-%m-%d %H:%M:%S}"
-    except ValueError:
-        return clean(iso)
 
 
 def _result_cell(result: str) -> Text:

@@ -1,6 +1,7 @@
 """Pure helpers that count, list and sanitize text for display."""
 
 from collections.abc import Callable, Iterable, Sequence
+from datetime import UTC, datetime
 from typing import TypeVar
 from unicodedata import category
 
@@ -35,9 +36,17 @@ def format_list(names: Sequence[str], limit: int = 6) -> str:
     return f"{', '.join(names[: limit - 1])} and {len(names) - limit + 1} more"
 
 
+def format_timestamp(iso: str) -> str:
+    """Format an ISO timestamp in UTC, as in ``2026-11-21 05:11:02``. Invalid input is returned as one clean line."""
+    try:
+        return f"{datetime.fromisoformat(iso).astimezone(UTC):%Y-%m-%d %H:%M:%S}"
+    except ValueError:
+        return clean(iso)
+
+
 def join_names(names: Sequence[str], conjunction: str = "and") -> str:
     """Join names as in a sentence: ``a, b and c``."""
-    return f" {conjunction} ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
+    return f"{', '.join(names[:-1])} {conjunction} {names[-1]}" if len(names) > 1 else "".join(names)
 
 
 def unique(items: Iterable[T]) -> tuple[T, ...]:

@@ -63,10 +63,8 @@ def _entry_lines(design: Design) -> list[str]:
     public_members = find_public_members(design)
     if not public_members:
         return []
-    names, hosts = (
-        unique(member.component for member in public_members),
-        unique(member.host for member in public_members),
-    )
+    names = unique(member.component for member in public_members)
+    hosts = unique(member.host for member in public_members)
     vip_hop = f" ──▶ {design.spec.edge.vip} (floating)" if design.spec.edge.vip else ""
     return [f"clients{vip_hop} ──▶ {', '.join(names)} on {format_list(hosts)}"]
 
@@ -83,13 +81,10 @@ def _zone_box(design: Design, zone: str, row_order: tuple[str, ...]) -> list[str
 
 def _host_lines(design: Design, host: Host, row_order: tuple[str, ...]) -> list[str]:
     components = {member.component for member in design.members_on(host.name)}
-    component_lines = [f"  {name}" for name in row_order if name in components]
-    system_names = [name for name in system_components(design) if name in components]
-    return [
-        f"{host.name}  {host.address}",
-        *component_lines,
-        *([f"  ({', '.join(system_names)})"] if system_names else []),
-    ]
+    lines = [f"{host.name}  {host.address}", *(f"  {name}" for name in row_order if name in components)]
+    if system_names := [name for name in system_components(design) if name in components]:
+        lines.append(f"  ({', '.join(system_names)})")
+    return lines
 
 
 def _side_by_side(boxes: Sequence[list[str]]) -> list[str]:
@@ -109,6 +104,7 @@ def _flow_rows(design: Design) -> Iterator[tuple[str, str, str]]:
     for reason, flows in group_by_key((flow.reason, flow) for flow in design.flows).items():
         ports = ", ".join(map(str, sorted({flow.port for flow in flows})))
         sources = {flow.source for flow in flows}
+        # The source "" stands for clients outside the cluster.
         origin = (", ".join(flows[0].networks) or "anywhere") if "" in sources else format_hosts(sources, all_hosts)
         targets = format_hosts((flow.target for flow in flows), all_hosts)
         yield f"{flows[0].protocol} {ports}", reason, f"{origin} ──▶ {targets}"

@@ -1,4 +1,4 @@
-"""Workflows: what a command does in several steps, such as plan, confirm, carry out and verify.
+"""Workflows: the steps of the longer commands, such as planning a change, confirming it and carrying it out.
 
-They take plain values, raise KnownError, and reach the operator only through `views/terminal.py`.
+A workflow takes parsed arguments, and raises KnownError if it fails. It prints and prompts only through `views/`.
 """

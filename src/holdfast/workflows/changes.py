@@ -57,7 +57,7 @@ def apply_plan(
 
 def perform(cluster: Cluster, operation: Operation, yes: bool, take_over: bool = False) -> None:
     """Confirm and carry out an operation that has already been shown."""
-    _confirm(cluster, yes)
+    confirm_changes(cluster, yes)
     build_missing_artifacts(cluster)
     with on_interrupt(f"run holdfast {respell_command(operation.command)} again to continue, or see holdfast status"):
         asyncio.run(cluster.carry_out(operation, lambda: _store_first_release(cluster), take_over))
@@ -65,18 +65,12 @@ def perform(cluster: Cluster, operation: Operation, yes: bool, take_over: bool =
 
 def show_and_perform(cluster: Cluster, operation: Operation, yes: bool) -> None:
     """Show every step of an operation, confirm it and carry it out."""
-    show_and_confirm(cluster, operation, yes)
-    perform(cluster, operation, yes=True)
+    show(step_lines(*operation.steps))
+    perform(cluster, operation, yes)
 
 
-def show_and_confirm(cluster: Cluster, operation: Operation, yes: bool) -> None:
-    """Show every step of an operation and ask for confirmation."""
-    for step in operation.steps:
-        show(step_lines(step))
-    _confirm(cluster, yes)
-
-
-def _confirm(cluster: Cluster, yes: bool) -> None:
+def confirm_changes(cluster: Cluster, yes: bool) -> None:
+    """Ask the operator to confirm the changes that were just shown, unless ``yes`` is set."""
     confirm(f"Make these changes to cluster {cluster.design.spec.name}?", yes)
 
 

@@ -1,7 +1,7 @@
 """Open the cluster of a cluster file: its design, its state folder, and the connections to its hosts."""
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import cache
@@ -16,7 +16,9 @@ from holdfast.design.load import load, read_small_text
 from holdfast.lab.owner import uses_public_addresses
 from holdfast.lab.topology import OUTSIDE_ADDRESS
 from holdfast.model.errors import UsageError
+from holdfast.model.member import Member
 from holdfast.model.parts import PICTURE, RUNBOOK
+from holdfast.model.probes import Reading
 from holdfast.model.spec import Host, Spec
 from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
@@ -27,7 +29,7 @@ from holdfast.runner.transition import read_layout
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
 from holdfast.views.svg import topology_template
 from holdfast.views.terminal import print_event
-from holdfast.wire.base import Address, Wire
+from holdfast.wire.base import Address, Wire, WireError
 
 CLUSTER_FILE = Path("cluster.yaml")
 
@@ -87,13 +89,13 @@ def cluster_of(
 
     # The console's topology diagram and its runbook are rendered only on first use, because most commands need
     # neither. The result is cached, because planning reads it many times.
-    render_pages = cache(lambda: {PICTURE: topology_template(design), **_runbook(design.spec)})
+    render_pages = cache(lambda: {PICTURE: topology_template(design), **_render_runbook(design.spec)})
     return Cluster(
         file, design, vault, open_wire, print_event, timeout_s, frozenset(without), render_pages, connect_to_host
     )
 
 
-def _runbook(spec: Spec) -> dict[str, str]:
+def _render_runbook(spec: Spec) -> dict[str, str]:
     """Return the runbook page, keyed by RUNBOOK, if the cluster has a console to show it."""
     if not spec.of_kind("metrics"):
         return {}
@@ -109,6 +111,12 @@ def site_in_charge(cluster: Cluster) -> str:
     if site := find_site_in_charge(asyncio.run(cluster.observe(find_term_keepers(cluster.design)))):
         return site
     raise RunError("no host reports which site is in charge; holdfast status says why")
+
+
+def find_leader_hosts(design: Design, layer: str, readings: Mapping[Member, Reading]) -> list[str]:
+    """Return the hosts on which a layer has a leader, according to ``readings``."""
+    members = design.members_of(design.member_name_for(layer))
+    return [member.host for member in members if gate.is_leader(design, member, readings)]
 
 
 def without_standby(cluster: Cluster) -> Cluster:
@@ -138,6 +146,22 @@ async def closing_wire(wire: Wire) -> AsyncIterator[Wire]:
         yield wire
     finally:
         await wire.close()
+
+
+@asynccontextmanager
+async def connect_to_first(cluster: Cluster, hosts: Iterable[str]) -> AsyncIterator[tuple[str, Wire]]:
+    """Yield the first of ``hosts`` that answers, and a connection to it. Raises RunError if none answers."""
+    reasons = []
+    for host in hosts:
+        try:
+            wire = await cluster.connect(host)
+        except WireError as error:
+            reasons.append(str(error))
+            continue
+        async with closing_wire(wire):
+            yield host, wire
+        return
+    raise RunError("\n".join(reasons))
 
 
 def state_folder(file: Path) -> Path:
@@ -183,8 +207,8 @@ def is_lab(file: Path) -> bool:
 def addresses_outside_lab(file: Path, spec: Spec) -> tuple[str, ...]:
     """Return the public and floating addresses in a lab's cluster file that lead to real servers.
 
-    Returns no addresses if the file has no lab, or if the lab simulates a hosting provider. In the second case,
-    raises LabError unless this process is in the network namespace that stands for the lab's internet.
+    There are none if the file has no lab. If the lab simulates a hosting provider, all addresses lead to the lab,
+    but only from within ``holdfast lab outside``. Anywhere else, LabError is raised for such a lab.
     """
     if not is_lab(file) or uses_public_addresses(file.resolve().parent):
         return ()
@@ -209,9 +233,9 @@ def refuse_real_addresses(file: Path, spec: Spec) -> None:
 
 def refuse_outside_services(file: Path, spec: Spec) -> None:
     """Raise UsageError if the machines of a lab would use a service outside it, such as a storage or a provider."""
-    if lab_exits := tuple(find_lab_exits(spec, lambda name: read_small_text(file.parent / name), OUTSIDE_ADDRESS)):
+    if violations := tuple(find_lab_exits(spec, lambda name: read_small_text(file.parent / name), OUTSIDE_ADDRESS)):
         raise UsageError(
-            f"{file}: in a lab, {', and '.join(lab_exits)}: remove that from the file, or use a holdfast lab copy. "
+            f"{file}: in a lab, {', and '.join(violations)}: remove that from the file, or use a holdfast lab copy. "
             "If the file is now meant for real servers, first run holdfast lab down"
         )
 

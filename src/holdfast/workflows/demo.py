@@ -10,7 +10,7 @@ from textwrap import shorten
 from holdfast.design.cluster_status import Status
 from holdfast.design.design import Design
 from holdfast.drills.clients.base import CustomerPace
-from holdfast.drills.drill import DrillError, run_drill
+from holdfast.drills.drill import run_drill
 from holdfast.drills.priority import raised_priority
 from holdfast.model.event import Event
 from holdfast.runner.cluster import Cluster
@@ -22,7 +22,7 @@ from holdfast.views.report.story import DemoResult, measure_demo
 from holdfast.views.terminal import say
 from holdfast.views.text import clean, counted
 from holdfast.workflows.changes import perform, require_all_hosts
-from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, find_leader_hosts
 from holdfast.workflows.drill_environment import environment_of
 from holdfast.workflows.drill_suite import find_scenario
 from holdfast.workflows.lab import new_lab
@@ -50,19 +50,16 @@ def run_demo(file: Path, design: Design, timeout_s: float) -> DemoResult:
 
 def _apply_quietly(cluster: Cluster) -> None:
     """Apply the design, showing only the latest event. All events are still written to the run's journal."""
-    progress = Progress(sys.stderr)
-
-    def show_event(event: Event) -> None:
-        progress.live(f"    {shorten(clean(event.text), MAX_PROGRESS_WIDTH, placeholder=' …')}")
-
     plan = asyncio.run(cluster.plan())
     require_all_hosts(plan, "nothing was changed")
     if plan.is_empty and not plan.unfinished:
         return
-    try:
+    with Progress(sys.stderr) as progress:
+
+        def show_event(event: Event) -> None:
+            progress.live(f"    {shorten(clean(event.text), MAX_PROGRESS_WIDTH, placeholder=' …')}")
+
         perform(replace(cluster, on_event=show_event), Operation("apply", (plan,)), yes=True)
-    finally:
-        progress.end()
 
 
 def write_example(folder: Path) -> None:
@@ -78,20 +75,11 @@ def _run_power_cut(file: Path, cluster: Cluster) -> DemoResult:
     scenario = find_scenario(design, DRILL_NAME)
     scenario = replace(scenario, faults=tuple(replace(fault, hold_s=POWER_OFF_S) for fault in scenario.faults))
     say(f"    each second, {pace.reads_per_s:g} customers browse and {pace.writes_per_s:g} order")
-    try:
-        with measurement_lock(file, "demo"), raised_priority():
-            drill = asyncio.run(run_drill(environment_of(file, design), scenario, seed=1, shop_only=True))
-        leader = leading_host(design, asyncio.run(cluster.status()))
-        return measure_demo(drill, leader, design.spec.promises.rto_s)
-    except DrillError as error:
-        raise RunError(str(error)) from error
+    with measurement_lock(file, "demo"), raised_priority():
+        drill = asyncio.run(run_drill(environment_of(file, design), scenario, seed=1, shop_only=True))
+    return measure_demo(drill, leading_host(design, asyncio.run(cluster.status())), design.spec.promises.rto_s)
 
 
 def leading_host(design: Design, status: Status) -> str:
     """Return the host that leads the database layer, "" when none does."""
-    engine = design.member_name_for(DATABASE_LAYER)
-    roles = design.components[engine].leading.roles
-    leaders = (
-        member.host for member, reading in status.members if member.component == engine and reading.role in roles
-    )
-    return next(leaders, "")
+    return next(iter(find_leader_hosts(design, DATABASE_LAYER, dict(status.members))), "")

@@ -54,7 +54,6 @@ def environment_of(file: Path, design: Design) -> Environment:
             "allow it with `drills: {allowed: true}`, or try it in a lab first: holdfast lab copy"
         )
     vault, progress = Vault.beside(file), Progress(sys.stderr)
-    ca_file = authority_file(file)
 
     async def open_wire(target: str) -> Wire:
         if target == HYPERVISOR:
@@ -68,7 +67,7 @@ def environment_of(file: Path, design: Design) -> Environment:
         hypervisor=LabHypervisor(lab.plan) if lab else None,
         secrets=vault.values_for(design, authority.now()),
         secret_names=vault.secret_names(),
-        ca=ca_file,
+        ca=authority_file(file),
         say=progress.say,
         show_status=progress.live,
         maintenance=maintenance_of(file, design),
@@ -78,8 +77,9 @@ def environment_of(file: Path, design: Design) -> Environment:
 
 @contextmanager
 def record_experiment(file: Path, verb: str, digest: str, interrupt_message: str) -> Iterator[Run]:
-    """Record a drill or load test as a run, with exclusive use of the cluster and raised priority on this computer.
+    """Record a drill or load test in the history.
 
+    While the block runs, other measurements are locked out, and this process has a raised CPU priority.
     ``interrupt_message`` is printed on Ctrl-C. Raises LockedError.
     """
     with (
@@ -91,7 +91,7 @@ def record_experiment(file: Path, verb: str, digest: str, interrupt_message: str
         yield run
 
 
-async def engine_versions(environment: Environment) -> dict[str, str]:
+async def fetch_package_versions(environment: Environment) -> dict[str, str]:
     """Return the installed version of every Debian package in the design, collected from all hosts."""
     packages = environment.design.packages()
     versions: dict[str, str] = {}

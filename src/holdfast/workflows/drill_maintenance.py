@@ -10,7 +10,6 @@ from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from holdfast.design.cluster_status import UNREACHABLE
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import source_digest, source_files
 from holdfast.drills.faults.targets import is_additional_layer, members_offering
@@ -27,6 +26,7 @@ from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
 from holdfast.runner.site_switch import find_site_in_charge, find_term_keepers, plan_site_switch
 from holdfast.workflows.clusters import closing_wire, cluster_of
+from holdfast.workflows.site_switch import find_unreachable_hosts
 
 # The timeout of the health gate for the bad release. That release can never start, so a longer wait is pointless.
 BAD_RELEASE_TIMEOUT_S = 15.0
@@ -51,15 +51,14 @@ def maintenance_of(file: Path, design: Design) -> Mapping[str, Maintenance]:
         actions[APPLY] = Maintenance(application.apply, application.repair)
     if design.spec.sites:
         for name in (SITE_SWITCH, SITE_FAILOVER):
-            round_trip = _RoundTrip(
-                cluster_of(file, design, SITE_SWITCH_TIMEOUT_S), is_failover=name == SITE_FAILOVER
-            )
+            cluster = cluster_of(file, design, SITE_SWITCH_TIMEOUT_S)
+            round_trip = _SiteRoundTrip(cluster, is_failover=name == SITE_FAILOVER)
             actions[name] = Maintenance(round_trip.switch_away, round_trip.switch_back)
     return actions
 
 
 @dataclass(slots=True)
-class _RoundTrip:
+class _SiteRoundTrip:
     """A switch to the other site, followed by a planned switch back.
 
     With ``is_failover``, the first switch treats the site in charge as lost. ``original_site`` is the site that was
@@ -76,9 +75,7 @@ class _RoundTrip:
         readings = await self.cluster.observe(find_term_keepers(design))
         self.original_site = find_site_in_charge(readings)
         other_site = next(site.name for site in design.spec.sites if site.name != self.original_site)
-        unreachable_hosts = frozenset(
-            member.host for member, reading in readings.items() if reading.facts == UNREACHABLE
-        )
+        unreachable_hosts = find_unreachable_hosts(readings)
         cluster = _with_start_callback(replace(self.cluster, excluded_hosts=unreachable_hosts), on_start)
         await cluster.carry_out(plan_site_switch(design, other_site, self.is_failover, readings))
 
@@ -151,9 +148,10 @@ class _ApplicationMaintenance:
     async def _apply_design(
         self, design: Design, verb: str, on_start: ChangeCallback = lambda: None, timeout_s: float = RESTART_TIMEOUT_S
     ) -> None:
-        plan = await _make_complete_plan(cluster_of(self.file, design, timeout_s))
+        cluster = cluster_of(self.file, design, timeout_s)
+        plan = await _make_complete_plan(cluster)
         if not plan.is_empty:
-            await _with_start_callback(cluster_of(self.file, design, timeout_s), on_start).apply(plan, verb)
+            await _with_start_callback(cluster, on_start).apply(plan, verb)
 
     def _design_with_sources(self, populate: Callable[[str, Path], None]) -> Design:
         """Return the design with a temporary release of each application.

@@ -6,7 +6,7 @@ import platform
 import random
 import sys
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -14,16 +14,16 @@ from pathlib import Path
 from holdfast import __version__
 from holdfast.design.design import Design
 from holdfast.design.errors import closest_match
-from holdfast.drills.drill import DrillError, run_drill
+from holdfast.drills.drill import run_drill
 from holdfast.drills.environment import Environment, find_obstacle
 from holdfast.drills.faults.catalogue import scenarios, unsupported_faults
 from holdfast.drills.judgement import build_record
 from holdfast.drills.raw_data import DrillRun
-from holdfast.drills.record import DrillRecord, Proof, Unsupported, Verdict
+from holdfast.drills.record import DrillRecord, Proof, Unsupported
 from holdfast.drills.record_json import as_json
 from holdfast.drills.scenario import Scenario, derive_drill_seed
 from holdfast.host import files
-from holdfast.model.errors import Exit, UsageError
+from holdfast.model.errors import UsageError
 from holdfast.runner.errors import RunError
 from holdfast.runner.runs import RESULT_FILES, Run
 from holdfast.views.report.html import render_html
@@ -32,7 +32,8 @@ from holdfast.views.report.markdown import render_markdown
 from holdfast.views.report.terminal import drill_summary_lines
 from holdfast.views.svg import topology_svg
 from holdfast.views.terminal import read_answer, show
-from holdfast.workflows.drill_environment import engine_versions, record_experiment
+from holdfast.workflows.clusters import open_design
+from holdfast.workflows.drill_environment import environment_of, fetch_package_versions, record_experiment
 
 INTERRUPT_MESSAGE = (
     "the drill's faults are undone now, or at the latest when their timers expire; "
@@ -46,16 +47,42 @@ LIMITS = (
 )
 
 
-def run_single_drill(file: Path, environment: Environment, scenario: Scenario, seed: int) -> tuple[DrillRecord, Path]:
+def run_single_drill(file: Path, name: str, seed: int, yes: bool) -> tuple[DrillRecord, Path]:
     """Run one drill. Return its record and the folder of its full results. Raises RunError."""
+    design = open_design(file)
+    scenario, environment = find_scenario(design, name), environment_of(file, design)
+    confirm_by_name(environment, yes)
     if reason := find_obstacle(scenario, environment):
         raise RunError(f"{scenario.name}: {reason}")
     proof = _make_empty_proof(environment, "drill", seed, _format_drill_command(file, scenario, seed))
-    with record_experiment(file, "drill", environment.design.digest, INTERRUPT_MESSAGE) as run:
-        (record,) = asyncio.run(
-            _run_drills(file, environment, run, proof, [(scenario, seed)], shows_each_drill=False)
-        ).drills
-    return record, run.folder
+    with record_experiment(file, "drill", design.digest, INTERRUPT_MESSAGE) as run:
+        proof = asyncio.run(_run_drills(file, environment, run, proof, [(scenario, seed)], shows_each_drill=False))
+    return proof.drills[0], run.folder
+
+
+def run_suite(
+    file: Path, is_full: bool, drill_names: Sequence[str], seed: int, yes: bool, shows_each_drill: bool
+) -> tuple[Proof, Path]:
+    """Run the named drills or, if there are none, the full or the fast suite. Drills that cannot run are skipped.
+
+    Returns the data of the report (a Proof), and the folder into which the report was written.
+    """
+    design, suite = open_design(file), "full" if is_full else "fast"
+    named_scenarios = [find_scenario(design, name) for name in drill_names]
+    suite_scenarios = [scenario for scenario in scenarios(design) if is_full or scenario.is_in_fast_suite]
+    environment = environment_of(file, design)
+    confirm_by_name(environment, yes)
+    scenarios_with_seeds, unsupported_drills = [], list(unsupported_faults(design))
+    for scenario in named_scenarios or suite_scenarios:
+        if reason := find_obstacle(scenario, environment):
+            unsupported_drills.append(Unsupported(scenario.name, scenario.title, scenario.codes, reason))
+        else:
+            scenarios_with_seeds.append((scenario, derive_drill_seed(seed, scenario.name)))
+    proof = _make_empty_proof(environment, suite, seed, f"holdfast drill prove --{suite} --seed {seed} -f {file}")
+    proof = replace(proof, unsupported=tuple(unsupported_drills))
+    with record_experiment(file, "prove", design.digest, INTERRUPT_MESSAGE) as run:
+        proof = asyncio.run(_run_drills(file, environment, run, proof, scenarios_with_seeds, shows_each_drill))
+    return proof, run.folder
 
 
 def choose_seed(seed: int | None) -> int:
@@ -100,14 +127,11 @@ async def _run_drills(
     ``proof`` holds the data of the report. The report is rewritten after each drill, in case the suite is aborted.
     """
     begun_s = time.monotonic()
-    proof = replace(proof, engine_versions=await engine_versions(environment))
+    proof = replace(proof, engine_versions=await fetch_package_versions(environment))
     for scenario, seed in scenarios_with_seeds:
         started_at = _now()
         environment.say(f"drill {scenario.name}: {scenario.title}")
-        try:
-            drill = await run_drill(environment, scenario, seed)
-        except DrillError as error:
-            raise RunError(str(error)) from error
+        drill = await run_drill(environment, scenario, seed)
         record = build_record(drill, environment.design, started_at, _format_drill_command(file, scenario, seed))
         _save_drill(run.folder / scenario.name, record, drill)
         if shows_each_drill:
@@ -165,25 +189,3 @@ def _make_empty_proof(environment: Environment, suite: str, seed: int, repeat_co
         topology_svg=topology_svg(design),
         limits=LIMITS,
     )
-
-
-def exit_code_for(verdict: Verdict) -> Exit:
-    """Return the exit code for a verdict."""
-    return {Verdict.KEPT: Exit.OK, Verdict.BROKEN: Exit.UNSAFE, Verdict.UNKNOWN: Exit.UNKNOWN}[verdict]
-
-
-def run_suite(
-    file: Path, environment: Environment, name: str, selected: tuple[Scenario, ...], seed: int, shows_each_drill: bool
-) -> tuple[Proof, Path]:
-    """Run those of the selected drills that are possible here. Return the report's data and its folder."""
-    scenarios_with_seeds, unsupported_drills = [], list(unsupported_faults(environment.design))
-    for scenario in selected:
-        if reason := find_obstacle(scenario, environment):
-            unsupported_drills.append(Unsupported(scenario.name, scenario.title, scenario.codes, reason))
-        else:
-            scenarios_with_seeds.append((scenario, derive_drill_seed(seed, scenario.name)))
-    proof = _make_empty_proof(environment, name, seed, f"holdfast drill prove --{name} --seed {seed} -f {file}")
-    proof = replace(proof, unsupported=tuple(unsupported_drills))
-    with record_experiment(file, "prove", environment.design.digest, INTERRUPT_MESSAGE) as run:
-        proof = asyncio.run(_run_drills(file, environment, run, proof, scenarios_with_seeds, shows_each_drill))
-    return proof, run.folder

@@ -1,26 +1,23 @@
 """Download an application's database dump and files in portable formats."""
 
 import asyncio
-import sys
-import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from holdfast.host import files
 from holdfast.host.packing import retry_on_deleted_files
 from holdfast.model.errors import UsageError
-from holdfast.model.progress import Progress, ProgressMeter, format_decimal_size
 from holdfast.model.spec import ApplicationOptions
 from holdfast.moving.database import Database, find_database, has_database
 from holdfast.moving.export import DUMP_FILE, FILES_FILE, make_portable, pack_command, stream_compressed
 from holdfast.moving.uploads import find_upload_folders, measure_archive
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.views import progress
+from holdfast.views.progress import show_transfer
 from holdfast.views.terminal import say
 from holdfast.views.text import counted, format_list
 from holdfast.wire.base import WireError
-from holdfast.workflows.clusters import resolve_application, without_standby
+from holdfast.workflows.clusters import find_leader_hosts, resolve_application, without_standby
 
 
 def export_application(cluster: Cluster, app: str, folder: Path) -> None:
@@ -44,11 +41,8 @@ def export_application(cluster: Cluster, app: str, folder: Path) -> None:
 
 
 def _export_database(cluster: Cluster, database: Database, target: Path) -> None:
-    component = cluster.design.member_name_for(database.layer)
-    roles = cluster.design.components[component].leading.roles
-    readings = asyncio.run(cluster.status()).members
     # Dump from the leader: a replica may be behind, and may cancel a long query.
-    leaders = [member.host for member, reading in readings if member.component == component and reading.role in roles]
+    leaders = find_leader_hosts(cluster.design, database.layer, dict(asyncio.run(cluster.status()).members))
     say(f"dumping database {database.name}")
     asyncio.run(_download(cluster, dict.fromkeys(leaders, (*database.terms.dump_command, database.name)), target))
     rows = make_portable(database.dumps, target).rows
@@ -64,7 +58,7 @@ def _export_files(cluster: Cluster, layer: str, folders: Sequence[str], target: 
     unshared_folders = [
         folder for folder in folders if not find_upload_folders(cluster.design, layer, folder)[0].is_shared
     ]
-    if unshared_folders and locations[1:]:
+    if unshared_folders and len(locations) > 1:
         say(f"each host has its own {format_list(unshared_folders)}: the export has the files of host {host}")
 
 
@@ -77,14 +71,8 @@ async def _download(cluster: Cluster, commands: Mapping[str, Sequence[str]], tar
         host = next((name for name in commands if name in fleet.wires), "")
         if not host:
             raise RunError(f"no host can provide {target.name} now: holdfast status says why")
-        display, meter = progress.Progress(sys.stderr), ProgressMeter()
-        try:
-            with target.open("wb") as file:
-                async for chunk in stream_compressed(fleet.wires[host], commands[host]):
-                    file.write(chunk)
-                    meter.record_sample(Progress(file.tell()), time.monotonic())
-                    if pace := meter.format_pace():
-                        display.live(f"{target.name}: {format_decimal_size(file.tell())}, {pace}")
-        finally:
-            display.end()
+        with target.open("wb") as file, show_transfer(target.name) as on_progress:
+            async for chunk in stream_compressed(fleet.wires[host], commands[host]):
+                file.write(chunk)
+                on_progress(file.tell())
     return host

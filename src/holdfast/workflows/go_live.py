@@ -1,4 +1,4 @@
-"""Collect the facts that the checklist for going live judges."""
+"""Collect the facts that `holdfast check go-live` needs for its checklist."""
 
 import asyncio
 from datetime import UTC, datetime
@@ -30,11 +30,11 @@ def collect_facts(cluster: Cluster) -> ChecklistFacts:
         backups=cache(lambda: asyncio.run(active_cluster().backups(thorough=True))),
         expected_backups=lambda: expected_backups(design, active_cluster().excluded_hosts),
         canaries=lambda: asyncio.run(try_canaries(active_cluster())),
-        handshakes=lambda: _handshakes(cluster),
+        handshakes=lambda: _probe_tls(cluster),
     )
 
 
-def _handshakes(cluster: Cluster) -> tuple[tls.Handshake, ...]:
+def _probe_tls(cluster: Cluster) -> tuple[tls.Handshake, ...]:
     """Test TLS on each edge host directly, because DNS may still point to the server that the cluster replaces.
 
     The web console's port is skipped, since visitors do not use it.

@@ -1,9 +1,8 @@
 """Import an existing site's database and uploaded files, verify them, and open the application to visitors."""
 
 import asyncio
-import sys
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -17,8 +16,8 @@ from holdfast.model.spec import ApplicationOptions
 from holdfast.model.terms import HttpTerms
 from holdfast.moving import transfer
 from holdfast.moving.database import (
-    Access,
     Database,
+    DatabaseAccess,
     LoadResult,
     find_database,
     has_database,
@@ -27,7 +26,7 @@ from holdfast.moving.database import (
     require_free_space,
     run_script,
 )
-from holdfast.moving.inventory import list_unwanted, measure_folder, read_inventory, select_changed
+from holdfast.moving.inventory import measure_folder
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import (
     FileTree,
@@ -47,10 +46,9 @@ from holdfast.runner.fleet import Fleet
 from holdfast.runner.operation import Operation, plan_backup
 from holdfast.runner.runs import RESULT_FILES, record_run
 from holdfast.runner.transition import read_layout
-from holdfast.runner.vault import FOLDER
 from holdfast.views.description.move import move_plan
-from holdfast.views.moving import arrival_lines, describe_dump_contents, describe_pace
-from holdfast.views.progress import Progress
+from holdfast.views.moving import arrival_lines, describe_dump_contents
+from holdfast.views.progress import show_transfer
 from holdfast.views.report.markdown import wrap_blocks
 from holdfast.views.terminal import confirm, on_interrupt, say, show, show_plain
 from holdfast.views.text import clean, counted, format_list
@@ -61,12 +59,12 @@ from holdfast.workflows.clusters import (
     open_cluster,
     open_design,
     resolve_application,
+    state_folder,
     without_standby,
 )
 from holdfast.workflows.measurements import estimate_move, read_run_records
 
 COMMAND = "import"
-PROGRESS_INTERVAL_S = 0.5
 RESUME_HINT = "tables and files are replaced only when all have arrived; run the same command to continue"
 
 
@@ -130,7 +128,7 @@ def import_site(
     design = open_design(file)
     layer = resolve_application(file, design.spec, app)
     # Do the cheap checks first.
-    database = dump and find_database(design, layer)
+    database = find_database(design, layer) if dump else None
     with prepare_files(file, design, layer, _find_uploads(design, layer, files, into) if files else {}) as uploads:
         dump_import = read_dump(dump, database) if dump and database else None
         if not plan:
@@ -138,7 +136,7 @@ def import_site(
             return
         answers = load_answers(file)
         app_answers = answers if len(design.spec.of_kind("app")) == 1 else None
-        dump_bytes, upload_bytes = _sizes(dump_import, uploads)
+        dump_bytes, upload_bytes = _total_sizes(dump_import, uploads)
         upload_size = Size(sum(upload.tree.size.file_count for upload in uploads), upload_bytes)
         move = estimate_move(layer, read_run_records(file), app_answers, dump_bytes, upload_size)
         show_plain(wrap_blocks(move_plan(design, layer, move, answers)).removesuffix("\n"))
@@ -159,17 +157,12 @@ def run_import(
     old_data = asyncio.run(_inspect_target(cluster, dump_import, files))
     if old_data.descriptions and not replace:
         raise UsageError("\n".join((*old_data.descriptions, "nothing was changed; --replace overwrites all of this")))
-    for description in old_data.descriptions:
-        say(f"{description}: they will be deleted")
-    _warn_of_dropped_tables(old_data)
+    _warn_of_existing_data(old_data, "they will be deleted")
     confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
     # The cluster is not locked during the prompt, so check again.
-    if not yes and len(asyncio.run(_inspect_target(cluster, dump_import, files)).descriptions) > len(
-        old_data.descriptions
-    ):
-        raise RunError(
-            f"{layer} has got data meanwhile; nothing was changed. Run the command again to list that data"
-        )
+    current_data = old_data if yes else asyncio.run(_inspect_target(cluster, dump_import, files))
+    if len(current_data.descriptions) > len(old_data.descriptions):
+        raise RunError(f"{layer} has got data meanwhile; nothing was changed. Run the command again for details")
     with on_interrupt(RESUME_HINT), record_run(cluster.file, COMMAND, design.digest) as run:
         if dump_import and old_data.tables and design.spec.of_kind("backup"):
             _back_up_database(without_standby(cluster), dump_import.database.layer)
@@ -179,7 +172,7 @@ def run_import(
         for upload in files:
             asyncio.run(_import_files(cluster, upload, result))
         _report_result(dump_import, result)
-        parts = zip(("dump", "files"), _sizes(dump_import, files), (result.dump_s, result.files_s), strict=True)
+        parts = zip(("dump", "files"), _total_sizes(dump_import, files), (result.dump_s, result.files_s), strict=True)
         timings = {part: {"size_bytes": size, "took_s": took_s} for part, size, took_s in parts if size}
         run.write(RESULT_FILES[COMMAND], {"schema_version": 1, "application": layer, **timings})
     if is_closed(design, layer):
@@ -210,14 +203,12 @@ def _open_to_visitors(cluster: Cluster, layer: str, yes: bool) -> None:
 
 def _dry_run(file: Path, design: Design, dump_import: DumpImport | None, files: Sequence[FilesImport]) -> None:
     """Try the import without putting anything in place. Raises the same errors as a real import."""
-    if read_layout(file.resolve().parent / FOLDER) is None:
+    if read_layout(state_folder(file)) is None:
         say("Only the database can tell whether it accepts the whole dump: run this again after holdfast apply")
         return
     cluster = cluster_of(file, design)
     old_data = asyncio.run(_inspect_target(cluster, dump_import, files))
-    for description in old_data.descriptions:
-        say(f"{description}: the import needs --replace")
-    _warn_of_dropped_tables(old_data)
+    _warn_of_existing_data(old_data, "the import needs --replace")
     if dump_import:
         with on_interrupt("the application's data was not changed"):
             loaded = asyncio.run(_import_dump(cluster, dump_import, bool(old_data.tables), trial=True)).load_result
@@ -225,22 +216,23 @@ def _dry_run(file: Path, design: Design, dump_import: DumpImport | None, files: 
         say("the database took the whole dump in a trial; the trial's data is removed again")
 
 
-def _warn_of_dropped_tables(old_data: ExistingData) -> None:
+def _warn_of_existing_data(old_data: ExistingData, consequence: str) -> None:
+    for description in old_data.descriptions:
+        say(f"{description}: {consequence}")
     if old_data.tables_not_in_dump:
         names = ", ".join(old_data.tables_not_in_dump)
         say(f"these tables are not in the dump, so --replace deletes them and nothing takes their place: {names}")
 
 
-def _sizes(dump_import: DumpImport | None, files: Sequence[FilesImport]) -> tuple[int, int]:
+def _total_sizes(dump_import: DumpImport | None, files: Sequence[FilesImport]) -> tuple[int, int]:
+    """Return the size of the dump and the total size of the files, in bytes."""
     return dump_import.dump.stat().st_size if dump_import else 0, sum(upload.tree.size.size_bytes for upload in files)
 
 
 def _back_up_database(cluster: Cluster, layer: str) -> None:
     """Take a backup, unless some repository can already restore the database's present state. Raises RunError."""
-    repositories = [
-        repository for repository in asyncio.run(cluster.backups(thorough=True)) if repository.database == layer
-    ]
-    if all(repository.unrestorable_reason for repository in repositories):
+    repositories = asyncio.run(cluster.backups(thorough=True))
+    if all(repository.unrestorable_reason for repository in repositories if repository.database == layer):
         steps = plan_backup(cluster.design, datetime.now(UTC), cluster.excluded_hosts).steps
         show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")
@@ -250,9 +242,8 @@ def _back_up_database(cluster: Cluster, layer: str) -> None:
 def _back_up_files(cluster: Cluster, layer: str) -> None:
     """Back up the application's files now, because the last hourly backup lacks the newest ones. Raises RunError."""
     spec = cluster.design.spec
-    excluded_hosts = cluster.excluded_hosts | {
-        host.name for host in spec.hosts if host.name not in spec.layers[layer].hosts
-    }
+    other_hosts = {host.name for host in spec.hosts} - set(spec.layers[layer].hosts)
+    excluded_hosts = cluster.excluded_hosts | other_hosts
     steps = plan_backup(cluster.design, datetime.now(UTC), excluded_hosts, only_files=True).steps
     show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")
@@ -262,7 +253,7 @@ def _back_up_files(cluster: Cluster, layer: str) -> None:
 def read_dump(dump: Path, database: Database) -> DumpImport:
     """Read a whole dump and print a summary of its contents. Raises DumpError."""
     begun_s = time.monotonic()
-    with _progress_callback("reading the dump", dump.stat().st_size) as on_progress:
+    with show_transfer("reading the dump", dump.stat().st_size) as on_progress:
         contents = read_dump_contents(InputFile(dump, on_progress), database)
     for line in describe_dump_contents(dump.name, contents):
         say(line)
@@ -272,7 +263,7 @@ def read_dump(dump: Path, database: Database) -> DumpImport:
 def _find_uploads(design: Design, layer: str, path: Path, into: str) -> dict[str, OldUploads]:
     """Map each target folder to its uploads. Raises UsageError if the target is ambiguous."""
     app_folders = ApplicationOptions.of(design.spec.layers[layer]).files
-    if app_folders[1:] and not into and (by_folder := assign_to_folders(path, app_folders)):
+    if len(app_folders) > 1 and not into and (by_folder := assign_to_folders(path, app_folders)):
         return by_folder
     folder = find_upload_folders(design, layer, into)[0].folder
     return {folder: examine_uploads(path, folder)}
@@ -282,7 +273,7 @@ def _find_uploads(design: Design, layer: str, path: Path, into: str) -> dict[str
 def prepare_files(
     file: Path, design: Design, layer: str, uploads: Mapping[str, OldUploads]
 ) -> Iterator[list[FilesImport]]:
-    """Yield a FilesImport for each folder of ``uploads``, and print the file counts. Raises as `open_file_tree`."""
+    """Yield a FilesImport for each folder of ``uploads``, and print the file counts. Raises DumpError, UsageError."""
     with ExitStack() as cleanup:
         imports = []
         for folder, old_uploads in uploads.items():
@@ -290,32 +281,14 @@ def prepare_files(
             say(f"{old_uploads.path}: {counted(old_uploads.size.file_count, 'file')} for {folder}")
             if old_uploads.skipped_names:
                 say(f"left out, as links or special files: {format_list(old_uploads.skipped_names)}")
-            tree = cleanup.enter_context(open_file_tree(old_uploads, file.resolve().parent / FOLDER))
+            tree = cleanup.enter_context(open_file_tree(old_uploads, state_folder(file)))
             imports.append(FilesImport(tree, find_upload_folders(design, layer, folder)))
         yield imports
 
 
-@contextmanager
-def _progress_callback(label: str, total_bytes: int) -> Iterator[Callable[[int], None]]:
-    """Yield a callback that takes the bytes done so far and periodically updates the progress line."""
-    progress, begun_s, shown_s = Progress(sys.stderr), time.monotonic(), time.monotonic()
-
-    def on_progress(done_bytes: int) -> None:
-        nonlocal shown_s
-        now_s = time.monotonic()
-        if now_s - shown_s >= PROGRESS_INTERVAL_S:
-            shown_s = now_s
-            progress.live(describe_pace(label, done_bytes, total_bytes, now_s - begun_s))
-
-    try:
-        yield on_progress
-    finally:
-        progress.end()
-
-
-def _access(cluster: Cluster, fleet: Fleet, database: Database) -> Access:
+def _make_access(cluster: Cluster, fleet: Fleet, database: Database) -> DatabaseAccess:
     password = cluster.vault.values_for(cluster.design, authority.now())[database.terms.secret(database.name)]
-    return Access(fleet, database, password, authority_file(cluster.file))
+    return DatabaseAccess(fleet, database, password, authority_file(cluster.file))
 
 
 async def _inspect_target(
@@ -325,12 +298,11 @@ async def _inspect_target(
     tables, folders, tables_not_in_dump = "", list[str](), list[str]()
     async with cluster.hold_lock(COMMAND) as fleet:
         # Refuse an outdated state folder: it may not record that a colleague has opened the application to visitors.
-        stamps = (listing["stamp"] for listing in (await state.list_server_states(fleet)).values())
-        state.refuse_stale(stamps, cluster.vault.path.parent)
+        await state.check_up_to_date(fleet, cluster.vault.path.parent)
         if dump_import:
             database = dump_import.database
             await require_free_space(fleet, database, dump_import.contents.size_bytes)
-            async with _access(cluster, fleet, database).as_application() as session:
+            async with _make_access(cluster, fleet, database).as_application() as session:
                 if names := await run_script(session, database.dumps.existing_tables(database.name)):
                     table_summary = f"{counted(len(names), 'table')} of {database.layer} ({format_list(names)})"
                     tables = f"database {database.name} has {table_summary}"
@@ -355,8 +327,8 @@ async def _inspect_target(
 async def _import_dump(cluster: Cluster, dump_import: DumpImport, replace: bool, trial: bool = False) -> ImportResult:
     async with cluster.hold_lock(COMMAND) as fleet:
         begun_s = time.monotonic()
-        with _progress_callback("loading the dump", dump_import.dump.stat().st_size) as on_progress:
-            access = _access(cluster, fleet, dump_import.database)
+        with show_transfer("loading the dump", dump_import.dump.stat().st_size) as on_progress:
+            access = _make_access(cluster, fleet, dump_import.database)
             loaded = await load(
                 access, InputFile(dump_import.dump, on_progress), dump_import.contents.rows, replace, trial
             )
@@ -365,19 +337,10 @@ async def _import_dump(cluster: Cluster, dump_import: DumpImport, replace: bool,
 
 async def _import_files(cluster: Cluster, files: FilesImport, result: ImportResult) -> None:
     async with cluster.hold_lock(COMMAND) as fleet:
-        begun_s, size = time.monotonic(), files.tree.size
+        begun_s, reporter = time.monotonic(), transfer.Reporter(show_transfer, say)
         for target in await find_distinct_folders(fleet, files.target_folders):
-            wire, location = fleet.wires[target.member.host], f"in {target.folder} on {target.member.host}"
-            # List the target's files before the transfer. Only listed files may be deleted afterwards, because a file
-            # that the application writes during the transfer is in no backup yet.
-            inventory = await read_inventory(wire, target)
-            changed_tree, unwanted = select_changed(files.tree, inventory), list_unwanted(inventory, files.tree.sizes)
-            say(
-                f"{changed_tree.size.file_count:,} of {counted(size.file_count, 'file')} "
-                f"are new or changed {location}"
-            )
-            await transfer.deliver(wire, target, changed_tree, transfer.Reporter(_progress_callback, say))
-            result.files[location] = size, await transfer.publish(wire, target, changed_tree, unwanted)
+            arrived_size = await transfer.replace_files(fleet.wires[target.member.host], target, files.tree, reporter)
+            result.files[f"in {target.folder} on {target.member.host}"] = files.tree.size, arrived_size
         result.files_s += time.monotonic() - begun_s
 
 
@@ -385,7 +348,7 @@ def _report_result(dump_import: DumpImport | None, result: ImportResult) -> None
     """Report the imported rows and files. Raises RunError if the counts differ from those sent."""
     dump_rows, loaded_rows = dump_import.contents.rows if dump_import else {}, result.load_result.rows
     sent_rows = {table: rows for table, rows in dump_rows.items() if table in loaded_rows}
-    show(arrival_lines(DumpContents(sent_rows) if dump_import else None, loaded_rows, result.files))
+    show(arrival_lines(sent_rows, loaded_rows, result.files))
     for table in (name for name in dump_rows if dump_rows[name] and name not in loaded_rows):
         say(f"left out, as the table belongs to an extension: {counted(dump_rows[table], 'row')} of {table}")
     for statement in result.load_result.refused_parts:

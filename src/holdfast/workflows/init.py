@@ -48,35 +48,32 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
     if servers are given for a file that must not be overwritten.
     """
     was_applied = (file.parent / ".holdfast/vault.json").exists()
-    is_user_file = file.exists() and (was_applied or not is_unedited(cluster_text(file)))
-    if (is_user_file and given_servers) or (file.exists() and not answers):
+    must_keep_file = file.exists() and (was_applied or not is_unedited(cluster_text(file)))
+    if (must_keep_file and given_servers) or (file.exists() and not answers):
         raise KnownError(f"{file} already exists and was not changed. Next: holdfast check")
     if not answers:
         text = first_file(cluster_name(file), given_servers or lab_servers(MIN_SERVERS))
         _write_cluster_file(file, text, DEFAULT_ANSWERS, given_servers)
         return True
     _save_answers(file, answers)
-    if is_user_file:
+    if must_keep_file:
         proposal, text = assess(answers, prices, open_design(file)), ""
     else:
         if file.exists() and not given_servers:
-            given_servers = _previous_servers(file, answers)
+            given_servers = _read_previous_servers(file, answers)
+        name = slugify(answers.texts.get("name", "")) or cluster_name(file)
         with _spec_errors_as_usage():
-            proposal, text = propose(
-                answers, prices, slugify(answers.texts.get("name", "")) or cluster_name(file), given_servers
-            )
+            proposal, text = propose(answers, prices, name, given_servers)
     show(proposal_lines(proposal))
     say(f"To plan again, change {file.parent / ANSWERS_FILE} or {PRICES_FILE} and run holdfast init; or add --ask.")
     if text:
         _write_cluster_file(file, text, answers, given_servers)
-    elif is_user_file:
+    elif must_keep_file:
         say(f"{file} was edited or applied, so it stays as it is. The plan above is for its hosts.")
+    elif file.exists():
+        say(f"{file} stays as it is; it reflects your earlier answers.")
     else:
-        say(
-            f"{file} stays as it is; it reflects your earlier answers."
-            if file.exists()
-            else "No cluster file is written."
-        )
+        say("No cluster file is written.")
     return not proposal.refusals
 
 
@@ -132,7 +129,7 @@ def _spec_errors_as_usage() -> Iterator[None]:
         raise UsageError(f"these servers cannot form a cluster: {messages}") from error
 
 
-def _previous_servers(file: Path, answers: Answers) -> Servers | None:
+def _read_previous_servers(file: Path, answers: Answers) -> Servers | None:
     """Return the servers that an earlier `init` was given, if any."""
     spec = spec_of(cluster_text(file))
     sites = [

@@ -9,12 +9,9 @@ from holdfast.capacity.fixed_rate import Tally
 from holdfast.capacity.measure import Capacity, CapacityTest
 from holdfast.capacity.visitors import Visitors
 from holdfast.design.design import Design, to_json_data
-from holdfast.drills.clients.base import LoadError
 from holdfast.drills.clients.endpoints import Application, applications
 from holdfast.drills.environment import Environment
-from holdfast.drills.faults.injector import InjectionError
 from holdfast.model.errors import UsageError
-from holdfast.runner.errors import RunError
 from holdfast.runner.runs import RESULT_FILES, record_run
 from holdfast.views.capacity import capacity_lines, tally_lines
 from holdfast.views.page import Page
@@ -50,7 +47,7 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
     """Run a load test and record it. Return its results as JSON data and as text. Raises UsageError, RunError."""
     latency_limit_s, rate_per_s = options.latency_limit_s, options.rate_per_s
     design = open_design(file)
-    target = _target_application(file, design, options.app)
+    target = _find_application(file, design, options.app)
     environment = environment_of(file, design)
     confirm_by_name(environment, yes, "This slows the running cluster down for its visitors for a minute or more")
     # A search for the highest rate keeps a limited number of connections, and never renews them. A test at a fixed
@@ -65,7 +62,7 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
                 tally = await _hold_rate(visitors, rate_per_s, options.duration_s)
                 results = {"visitors": workload, "rate_per_s": rate_per_s, "tally": to_json_data(tally)}
                 return results, tally_lines(tally, workload, latency_limit_s)
-            capacities = await _measure(file, environment, visitors, options.with_failures)
+            capacities = await _measure_capacities(file, environment, visitors, options.with_failures)
             page = capacity_lines(capacities, workload, latency_limit_s)
             return {"visitors": workload, "capacity": list(map(to_json_data, capacities))}, page
         finally:
@@ -80,20 +77,12 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
         else record_experiment(file, "load", design.digest, interrupt_message)
     )
     with run_context as run:
-        try:
-            results, lines = asyncio.run(measure())
-        except (LoadError, InjectionError) as error:
-            raise RunError(str(error)) from error
-        data = {
-            "schema_version": 1,
-            "cluster": design.spec.name,
-            "application": target.name,
-            "within_s": latency_limit_s,
-        }
-        run.write(RESULT_FILES["load"], data | results)
+        results, lines = asyncio.run(measure())
+        data = {"cluster": design.spec.name, "application": target.name, "within_s": latency_limit_s, **results}
+        run.write(RESULT_FILES["load"], {"schema_version": 1, **data})
     if environment.hypervisor:
         say("The lab's machines share this computer's processors with the load generator. Real servers are faster.")
-    return data | results, lines
+    return data, lines
 
 
 async def _hold_rate(visitors: Visitors, rate_per_s: float, duration_s: float) -> Tally:
@@ -110,17 +99,20 @@ async def _hold_rate(visitors: Visitors, rate_per_s: float, duration_s: float) -
         raise
 
 
-async def _measure(file: Path, environment: Environment, visitors: Visitors, with_failures: bool) -> list[Capacity]:
+async def _measure_capacities(
+    file: Path, environment: Environment, visitors: Visitors, with_failures: bool
+) -> list[Capacity]:
     cluster = cluster_of(file, environment.design)
     async with CapacityTest(environment, visitors, cluster.status) as test:
         capacities = [await test.find_capacity()]
         if with_failures:
             for host in environment.design.spec.hosts:
-                capacities.append(await test.find_capacity_without(host.name, max(1.0, capacities[0].rate_per_s / 2)))
+                start_rate_per_s = max(1.0, capacities[0].rate_per_s / 2)
+                capacities.append(await test.find_capacity_without(host.name, start_rate_per_s))
         return capacities
 
 
-def _target_application(file: Path, design: Design, name: str) -> Application:
+def _find_application(file: Path, design: Design, name: str) -> Application:
     """Return the application to test. Raises UsageError if it is ambiguous or has no floating address."""
     layer = resolve_application(file, design.spec, name)
     for candidate in applications(design, authority_file(file)):

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Container, Sequence
-from pathlib import Path
 from typing import TypeVar
 
 from holdfast.components.staging.names import StagingNames
@@ -24,16 +23,16 @@ def select_for_retry(mails: Sequence[HostMail], include_held: bool) -> list[Host
     return [(host, mail) for host, mail in mails if mail.state not in excluded_states]
 
 
-def find_mails(cluster: Cluster, file: Path, ids: Sequence[str], app: str, held_only: bool = False) -> list[HostMail]:
+def find_mails(cluster: Cluster, ids: Sequence[str] = (), app: str = "", held_only: bool = False) -> list[HostMail]:
     """Return the queued mails that pass all filters. Raises UsageError for an unknown ID or application.
 
     The filters are ``ids``, the application ``app``, and ``held_only``. An empty filter matches every mail.
     """
     queued_mails, spec = ask_relays(cluster, Relays.list_queued), cluster.design.spec
     staging_layers = (StagingNames(spec.layers[name]).layer for name in spec.stagings)
-    # An application that was removed from the file may still have mail.
+    # Reject an unknown application, unless it has mail: an application's mail stays queued after its removal.
     if app and app not in {*staging_layers, *(mail.application for _, mail in queued_mails)}:
-        resolve_application(file, spec, app)
+        resolve_application(cluster.file, spec, app)
     if unknown_ids := set(ids) - {mail.id for _, mail in queued_mails}:
         raise UsageError(f"no host has the mail {min(unknown_ids)}: it may have been sent; see holdfast mail list")
     return [

@@ -1,4 +1,4 @@
-"""Read the results of earlier runs, and estimate from them how long moving an application in will take."""
+"""Read the results of earlier runs, and use them to estimate the duration of an application's import."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
@@ -29,7 +29,7 @@ def estimate_move(
     dump_bytes: int = 0,
     uploads: Size = UNKNOWN_SIZE,
 ) -> Move:
-    """Estimate how long moving an application in will take, using the timings of earlier imports if there are any.
+    """Estimate the duration of an application's import, using the timings of earlier imports if there are any.
 
     ``dump_bytes`` and ``uploads`` are the actual sizes. If they are 0, the sizes in ``answers`` are used, which the
     user gave to ``holdfast init``.

@@ -37,7 +37,7 @@ from holdfast.workflows.clusters import open_cluster, open_design
 from holdfast.workflows.importing import DumpImport, is_closed, prepare_files, read_dump, run_import
 from holdfast.workflows.init import cluster_name
 
-PASSWORD_FILE = "mail.password"  # noqa: S105 (its name)
+PASSWORD_FILE = "mail.password"  # noqa: S105 (a file name, not a password)
 RERUN_HINT = "holdfast app move again"
 # The prefix of the cluster file's last line. A checksum follows it, which shows whether the file was edited.
 _STAMP = "\n# `holdfast app move` may rewrite this file until you edit it: "
@@ -116,7 +116,7 @@ def _write_cluster_file(file: Path, site: OldSite, origin: Origin, options: Move
         if options != MoveOptions():
             say(f"{file} was edited, so it stays as it is: the servers and options of this command are ignored")
         return
-    previous_options = _previous_options(file) if old_text else MoveOptions()
+    previous_options = _read_previous_options(file) if old_text else MoveOptions()
     options = options.with_defaults(
         replace(previous_options, is_rehearsal=False) if replace_data else previous_options
     )
@@ -142,7 +142,7 @@ def _write_cluster_file(file: Path, site: OldSite, origin: Origin, options: Move
         files.replace(gitignore, f"{FOLDER}/\n{PASSWORD_FILE}\n")
 
 
-def _previous_options(file: Path) -> MoveOptions:
+def _read_previous_options(file: Path) -> MoveOptions:
     """Recover the options of an earlier move from its cluster file; the defaults if that file is invalid."""
     try:
         design = open_design(file)

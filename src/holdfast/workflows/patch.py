@@ -54,27 +54,19 @@ class PatchOptions:
 def patch_hosts(cluster: Cluster, options: PatchOptions, check_only: bool, yes: bool) -> None:
     """Show the pending updates and, unless ``check_only``, install them after confirmation. Raises RunError."""
     file, rollback = cluster.file, options.rollback
-    cluster = _with_reboots(cluster)
+    cluster = _with_lab_reboots(cluster)
     ignored_apps = tuple(
         resolve_application(file, cluster.design.spec, name, "--despite") for name in options.ignored_apps
     )
-    vulnerability_lists = (
-        VulnerabilityLists() if rollback else asyncio.run(load_newest_lists(file, options.lists_folder))
-    )
-    for name, reason in vulnerability_lists.errors.items():
-        date_note = f" since {vulnerability_lists.dates[name]:%Y-%m-%d}" if name in vulnerability_lists.dates else ""
-        say(f"no data on exploited or remote vulnerabilities{date_note} ({reason})")
+    vulnerability_lists = VulnerabilityLists() if rollback else _load_vulnerability_lists(file, options.lists_folder)
     patch_order = PatchOrder(
         datetime.now(UTC).isoformat(timespec="seconds"),
         roll_back=rollback,
         timeout_s=options.timeout_s,
         ignored_applications=ignored_apps,
     )
-    steps = asyncio.run(
-        _plan_patches(cluster, patch_order, options.package_names, options.all_updates, vulnerability_lists)
-    )
-    for step in steps:
-        show(step_lines(step))
+    steps = asyncio.run(_plan_patches(cluster, patch_order, options, vulnerability_lists))
+    show(step_lines(*steps))
     if not steps:
         say("there is nothing to roll back" if rollback else "there is nothing to patch")
     elif not check_only:
@@ -88,7 +80,16 @@ def patch_hosts(cluster: Cluster, options: PatchOptions, check_only: bool, yes: 
         say(f"{'rolled back' if rollback else 'patched'} {counted(len(steps), 'host')}. Next: holdfast status")
 
 
-def _with_reboots(cluster: Cluster) -> Cluster:
+def _load_vulnerability_lists(file: Path, folder: Path | None) -> VulnerabilityLists:
+    """Load the vulnerability lists, and warn of each list that is missing or outdated."""
+    lists = asyncio.run(load_newest_lists(file, folder))
+    for name, reason in lists.errors.items():
+        date_note = f" since {lists.dates[name]:%Y-%m-%d}" if name in lists.dates else ""
+        say(f"no data on exploited or remote vulnerabilities{date_note} ({reason})")
+    return lists
+
+
+def _with_lab_reboots(cluster: Cluster) -> Cluster:
     """Return a cluster that simulates reboots in a lab.
 
     A lab machine powers off when it is told to reboot. The returned cluster therefore switches such a machine on
@@ -108,22 +109,20 @@ def _with_reboots(cluster: Cluster) -> Cluster:
 
 
 async def _plan_patches(
-    cluster: Cluster, patch_order: PatchOrder, names: tuple[str, ...], all_updates: bool, lists: VulnerabilityLists
+    cluster: Cluster, patch_order: PatchOrder, options: PatchOptions, lists: VulnerabilityLists
 ) -> tuple[Patch, ...]:
     """Ask every host for its pending updates, and plan the steps. Raises UnreachableError, RunError, UsageError."""
 
     async def query_host(host: str, wire: Wire) -> PendingUpdates:
         try:
             exposure = await send_exposure(wire, lists)
-            answer = await patching.call_patch_tool(
-                wire, "pending", {"names": names, "all": all_updates, "back": patch_order.roll_back}
-            )
-            updates = records.parse(PendingUpdates, answer)
+            request = {"names": options.package_names, "all": options.all_updates, "back": options.rollback}
+            updates = records.parse(PendingUpdates, await patching.call_patch_tool(wire, "pending", request))
         except records.MalformedError as error:
             raise HelperError(
                 "its answer cannot be read; holdfast apply brings Holdfast's program there up to date"
             ) from error
-        _warn_of_exposure(host, updates, exposure)
+        _warn_of_vulnerabilities(host, updates, exposure)
         return updates
 
     await _follow_running_patches(cluster, patch_order.roll_back)
@@ -136,8 +135,8 @@ async def _plan_patches(
             raise RunError(
                 "\n".join([*(f"{host}: {reason}" for host, reason in failures.items()), "nothing was changed"])
             )
-        absent_by_host = [host_updates.absent_packages for host_updates in updates_by_host.values()]
-        if unknown_names := [name for name in names if all(name in absent for absent in absent_by_host)]:
+        absent_by_host = [updates.absent_packages for updates in updates_by_host.values()]
+        if unknown_names := sorted(set(options.package_names).intersection(*absent_by_host)):
             raise UsageError(f"no host has a package called {', '.join(unknown_names)}; nothing was changed")
         return patching.plan_patch_steps(
             cluster.design, updates_by_host, await observe(cluster.design, fleet), patch_order
@@ -163,7 +162,7 @@ async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
         raise RunError(redact_secrets("\n".join(filter(None, failures)), secret_names))
 
 
-def _warn_of_exposure(host: str, pending: PendingUpdates, exposure: Mapping[str, Any]) -> None:
+def _warn_of_vulnerabilities(host: str, pending: PendingUpdates, exposure: Mapping[str, Any]) -> None:
     """Print a host's urgent vulnerabilities, and the packages that apt keeps back.
 
     ``exposure`` lists the vulnerabilities by source package.

@@ -71,7 +71,7 @@ def _select_source(file: Path, spec: Spec, name: str) -> Source:
         raise UsageError(f"{file}: no layer {name} has a source directory; choose from: {app_names}")
     if not name and len(spec.sources) > 1:
         raise UsageError(f"which application? --app takes one of: {app_names}")
-    return spec.sources[name or app_names]
+    return spec.sources[name or next(iter(spec.sources))]
 
 
 def _cluster_with_release(
@@ -174,6 +174,7 @@ def _refuse_unrelated_changes(cluster: Cluster, layer: str, plan: Plan) -> None:
 
 
 def _roll_back(cluster: Cluster, layer: str, history: ReleaseHistory) -> None:
+    """After a failed rollout, restore the release history ``history`` and put its last release live again."""
     if not history:
         raise RunError("there is no earlier release to go back to")
     print_error(f"going back to {history[-1][:12]}")

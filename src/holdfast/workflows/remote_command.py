@@ -10,11 +10,12 @@ from dataclasses import dataclass
 from functools import partial
 
 from holdfast.design.design import Design
+from holdfast.model.member import Member
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.views.terminal import show_plain, strip_control_chars
 from holdfast.wire.base import Wire, WireError, single_chunk
-from holdfast.workflows.clusters import closing_wire
+from holdfast.workflows.clusters import closing_wire, connect_to_first
 
 # This script takes a marker and a command as its arguments. It prints the command's stdout and stderr, and then a
 # line with the marker and the command's exit code.
@@ -28,19 +29,11 @@ async def connect_to_application(cluster: Cluster, component: str) -> AsyncItera
 
     Yields the connection, and a function that wraps an argv so that it runs in the application's environment.
     """
-    reasons, wrap_command = [], cluster.design.components[component].releases.command
-    for member in cluster.design.members_of(component):
-        if member.host in cluster.excluded_hosts:
-            continue
-        try:
-            wire = await cluster.connect(member.host)
-        except WireError as error:
-            reasons.append(str(error))
-            continue
-        async with closing_wire(wire):
-            yield wire, partial(wrap_command, cluster.design.contexts[member]) if wrap_command else tuple
-        return
-    raise RunError("\n".join(reasons))
+    design, wrap_command = cluster.design, cluster.design.components[component].releases.command
+    assert wrap_command
+    hosts = (member.host for member in design.members_of(component) if member.host not in cluster.excluded_hosts)
+    async with connect_to_first(cluster, hosts) as (host, wire):
+        yield wire, partial(wrap_command, design.contexts[Member(component, host)])
 
 
 async def stream_command(wire: Wire, command: Sequence[str], on_lines: Callable[[Sequence[str]], None]) -> int | None:
@@ -87,14 +80,17 @@ class HostResult:
     error: str = ""
 
 
-def find_static_hosts(design: Design, target: str) -> tuple[str, ...]:
+def find_named_hosts(design: Design, target: str) -> tuple[str, ...]:
     """Return the hosts that ``target`` selects, if it is a host name, a layer or ``all``.
 
     Returns no hosts for a role such as ``leader``, because only the cluster's status shows who has that role.
     """
     all_hosts = tuple(host.name for host in design.spec.hosts)
-    layers = {name: layer.hosts for name, layer in design.spec.layers.items()}
-    return {**layers, "all": all_hosts, **{name: (name,) for name in all_hosts}}.get(target, ())
+    if target in all_hosts:
+        return (target,)
+    if target == "all":
+        return all_hosts
+    return design.spec.layers[target].hosts if target in design.spec.layers else ()
 
 
 async def run_on_each_host(

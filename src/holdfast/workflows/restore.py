@@ -18,7 +18,6 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.operation import (
     NO_BACKUPS,
-    MatchRelease,
     Operation,
     plan_file_restore,
     plan_partial_restore,
@@ -27,19 +26,20 @@ from holdfast.runner.operation import (
     refuse_changed_leader,
 )
 from holdfast.runner.restore_releases import KEEP_RELEASE_FLAG, release_steps
-from holdfast.views.terminal import say
+from holdfast.views.changes import step_lines
+from holdfast.views.terminal import say, show
 from holdfast.wire.ssh import format_ssh_command
-from holdfast.workflows.changes import perform, show_and_confirm, show_and_perform
-from holdfast.workflows.clusters import address_of
+from holdfast.workflows.changes import confirm_changes, perform, show_and_perform
+from holdfast.workflows.clusters import address_of, find_leader_hosts
 
 
 @dataclass(frozen=True, slots=True)
 class RestoreOptions:
     """The options of ``holdfast restore``.
 
-    - ``target_spec``: the recovery target in the form that engines take: an ISO 8601 time, or a keyword such as
-      `LATEST`. The suffix ``@FOLDER`` selects another site's backups by their folder in the off-site storage.
-    - ``target_args``: the same target as command-line arguments.
+    - ``target``: the recovery target, as an ISO 8601 time or a keyword such as `LATEST`.
+    - ``source_site``: the value of --from, which selects the backups of another site.
+    - ``source_folder``: the folder of those backups in the off-site storage, or "" for the site in charge.
     - ``as_copy``: restore a separate copy beside the running database.
     - ``database``, ``table``: restore only this part of the data.
     - ``missing_only``: restore only the files that no longer exist.
@@ -48,14 +48,37 @@ class RestoreOptions:
     """
 
     layer: str
-    target_spec: str
-    target_args: tuple[str, ...]
+    target: str
+    source_site: str
+    source_folder: str
     as_copy: bool
     database: str
     table: str
     missing_only: bool
     keep_release: bool
     without_undo: bool
+
+    @property
+    def target_time(self) -> datetime | None:
+        """The recovery target as a time, or None if it is a keyword."""
+        return None if self.target in (LATEST, UNDO, BEFORE_DROP) else datetime.fromisoformat(self.target)
+
+    @property
+    def target_spec(self) -> str:
+        """The recovery target in the form that engines take: TARGET, or TARGET@FOLDER."""
+        return f"{self.target}@{self.source_folder}" if self.source_folder else self.target
+
+    @property
+    def command(self) -> str:
+        """The command that repeats this restore."""
+        argv = ["restore", "--layer", self.layer]
+        argv += ["--to", self.target] if self.target_time else [f"--{self.target}"]
+        if self.source_folder:
+            argv += ["--from", self.source_site]
+        flags = {KEEP_RELEASE_FLAG: self.keep_release, "--beside": self.as_copy, "--missing": self.missing_only}
+        argv += [flag for flag, is_given in flags.items() if is_given]
+        argv += [f"--{name}={value}" for name, value in (("database", self.database), ("table", self.table)) if value]
+        return shlex.join(argv)
 
 
 def restore_layer(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
@@ -73,10 +96,7 @@ def restore_layer(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
 
 def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
     """Restore all data of a layer, one database or table, or a separate copy."""
-    layer, target_spec, keep_release = options.layer, options.target_spec, options.keep_release
-    command_args = ["restore", "--layer", layer, *options.target_args]
-    if keep_release:
-        command_args.append(KEEP_RELEASE_FLAG)
+    layer = options.layer
     design, engine = cluster.design, _find_recovery_engine(cluster.design, layer)
     if other_layers := [
         other.name for other in design.spec.of_kind("database") if design.member_name_for(other.name) != engine
@@ -84,68 +104,57 @@ def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
         say(f"this restores the layer {layer} only; for another database, use --layer {' or '.join(other_layers)}")
     # A thorough listing makes the leader archive its newest WAL or binlog first.
     repositories = [repo for repo in asyncio.run(cluster.backups(thorough=True)) if repo.database == layer]
-    source_repositories = _find_repositories(cluster, layer, target_spec, repositories)
+    source_repositories = _find_repositories(cluster, options, repositories)
     readings = asyncio.run(cluster.observe(tuple(design.contexts)))
-    targets = asyncio.run(cluster.find_recovery_targets(engine, target_spec, readings))
+    targets = asyncio.run(cluster.find_recovery_targets(engine, options.target_spec, readings))
     for warning in restore_warnings(targets[-1].at, source_repositories):
         say(warning)
     if options.as_copy:
-        _restore_beside(cluster, engine, shlex.join((*command_args, "--beside")), targets[-1], readings, yes)
+        _restore_beside(cluster, engine, options.command, targets[-1], readings, yes)
         return
-    database, table = options.database, options.table
-    if database or table:
-        part_args = (f"--{name}={value}" for name, value in (("database", database), ("table", table)) if value)
-        command = shlex.join((*command_args, *part_args))
-        part_names = (database, table) if table else (database,)
-        # The application keeps its release when a table is restored. When a whole database is restored, the
-        # application may have to go back to the release that matches the data.
-        release_match_steps = () if table else release_steps(cluster, engine, None, keep_release)
-        _restore_part(cluster, engine, command, targets[-1], part_names, readings, release_match_steps, yes)
+    if options.database or options.table:
+        _restore_part(cluster, options, targets[-1], readings, yes)
         return
-    has_leader = any(
-        readings[member].role in design.components[engine].leading.roles for member in design.members_of(engine)
-    )
+    has_leader = bool(find_leader_hosts(design, layer, readings))
     if has_leader and not (options.without_undo or targets[0].restore_started_at):
         refuse_irreversible(repositories)
-    release_match_steps = release_steps(cluster, engine, targets[-1].at, keep_release)
+    release_match_steps = release_steps(cluster, engine, targets[-1].at, options.keep_release)
     targets = tuple(replace(target, without_undo=options.without_undo) for target in targets)
     target, operation = plan_restore(
-        design, engine, shlex.join(command_args), targets, readings, cluster.excluded_hosts, release_match_steps
+        design, engine, options.command, targets, readings, cluster.excluded_hosts, release_match_steps
     )
     if guarantees := design.components[engine].rules.guarantees:
         engine_guarantees = guarantees(design.spec, design.context_of(engine).layer)
         for limit in engine_guarantees.describe_missing(Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK):
             say(limit)
     say(describe_consequence(target, layer))
-    show_and_confirm(cluster, operation, yes)
+    show(step_lines(*operation.steps))
+    confirm_changes(cluster, yes)
     if not target.restore_started_at:
         # Finding the target and waiting for confirmation may have taken minutes, so the leader may have changed.
-        refuse_changed_leader(
-            design, engine, readings, asyncio.run(cluster.observe(tuple(design.members_of(engine))))
-        )
+        refuse_changed_leader(design, engine, readings, asyncio.run(cluster.observe(design.members_of(engine))))
     perform(cluster, operation, yes=True)
     undo_command = shlex.join(("holdfast", "restore", "--layer", layer, "--undo"))
     say(f"done: {layer} is restored. To undo this: {undo_command}. Next: holdfast status")
 
 
 def _find_repositories(
-    cluster: Cluster, layer: str, target_spec: str, local_repos: list[BackupListing]
+    cluster: Cluster, options: RestoreOptions, local_repos: list[BackupListing]
 ) -> list[BackupListing]:
     """Return the repositories that a restore reads. Raises RunError when the recovery target is not in them."""
-    moment, _, folder = target_spec.partition("@")
+    layer, folder = options.layer, options.source_folder
     if not folder:
         hint = "\nfor a time when the other site was in charge, add --from SITE"
-        refuse_target_outside_backups(moment, local_repos, hint if cluster.design.spec.sites else "")
+        refuse_target_outside_backups(options.target, local_repos, hint if cluster.design.spec.sites else "")
         return local_repos
     folder_repos = [repo for repo in asyncio.run(cluster.backups(folder=folder)) if repo.database == layer]
     if not folder_repos:
         raise RunError(f"no server could list the folder {folder}: does holdfast plan show changes?")
-    refuse_target_outside_backups(
-        moment, folder_repos, f"\nthe backups were read from the folder {folder}: check the value of --from"
-    )
+    hint = f"\nthe backups were read from the folder {folder}: check the value of --from"
+    refuse_target_outside_backups(options.target, folder_repos, hint)
     # Unlike this site's repositories, those in another site's folder do not reach up to the present.
     newest = max(repo.restorable_until for repo in folder_repos if repo.restorable_until)
-    if moment != LATEST and datetime.fromisoformat(moment) > newest:
+    if options.target_time and options.target_time > newest:
         raise RunError(
             f"the backups in {folder} end at {format_local_and_utc(newest)}: choose an earlier time, or --latest"
         )
@@ -153,18 +162,14 @@ def _find_repositories(
 
 
 def _restore_files(cluster: Cluster, options: RestoreOptions, tasks: tuple[Task, ...], yes: bool) -> None:
-    layer, moment = options.layer, options.target_spec.partition("@")[0]
-    if options.as_copy or options.table or options.database or moment == BEFORE_DROP:
+    layer, component = options.layer, cluster.design.member_name_for(options.layer)
+    if options.as_copy or options.table or options.database or options.target == BEFORE_DROP:
         raise UsageError(
             f"{layer} has files, not a database: use --to, --latest or --undo; "
             "add --missing to restore only the files that are gone"
         )
-    command = ("restore", "--layer", layer, *options.target_args, *(("--missing",) if options.missing_only else ()))
-    target_time = None if moment in (LATEST, UNDO) else datetime.fromisoformat(moment)
-    release_match_steps = release_steps(
-        cluster, cluster.design.member_name_for(layer), target_time, options.keep_release
-    )
-    show_and_perform(cluster, Operation(shlex.join(command), (*tasks, *release_match_steps)), yes)
+    release_match_steps = release_steps(cluster, component, options.target_time, options.keep_release)
+    show_and_perform(cluster, Operation(options.command, (*tasks, *release_match_steps)), yes)
     if options.missing_only:
         say("each host has listed any files it restored. A backup lacks files deleted before it was taken:")
         say("if files are still missing, use --to with a time when they existed")
@@ -186,20 +191,18 @@ def _restore_beside(
 
 
 def _restore_part(
-    cluster: Cluster,
-    engine: str,
-    command: str,
-    target: RecoveryTarget,
-    part: tuple[str, ...],
-    readings: Mapping[Member, Reading],
-    release_match_steps: tuple[MatchRelease, ...],
-    yes: bool,
+    cluster: Cluster, options: RestoreOptions, target: RecoveryTarget, readings: Mapping[Member, Reading], yes: bool
 ) -> None:
-    """Restore one database or one table. ``part`` is (database,) or (database, table)."""
+    """Restore one database or one table."""
+    engine = cluster.design.member_name_for(options.layer)
+    # The application keeps its release when a table is restored. When a whole database is restored, the application
+    # may have to go back to the release that matches the data.
+    release_match_steps = () if options.table else release_steps(cluster, engine, None, options.keep_release)
     refuse_unfinished_restore(target)
+    part = (options.database, options.table) if options.table else (options.database,)
     task = plan_partial_restore(cluster.design, engine, target, part, datetime.now(UTC), readings)
     say(f"recovery target: {describe_recovery_target(target)}")
-    show_and_perform(cluster, Operation(command, (task, *release_match_steps)), yes)
+    show_and_perform(cluster, Operation(options.command, (task, *release_match_steps)), yes)
 
 
 def refuse_unfinished_restore(target: RecoveryTarget) -> None:
@@ -210,14 +213,10 @@ def refuse_unfinished_restore(target: RecoveryTarget) -> None:
 
 def _find_recovery_engine(design: Design, layer: str) -> str:
     engine = design.member_name_for(layer)
-    if not engine or design.components[engine].recovery is None:
-        restorable_layers = [
-            name for name in design.spec.layers if design.components[design.member_name_for(name)].recovery
-        ]
-        raise RunError(
-            f"layer {layer} cannot be restored; restorable layers: {', '.join(restorable_layers) or 'none'}"
-        )
-    return engine
+    if engine and design.components[engine].recovery:
+        return engine
+    layers = [name for name in design.spec.layers if design.components[design.member_name_for(name)].recovery]
+    raise RunError(f"layer {layer} cannot be restored; restorable layers: {', '.join(layers) or 'none'}")
 
 
 def refuse_target_outside_backups(target: str, repositories: list[BackupListing], hint: str = "") -> None:
@@ -261,12 +260,9 @@ def restore_warnings(target_time: datetime | None, repositories: list[BackupList
 
 def _find_gap_start(target_time: datetime | None, repository: BackupListing) -> datetime | None:
     """Return the start of the repository's gap that contains ``target_time``, or None if no gap does."""
-    if (
-        repository.ends_at_gap
-        and repository.restorable_until
-        and (target_time is None or target_time > repository.restorable_until)
-    ):
-        return repository.restorable_until
+    last_restorable = repository.restorable_until
+    if repository.ends_at_gap and last_restorable and (target_time is None or target_time > last_restorable):
+        return last_restorable
     return next((begin for begin, end in repository.gaps if target_time and begin < target_time < end), None)
 
 

@@ -2,9 +2,12 @@
 
 import asyncio
 import time
+from collections.abc import Mapping
 from dataclasses import replace
 
 from holdfast.design.cluster_status import UNREACHABLE
+from holdfast.model.member import Member
+from holdfast.model.probes import Reading
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.site_switch import (
@@ -34,12 +37,12 @@ def switch_site(cluster: Cluster, new_site: str, other_site_lost: bool, yes: boo
         raise RunError(
             "a change of hosts is not finished on all hosts: run holdfast apply first; nothing was changed"
         )
+    # Term keepers are the members that record which site is in charge.
     readings = asyncio.run(cluster.observe(find_term_keepers(design)))
-    unreachable_hosts = frozenset(member.host for member, reading in readings.items() if reading.facts == UNREACHABLE)
-    first_milestone = (
-        f"gave up on {', '.join(sorted(unreachable_hosts))}" if unreachable_hosts else "all hosts answered"
-    )
-    milestones = {first_milestone: time.monotonic()}
+    unreachable_hosts = find_unreachable_hosts(readings)
+    unreachable_names = ", ".join(sorted(unreachable_hosts))
+    # The time at which each stage of the switch was reached, for the summary below.
+    milestones = {f"gave up on {unreachable_names}" if unreachable_hosts else "all hosts answered": time.monotonic()}
     operation = plan_site_switch(
         design, new_site, other_site_lost, readings, lambda name: milestones.setdefault(name, time.monotonic())
     )
@@ -52,3 +55,8 @@ def switch_site(cluster: Cluster, new_site: str, other_site_lost: bool, yes: boo
         else:
             say(f"backups have started at {new_site}")
         say("the earliest recovery target after the switch is the end of the first backup: see holdfast backup list")
+
+
+def find_unreachable_hosts(readings: Mapping[Member, Reading]) -> frozenset[str]:
+    """Return the hosts that did not answer when ``readings`` were taken."""
+    return frozenset(member.host for member, reading in readings.items() if reading.facts == UNREACHABLE)

@@ -57,9 +57,8 @@ def create_staging(file: Path, app: str, name: str, yes: bool) -> None:
     if old_staging:
         say(f"unpromoted changes on {old_staging.domain} will be lost: holdfast staging status lists them")
     old_authority = authority_file(file).read_text()
-    perform(
-        cluster, Operation(format_command(spec, layer, "create"), (task,) if plan.is_empty else (plan, task)), yes
-    )
+    steps = (task,) if plan.is_empty else (plan, task)
+    perform(cluster, Operation(format_command(spec, layer, "create"), steps), yes)
     if authority_file(file).read_text() != old_authority and not spec.edge.acme:
         say(f"the CA certificate {authority_file(file)} now covers the new name: browsers must import it again")
     say(
@@ -136,9 +135,8 @@ def _choose_domain(spec: Spec, layer: Layer, name: str) -> str:
     other_spec = replace(spec, stagings={key: staging for key, staging in spec.stagings.items() if key != layer.name})
     # The edge rewrites every link that begins with a production domain into a link to the copy. So the copy's own
     # domain must not begin with a production domain.
-    if domain in (*other_spec.domains, spec.edge.visitor_host_header) or domain.startswith(
-        production_domains(spec, layer)
-    ):
+    is_in_use = domain in (*other_spec.domains, spec.edge.visitor_host_header)
+    if is_in_use or domain.startswith(production_domains(spec, layer)):
         raise UsageError(f"{domain} is, or begins with, a domain that production uses: give another --name")
     return domain
 
@@ -164,6 +162,7 @@ def _choose_host_and_dump(cluster: Cluster, layer: Layer) -> tuple[str, tuple[st
         raise RunError(
             f"{old_staging.host} has the copy, but no database any more: run holdfast staging remove first"
         )
+    # An existing copy stays on its host.
     if old_staging and old_staging.host in dump_by_host:
         return old_staging.host, dump_by_host[old_staging.host]
     host = pick_least_busy_host(design, dump_by_host, readings)
@@ -188,11 +187,8 @@ def _plan_and_show(cluster: Cluster) -> Plan:
     plan, engines = asyncio.run(cluster.plan()), cluster.design.components
     require_all_hosts(plan, "nothing was changed")
     interrupted_members = {change.member for change in plan.changes if change.is_intrusive and change.action != "-"}
-    vital_members = sorted(
-        member.name
-        for member in interrupted_members
-        if member.component in engines and engines[member.component].vital
-    )
+    vital_components = {name for name, engine in engines.items() if engine.vital}
+    vital_members = sorted(member.name for member in interrupted_members if member.component in vital_components)
     # A mail relay may join or leave together with the copy. If any other member joins or leaves, the cluster file has
     # been edited.
     if vital_members or (plan.moves and _has_other_member_changes(cluster)):

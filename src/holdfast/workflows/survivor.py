@@ -78,9 +78,10 @@ def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: b
     """
     file, spec = cluster.file, cluster.design.spec
     old_text = cluster_text(file)
-    new_text = rewrite_for_survivor(
-        old_text, spec, survivor, max(layout.site_number, layout.highest_folder_number) + 1
-    )
+    # The survivor writes its off-site backups into a new folder.
+    new_folder_number = max(layout.site_number, layout.highest_folder_number) + 1
+    new_text = rewrite_for_survivor(old_text, spec, survivor, new_folder_number)
+    # The source directories get a dummy digest, which is replaced with the real one in the next statement.
     survivor_spec = parse(new_text, f"{file} (rewritten for {survivor} alone)", lambda *_: "0" * 64)
     phase = make_departure_phase(
         layout, make_design(replace(survivor_spec, sources=spec.sources, secret_variables=spec.secret_variables))

@@ -22,7 +22,7 @@ def switch_over(cluster: Cluster, layer: str, target_host: str, yes: bool) -> No
     members = design.at(site).members_of(component)
     hosts = [member.host for member in members]
     if target_host and target_host not in hosts:
-        site_prefix = site and f"at {site}, which is in charge, "
+        site_prefix = f"at {site}, which is in charge, " if site else ""
         raise RunError(f"{site_prefix}{component} does not run on {target_host}; it runs on {', '.join(hosts)}")
     operation = asyncio.run(plan_switchover(cluster, members, target_host))
     if operation.steps:
@@ -32,7 +32,7 @@ def switch_over(cluster: Cluster, layer: str, target_host: str, yes: bool) -> No
 
 
 async def plan_switchover(cluster: Cluster, members: tuple[Member, ...], target_host: str) -> Operation:
-    """Return the switchover that remains to be done.
+    """Return the operation that moves the leader of ``members`` to ``target_host``.
 
     If an interrupted switchover is still running, this waits for it and returns an operation without steps. Raises
     RunError, LockedError, UnreachableError.

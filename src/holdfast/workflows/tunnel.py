@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl, quote, urlencode, urlsplit, urlunsplit
 
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.views.terminal import say, stdout_console
+from holdfast.views.terminal import say, show
 from holdfast.wire.base import Wire
 from holdfast.workflows.clusters import authority_file, keep_open
 from holdfast.workflows.remote_command import connect_to_application
@@ -23,7 +23,8 @@ async def open_tunnel(cluster: Cluster, component: str, variable: str, command: 
         result = await wire.run(wrap_argv(("printenv", variable)))
         if result.exit_code:
             raise RunError(f"the application has no {variable}: {result.stderr.strip() or 'there is no such layer'}")
-        remote_url = urlsplit(url := result.stdout.strip())
+        url = result.stdout.strip()
+        remote_url = urlsplit(url)
         port = await wire.forward(remote_url.port or 0, remote_url.hostname or "127.0.0.1")
         return await _use_tunnel(wire, local_url(url, port, authority_file(cluster.file)), variable, command)
 
@@ -51,7 +52,7 @@ async def _use_tunnel(wire: Wire, url: str, variable: str, command: list[str]) -
         except OSError as error:
             raise RunError(f"{command[0]}: {error.strerror}") from None
         return await process.wait()
-    stdout_console.print(url, markup=False, highlight=False, soft_wrap=True)
+    show(url)
     say("press Ctrl-C to close the tunnel")
     await keep_open(wire)
     return 0

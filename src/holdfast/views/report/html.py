@@ -4,16 +4,8 @@ from base64 import b64encode
 from collections.abc import Iterable, Iterator
 
 from holdfast.drills.record import DrillRecord, Proof, Verdict, worst
-from holdfast.views.report import latency, timeline
+from holdfast.views.report import latency, markdown, timeline
 from holdfast.views.report.document import banner, html_document, markdown_to_html, verdict_icon
-from holdfast.views.report.markdown import (
-    closing_blocks,
-    drill_details,
-    drill_summary,
-    events_table,
-    overview_blocks,
-    title_blocks,
-)
 from holdfast.views.report.outcomes import headline
 from holdfast.views.svg_elements import xml
 
@@ -23,6 +15,7 @@ _MAX_PAGE_POINTS = 40_000
 # If a report has more drills than this, those that kept their promises are collapsed, except for the first drill.
 _MAX_EXPANDED_DRILLS = 3
 _VERDICTS = {verdict.value: verdict for verdict in Verdict}
+# The colour samples in the timeline's legend: the CSS class and the label of each.
 _SWATCHES = {"band": "fault active", "served": "answering", "hole": "gap"}
 # Expands all drills for printing. Everything else works without JavaScript.
 _SCRIPT = """
@@ -36,11 +29,11 @@ def render_html(proof: Proof) -> str:
     """Return the HTML report of a proof, which is the result of a suite of drills."""
     max_points = min(latency.MAX_POINTS, _MAX_PAGE_POINTS // max(len(proof.drills), 1))
     body = (
-        banner(worst(drill.verdict for drill in proof.drills), title_blocks(proof)),
-        markdown_to_html(overview_blocks(proof), _VERDICTS),
+        banner(worst(drill.verdict for drill in proof.drills), markdown.title_blocks(proof)),
+        markdown_to_html(markdown.overview_blocks(proof), _VERDICTS),
         _topology_section(proof),
         *(_drill_section(index, drill, len(proof.drills), max_points) for index, drill in enumerate(proof.drills, 1)),
-        markdown_to_html(closing_blocks(proof)),
+        markdown_to_html(markdown.closing_blocks(proof)),
     )
     return html_document(f"{proof.cluster}: {headline(proof)}", "".join(body), script=_SCRIPT)
 
@@ -57,18 +50,22 @@ def _topology_section(proof: Proof) -> str:
 def _drill_section(index: int, drill: DrillRecord, drill_count: int, max_points: int) -> str:
     name = f"drill-{index}"
     is_open = drill.verdict is not Verdict.KEPT or drill_count <= _MAX_EXPANDED_DRILLS or index == 1
-    heading, *summary = drill_summary(index, drill)
+    heading, *summary = markdown.drill_summary(index, drill)
     return (
         f'<details class="drill {drill.verdict.value}" id="{name}"{" open" if is_open else ""}>\n'
         f"<summary>{verdict_icon(drill.verdict)}{markdown_to_html([heading])}</summary>\n{markdown_to_html(summary)}"
-        f"{''.join(_figures(drill, name, max_points))}{markdown_to_html(drill_details(drill), _VERDICTS)}</details>\n"
+        f"{''.join(_figures(drill, name, max_points))}"
+        f"{markdown_to_html(markdown.drill_details(drill), _VERDICTS)}</details>\n"
     )
 
 
 def _figures(drill: DrillRecord, name: str, max_points: int) -> Iterator[str]:
     swatches = [(f'<span class="swatch {kind}"></span>', label) for kind, label in _SWATCHES.items()]
     yield _figure(
-        "Timeline", timeline.draw_timeline(drill, name), swatches + timeline.legend(drill), events_table(drill)
+        "Timeline",
+        timeline.draw_timeline(drill, name),
+        swatches + timeline.legend(drill),
+        markdown.events_table(drill),
     )
     if drill.points:
         plot = latency.latency_plot(drill, name, max_points)

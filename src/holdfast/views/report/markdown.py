@@ -9,7 +9,7 @@ from holdfast.views.report.outcomes import (
     describe_failover_phases,
     describe_loss,
     describe_moment,
-    describe_old_side,
+    describe_old_leader,
     describe_period,
     describe_recovery,
     describe_setup,
@@ -17,14 +17,13 @@ from holdfast.views.report.outcomes import (
     format_count,
     format_duration,
     format_offset,
-    format_timestamp,
     headline,
     path_gap_s,
     path_names,
     summarize_proof,
     worst_promises,
 )
-from holdfast.views.text import capitalize_first, clean, counted
+from holdfast.views.text import capitalize_first, clean, counted, format_timestamp
 
 WIDTH = 120
 # Characters that start a link, emphasis, tag or entity, or that end a table cell. An underscore that follows a letter
@@ -71,7 +70,7 @@ def code_block(text: str) -> str:
 def table(head: Sequence[str], rows: Iterable[Sequence[str]], first_numeric: int = 99) -> str:
     """Return an aligned table, or "" if there are no rows.
 
-    Columns from index ``first_numeric`` on are right-aligned.
+    The column with the index ``first_numeric`` and all later columns are right-aligned. By default, none is.
     """
     lines = [[escape_markdown(cell) for cell in row] for row in rows]
     if not lines:
@@ -132,15 +131,8 @@ def overview_blocks(proof: Proof) -> Iterator[str]:
 
 def _promises_table(proof: Proof) -> str:
     rows = (
-        (
-            result.promise.sentence,
-            result.promise.target,
-            result.promise.measured,
-            result.promise.verdict.value,
-            result.drill_title,
-            str(result.drill_count),
-        )
-        for result in worst_promises(proof.drills)
+        (promise.sentence, promise.target, promise.measured, promise.verdict.value, drill_title, str(drill_count))
+        for promise, drill_title, drill_count in worst_promises(proof.drills)
     )
     return table(("promise", "target", "worst measured", "verdict", "in the drill", "drills"), rows, first_numeric=5)
 
@@ -218,10 +210,10 @@ def _paths_table(paths: Sequence[PathStatistics]) -> str:
 def _recovery_bullets(drill: DrillRecord) -> Iterable[str]:
     if phases := describe_failover_phases(drill):
         yield f"After the fault: {escape_markdown(phases)} (from the engines' journals)."
-    yield f"Old leader: {describe_old_side(drill)}."
+    yield f"Old leader: {describe_old_leader(drill)}."
     yield f"Healed {escape_markdown(describe_recovery(drill))}."
     yield (
-        f"Begun {escape_markdown(format_timestamp(drill.started_at))}, "
+        f"Begun {escape_markdown(format_timestamp(drill.started_at))} UTC, "
         f"{format_duration(drill.length_s)} long, seed {drill.seed}."
     )
 

@@ -7,8 +7,7 @@ writing an order.
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
-from datetime import UTC, datetime
+from typing import NamedTuple
 
 from holdfast.drills.history import without_application
 from holdfast.drills.record import (
@@ -23,18 +22,16 @@ from holdfast.drills.record import (
 )
 from holdfast.drills.statistics import format_seconds, round_up
 from holdfast.model.grouping import group_by_key
-from holdfast.views.text import counted, format_list, unique
+from holdfast.views.text import counted, format_list, format_timestamp, unique
 
 _UNITS_S: Mapping[str, float] = {"ms": 0.001, "min": 60.0, "h": 3600.0}
 _AMOUNT = re.compile(r"(\d[\d,]*(?:\.\d+)?)\s*(ms|min|h)?\b")
 
 
-@dataclass(frozen=True, slots=True)
-class WorstResult:
+class WorstResult(NamedTuple):
     """The worst result of one promise in a suite.
 
-    ``drill_title`` names the drill that had this result, and ``drill_count`` counts the drills that tested the
-    promise.
+    ``drill_title`` names the drill that had this result. ``drill_count`` counts the drills that tested the promise.
     """
 
     promise: Promise
@@ -55,14 +52,6 @@ def format_offset(moment_s: float) -> str:
     return f"{moment_s:.1f} s"
 
 
-def format_timestamp(iso: str) -> str:
-    """Format an ISO timestamp as ``2026-11-21 05:11:02 UTC``. Any other text is returned unchanged."""
-    try:
-        return f"{datetime.fromisoformat(iso).astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
-    except ValueError:
-        return iso
-
-
 def describe_setup(proof: Proof) -> dict[str, str]:
     """Return the facts about a proof's setup, keyed by label. Unknown values are empty."""
     return {
@@ -72,7 +61,7 @@ def describe_setup(proof: Proof) -> dict[str, str]:
         "holdfast": proof.holdfast_version,
         "engines": ", ".join(f"{name} {version}" for name, version in proof.engine_versions.items()),
         "suite": f"{proof.suite}, seed {proof.seed}",
-        "begun": f"{format_timestamp(proof.started_at)}, {format_duration(proof.length_s)} long",
+        "begun": f"{format_timestamp(proof.started_at)} UTC, {format_duration(proof.length_s)} long",
         "machine": proof.machine,
     }
 
@@ -154,12 +143,12 @@ def describe_loss(paths: Sequence[PathStatistics]) -> str:
     return f"{lost_count} ({details})" if details else lost_count
 
 
-def worst_promises(drills: Iterable[DrillRecord]) -> tuple[WorstResult, ...]:
+def worst_promises(drills: Iterable[DrillRecord]) -> list[WorstResult]:
     """Return the worst result of each promise."""
     groups = group_by_key(
         ((promise.sentence, promise.target), (promise, drill.title)) for drill in drills for promise in drill.promises
     )
-    return tuple(WorstResult(*max(results, key=_rank_result), len(results)) for results in groups.values())
+    return [WorstResult(*max(results, key=_rank_result), len(results)) for results in groups.values()]
 
 
 def _rank_result(result: tuple[Promise, str]) -> tuple[int, float]:
@@ -188,7 +177,7 @@ def describe_recovery(drill: DrillRecord) -> str:
     return f"by itself, {format_duration(drill.healthy_after_s)} after the fault was over"
 
 
-def describe_old_side(drill: DrillRecord) -> str:
+def describe_old_leader(drill: DrillRecord) -> str:
     """Describe how long the old leader kept acknowledging writes after the fault."""
     if drill.old_leader_acked_s is None:
         return "not watched"
@@ -213,8 +202,8 @@ def describe_period(fault: InjectedFault) -> str:
     """Describe when a fault was active."""
     if fault.to_s <= fault.from_s:
         return f"at {format_offset(fault.from_s)}"
-    switch_note = ", ended by the undo timer" if fault.undone_by_timer else ""
-    return f"{format_offset(fault.from_s)} to {format_offset(fault.to_s)}{switch_note}"
+    timer_note = ", ended by the undo timer" if fault.undone_by_timer else ""
+    return f"{format_offset(fault.from_s)} to {format_offset(fault.to_s)}{timer_note}"
 
 
 def moments_of_kind(drill: DrillRecord, kind: str) -> list[Moment]:

@@ -1,4 +1,4 @@
-"""The result of ``make demo``, as data and as text.
+"""The result of ``holdfast lab demo``, as data and as text.
 
 The demo cuts the power of one host while simulated customers read pages and place orders in an example shop.
 """
@@ -19,22 +19,13 @@ STEADY_S = 3.0
 
 
 @dataclass(frozen=True, slots=True)
-class Phase:
-    """A time span of the demo, in seconds on the clock that also timed the customers' requests."""
-
-    from_s: float
-    to_s: float
-
-
-@dataclass(frozen=True, slots=True)
 class DemoResult:
     """The measurements of the demo.
 
     - ``host``: the host that lost its power.
     - ``leader``: the host that led the database at the end.
-    - ``before_cut``: the time from the start of the customers' requests until the power cut.
-    - ``outage``: the time from the power cut until power was restored.
-    - ``recovery``: the time from then until the customers stopped.
+    - ``begun_s``, ``ended_s``: when the customers sent their first and their last requests.
+    - ``power_off_s``, ``power_on_s``: when the power was cut and restored, on the same clock.
     - ``healthy_after_s``: how long after power was restored every member was healthy; None if that timed out.
     - ``writes_came_back``: whether orders succeeded again while the host was still off.
     - ``history``: every request of the customers.
@@ -44,9 +35,10 @@ class DemoResult:
     host: str
     leader: str
     promised_rto_s: float
-    before_cut: Phase
-    outage: Phase
-    recovery: Phase
+    begun_s: float
+    power_off_s: float
+    power_on_s: float
+    ended_s: float
     healthy_after_s: float | None
     writes_came_back: bool
     history: History
@@ -54,15 +46,15 @@ class DemoResult:
     writes: PathStatistics
     checks: tuple[CheckResult, ...]
 
-    def gap_s(self, kind: RequestKind, phase: Phase | None = None) -> float:
-        """Return the longest time without a success in ``phase``, by default in the whole demo."""
-        span = phase or Phase(self.before_cut.from_s, self.recovery.to_s)
-        return longest_gap(success_times(self.history, kind), span.from_s, span.to_s).length_s
+    def gap_s(self, kind: RequestKind, after_power_on: bool = False) -> float:
+        """Return the longest time without a successful request, in the whole demo or after power was restored."""
+        from_s = self.power_on_s if after_power_on else self.begun_s
+        return longest_gap(success_times(self.history, kind), from_s, self.ended_s).length_s
 
     @property
     def promises_kept(self) -> bool | None:
         """Whether the promises were kept; None (inconclusive) if no write succeeded before the cut."""
-        if not [at_s for at_s in success_times(self.history, RequestKind.WRITE) if at_s < self.outage.from_s]:
+        if not any(at_s < self.power_off_s for at_s in success_times(self.history, RequestKind.WRITE)):
             return None
         met_rto = self.writes_came_back and self.gap_s(RequestKind.WRITE) <= self.promised_rto_s
         return met_rto and not self.broken_checks and self.healthy_after_s is not None
@@ -82,8 +74,8 @@ class DemoResult:
             "promised_rto_s": self.promised_rto_s,
             "read_gap_s": self.gap_s(RequestKind.READ),
             "write_gap_s": self.gap_s(RequestKind.WRITE),
-            "recovery_read_gap_s": self.gap_s(RequestKind.READ, self.recovery),
-            "recovery_write_gap_s": self.gap_s(RequestKind.WRITE, self.recovery),
+            "recovery_read_gap_s": self.gap_s(RequestKind.READ, after_power_on=True),
+            "recovery_write_gap_s": self.gap_s(RequestKind.WRITE, after_power_on=True),
             "healthy_after_s": self.healthy_after_s,
             "writes_came_back": self.writes_came_back,
             "reads": asdict(self.reads),
@@ -111,9 +103,10 @@ def measure_demo(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoRes
         host=", ".join(fault.hosts),
         leader=leader,
         promised_rto_s=promised_rto_s,
-        before_cut=Phase(drill.loads.begun_s, fault.from_s),
-        outage=Phase(fault.from_s, power_on_s),
-        recovery=Phase(power_on_s, drill.loads.ended_s),
+        begun_s=loads.begun_s,
+        power_off_s=fault.from_s,
+        power_on_s=power_on_s,
+        ended_s=loads.ended_s,
         healthy_after_s=None if drill.recovery_s is None else drill.healed_s + drill.recovery_s - power_on_s,
         writes_came_back=is_steady(success_times(writes, RequestKind.WRITE), power_on_s, STEADY_S, PAUSE_MAX_S),
         history=history,

@@ -20,6 +20,12 @@ _TEXT_COLOURS: Mapping[str, Mapping[Verdict, str]] = {
 _MONO = "ui-monospace,SFMono-Regular,Menlo,Consolas,'DejaVu Sans Mono',monospace"
 _SANS = "Inter,system-ui,-apple-system,'Segoe UI',Roboto,'DejaVu Sans',sans-serif"
 
+# The less obvious class and variable names:
+# - glance: the banner with the overall verdict. sign: the icon of a verdict.
+# - ink, tint: the text colour and the background colour of a verdict.
+# - twin: the table that repeats a plot's data. keys: the legend of a plot.
+# - served, hole: a period in which requests succeeded, and one in which none did.
+# - band: the period of a fault. blunt: a fault without evidence that it took effect.
 _PAGE = f"""
 *{{box-sizing:border-box}}
 html{{-webkit-text-size-adjust:100%}}

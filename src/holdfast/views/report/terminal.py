@@ -2,10 +2,9 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from rich.console import RenderableType
 from rich.text import Text
 
-from holdfast.drills.check.cache import RULE as CACHE_LOST
+from holdfast.drills.check.cache import RULE as CACHE_LOSS_RULE
 from holdfast.drills.record import (
     WORST_FIRST,
     CheckResult,
@@ -17,7 +16,7 @@ from holdfast.drills.record import (
     Verdict,
     worst,
 )
-from holdfast.views.page import BLANK, Line, Page, columns, heading_row, make_line
+from holdfast.views.page import BLANK, Line, as_page, columns, heading_row, make_line
 from holdfast.views.report.outcomes import (
     count_lost_writes,
     describe_failover_phases,
@@ -46,23 +45,21 @@ _MAX_PATHS, _MAX_FAULTS = 4, 2
 _MAX_TITLE_LENGTH = 44
 
 
-def drill_summary_lines(drill: DrillRecord) -> RenderableType:
+@as_page
+def drill_summary_lines(drill: DrillRecord) -> Iterable[Line]:
     """Summarize a drill in at most 15 lines: its verdict, faults, measurements, and the command to repeat it."""
     marker = VERDICTS[drill.verdict]
     verdict = (f"{marker.symbol} {drill.verdict.value.upper()}", marker.style)
     recovery = "; ".join(filter(None, (describe_failover_phases(drill), f"healed {describe_recovery(drill)}")))
-    lines = (
-        make_line(verdict, "  ", (clean(drill.title), "bold"), hang=2),
-        make_line(clean(drill.reason), indent=2),
-        *_fault_lines(drill.faults),
-        *_path_lines(drill.paths),
-        *_promise_lines(drill.promises),
-        *_loss_lines(drill),
-        _labelled_line("after the fault", recovery),
-        *_broken_rule_lines(drill.checks),
-        _labelled_line("repeat", drill.repeat_command, "cyan"),
-    )
-    return Page(lines)
+    yield make_line(verdict, "  ", (clean(drill.title), "bold"), hang=2)
+    yield make_line(clean(drill.reason), indent=2)
+    yield from _fault_lines(drill.faults)
+    yield from _path_lines(drill.paths)
+    yield from _promise_lines(drill.promises)
+    yield from _loss_lines(drill)
+    yield _labelled_line("after the fault", recovery)
+    yield from _broken_rule_lines(drill.checks)
+    yield _labelled_line("repeat", drill.repeat_command, "cyan")
 
 
 def _labelled_line(label: str, text: str, style: str = "") -> Line:
@@ -114,7 +111,7 @@ def _loss_lines(drill: DrillRecord) -> Iterable[Line]:
         style = "magenta"
     yield _labelled_line("acknowledged writes lost", describe_loss(drill.paths), style)
     for check in drill.checks:
-        if lost_count and check.rule.endswith(CACHE_LOST) and check.verdict is Verdict.KEPT:
+        if lost_count and check.rule.endswith(CACHE_LOSS_RULE) and check.verdict is Verdict.KEPT:
             yield _labelled_line("allowed", check.text)
 
 
@@ -125,18 +122,18 @@ def _broken_rule_lines(checks: Sequence[CheckResult]) -> Iterable[Line]:
         yield make_line((clean(f"✖ {first_check.rule}: {first_check.text}{suffix}"), "bold red"), indent=2, hang=2)
 
 
-def proof_table_lines(proof: Proof) -> RenderableType:
+@as_page
+def proof_table_lines(proof: Proof) -> Iterable[Line]:
     """Render a suite of drills as a table, followed by the totals and the number of unsupported faults."""
     names = path_names(proof.drills)
     head = heading_row("drill", "verdict", *map(clean, names), "lost")
-    rows = columns([head, *(_drill_row(drill, names) for drill in proof.drills)])
-    style = VERDICTS[worst(drill.verdict for drill in proof.drills)].style
-    lines = [*rows, BLANK, make_line((headline(proof), style)), make_line(summarize_proof(proof))]
+    yield from columns([head, *(_drill_row(drill, names) for drill in proof.drills)])
+    yield BLANK
+    yield make_line((headline(proof), VERDICTS[worst(drill.verdict for drill in proof.drills)].style))
+    yield make_line(summarize_proof(proof))
     if proof.unsupported:
-        lines.append(
-            make_line((f"{counted(len(proof.unsupported), 'fault')} unsupported here: the report says why", "dim"))
-        )
-    return Page((*lines, make_line(("repeat: ", "dim"), (clean(proof.repeat_command), "cyan"))))
+        yield make_line((f"{counted(len(proof.unsupported), 'fault')} unsupported here: the report says why", "dim"))
+    yield make_line(("repeat: ", "dim"), (clean(proof.repeat_command), "cyan"))
 
 
 def _drill_row(drill: DrillRecord, names: Iterable[str]) -> tuple[Text, ...]:

@@ -27,9 +27,9 @@ _LANE_HEIGHT, _ROW_HEIGHT = 30.0, 19.0
 _CHAR_WIDTH = 5.9  # mean width of a character in a label, in px
 _CAPTION_PADDING = 8
 _MAX_ROWS = 6
-# Shorter gaps would be too small to see, so they are not drawn. A short drill is drawn at a larger scale, so
-# the longest gap of each path is shown there even if it is somewhat shorter than this.
-_MIN_GAP_S = 1.0
+# A gap is drawn only if it lasts this long, and also fills this fraction of the timeline. The longest gap of a path
+# needs to meet only one of the two conditions.
+_MIN_GAP_S, _MIN_GAP_FRACTION = 1.0, 1 / 150
 
 # The symbol of each kind of event, 10 px wide and centred on the origin. They are distinct even without colour.
 MARKS: Mapping[str, str] = {
@@ -69,10 +69,12 @@ def draw_timeline(drill: DrillRecord, name: str) -> str:
             body += [_draw_moment(moment, row, time_scale, y + 4) for moment, row in zip(moments, rows, strict=True)]
             y += 8 + _ROW_HEIGHT * min(max(rows) + 1, _MAX_ROWS)
     background = (fault_bands(drill, time_scale, 4, y), time_axis(time_scale, 4, y))
-    return plot_svg(f"{name}-time", f"Timeline of {drill.title}", _describe(drill), y + 24, (*background, *body))
+    return plot_svg(
+        f"{name}-time", f"Timeline of {drill.title}", _describe_timeline(drill), y + 24, (*background, *body)
+    )
 
 
-def _describe(drill: DrillRecord) -> str:
+def _describe_timeline(drill: DrillRecord) -> str:
     faults = "; ".join(f"{fault.title}, {describe_period(fault)}" for fault in drill.faults)
     return f"{faults or 'no fault'}. {'; '.join(map(_describe_gap, drill.paths))}. The table below says the same."
 
@@ -118,10 +120,12 @@ def find_visible_gaps(drill: DrillRecord, statistics: PathStatistics) -> tuple[G
     )
     gaps = [Gap(before, after) for before, after in pairwise(success_times_s)]
     # On a path with few requests, every interval is long. So a gap must also be far longer than the median interval.
-    threshold_s = max(_MIN_GAP_S, drill.length_s / 150, 8 * median([gap.length_s for gap in gaps] or [0.0]))
+    threshold_s = max(
+        _MIN_GAP_S, drill.length_s * _MIN_GAP_FRACTION, 8 * median([gap.length_s for gap in gaps] or [0.0])
+    )
     other_gaps = (gap for gap in gaps if gap.to_s <= longest_gap.from_s or gap.from_s >= longest_gap.to_s)
     visible_gaps = [gap for gap in other_gaps if gap.length_s >= threshold_s]
-    if longest_gap.length_s >= min(_MIN_GAP_S, drill.length_s / 150):
+    if longest_gap.length_s >= min(_MIN_GAP_S, drill.length_s * _MIN_GAP_FRACTION):
         visible_gaps.append(longest_gap)
     return tuple(sorted(visible_gaps, key=lambda gap: gap.from_s))
 

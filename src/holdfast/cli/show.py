@@ -1,0 +1,137 @@
+"""The ``show`` commands for a cluster's configuration files, web console, history and topology."""
+
+import asyncio
+import webbrowser
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.common import FileOption, Format, OutputOption, emit
+from holdfast.design.design import to_json_data
+from holdfast.design.render import render_design
+from holdfast.model.errors import UsageError
+from holdfast.model.monitoring import WebConsole
+from holdfast.runner import state
+from holdfast.runner.authority import now
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
+from holdfast.runner.plan import parse_saved_plan
+from holdfast.runner.runs import RunSummary, past_runs, read_json
+from holdfast.views.changes import plan_lines
+from holdfast.views.svg import topology_svg
+from holdfast.views.tables import history_lines
+from holdfast.views.terminal import say, show
+from holdfast.views.topology import topology_text
+from holdfast.workflows.clusters import (
+    CLUSTER_FILE,
+    cluster_of,
+    connect_to_first,
+    keep_open,
+    open_cluster,
+    open_design,
+)
+
+NO_CONSOLE_MESSAGE = "this cluster has no console: add `metrics: {}` under `layers`, and apply"
+STDOUT = Path("-")
+
+
+def show_config(
+    folder: Annotated[Path, typer.Argument(help="A new or empty folder.")], file: FileOption = CLUSTER_FILE
+) -> None:
+    """Write every config file of the design in plain form into a new or empty folder."""
+    if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
+        raise RunError(f"{folder} is not an empty folder: name an empty or a new one")
+    files = render_design(open_design(file))
+    for name, text in files.items():
+        path = folder / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+    say(f"{len(files)} files in {folder}; secrets and certificates appear as @@names@@")
+
+
+def show_console(file: FileOption = CLUSTER_FILE) -> None:
+    """Open the web console over SSH. It stays open until Ctrl-C."""
+    cluster = open_cluster(file)
+    consoles = cluster.design.hook_results_by_host(lambda engine: engine.monitoring.web_console)
+    if not consoles:
+        raise RunError(NO_CONSOLE_MESSAGE)
+    secret_values = cluster.vault.values_for(cluster.design, now())
+    for user, secret in next(iter(consoles.values())).passwords.items():
+        say(f"user {user}, password {secret_values[secret]}")
+    asyncio.run(_open_console(cluster, consoles))
+
+
+async def _open_console(cluster: Cluster, consoles: Mapping[str, WebConsole]) -> None:
+    """Forward a local port to the console of the first host that answers, and open it in the browser."""
+    async with connect_to_first(cluster, consoles) as (host, wire):
+        url = f"http://127.0.0.1:{await wire.forward(consoles[host].port)}/"
+        say(f"{url} is the console on {host}; press Ctrl-C to close it")
+        webbrowser.open(url)
+        await keep_open(wire)
+
+
+def show_history(
+    run: Annotated[str, typer.Argument(help="Show this run with its plan.", show_default=False)] = "",
+    file: FileOption = CLUSTER_FILE,
+    output: OutputOption = Format.TEXT,
+) -> None:
+    """List what all operators did to the cluster, oldest first. The servers keep this history."""
+    cluster = open_cluster(file)
+    if cluster.vault.is_new:
+        say("this folder has no state of the cluster: if the cluster already runs, holdfast join gets its history")
+    else:
+        asyncio.run(_pull_runs(cluster))
+    runs = past_runs(file)
+    if not run:
+        emit(output, {"runs": [to_json_data(summary) for summary in runs]}, history_lines(runs))
+    elif selected_run := next((summary for summary in runs if summary.id == run), None):
+        _show_run(selected_run, output)
+    else:
+        raise UsageError(f"there is no run {run}: holdfast show history lists them")
+
+
+async def _pull_runs(cluster: Cluster) -> None:
+    async with cluster.open_fleet() as fleet:
+        try:
+            await state.pull_runs(fleet, cluster.vault.recovery_key, cluster.vault.path.parent)
+        except RunError as error:
+            say(f"runs of other operators may be missing: {error}")
+
+
+def _show_run(run: RunSummary, output: Format) -> None:
+    plan = read_json(Path(run.folder) / "plan.json")
+    emit(output, {"run": to_json_data(run), "plan": plan or None}, history_lines((run,)))
+    if plan and output is Format.TEXT:
+        show(plan_lines(parse_saved_plan(plan), diffs=True))
+
+
+def show_topology(
+    file: FileOption = CLUSTER_FILE,
+    output: OutputOption = Format.TEXT,
+    svg: Annotated[Path | None, typer.Option("--svg", help="Write a picture to this file; - is stdout.")] = None,
+    live: Annotated[bool, typer.Option("--live", help="Colour the picture by the present state.")] = False,
+) -> None:
+    """Draw hosts, members and who talks to whom."""
+    if live and svg is None:
+        raise UsageError("--live colours a picture: add --svg FILE (holdfast status shows the state as text)")
+    design = open_design(file)
+    if svg is not None:
+        status = asyncio.run(cluster_of(file, design).status()) if live else None
+        svg_text = topology_svg(design, status)
+        if svg == STDOUT:
+            typer.echo(svg_text)
+            return
+        svg.write_text(svg_text)
+        say(f"drawn: {svg}")
+        return
+    data = {
+        "cluster": design.spec.name,
+        "digest": design.digest,
+        "hosts": [to_json_data(host) for host in design.spec.hosts],
+        "members": [member.name for member in design.members],
+        "flows": [to_json_data(flow) for flow in design.flows],
+        "stages": [list(stage) for stage in design.stages],
+    }
+    emit(output, data, topology_text(design))
