@@ -7,7 +7,7 @@ import base64
 import json
 import zlib
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Sequence
-from functools import cache
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -38,7 +38,6 @@ class HelperError(KnownError):
     """A helper on a server reported that the request failed. The message is its reason."""
 
 
-@cache
 def _required_modules(helper: str, collectors: tuple[str, ...] = ()) -> list[tuple[str, str]]:
     """Return the name and source of each module that a helper and the modules in ``collectors`` need.
 
@@ -49,6 +48,17 @@ def _required_modules(helper: str, collectors: tuple[str, ...] = ()) -> list[tup
     needed = dict.fromkeys(name for root in roots for name in with_imports(root))
     packages = {name.rsplit(".", depth)[0] for name in needed for depth in range(1, name.count(".") + 1)}
     return [(name, "") for name in sorted(packages)] + [(name, module_source(name)) for name in needed]
+
+
+@lru_cache(maxsize=64)
+def _compress_modules(helper: str, collectors: tuple[str, ...]) -> tuple[bytes, "zlib._Compress"]:
+    """Return the compressed beginning of a request's JSON object, and the compressor to copy for the rest.
+
+    The modules are most of a request, and are the same for every host and every poll.
+    """
+    compressor = zlib.compressobj(1)
+    beginning = f'{{"modules": {json.dumps(_required_modules(helper, collectors))}, '
+    return compressor.compress(beginning.encode()) + compressor.flush(zlib.Z_SYNC_FLUSH), compressor
 
 
 def read_helper_source(name: str) -> str:
@@ -62,9 +72,10 @@ def encode_request(helper: str, request: Data, keep_running: bool = False) -> by
     With ``keep_running``, the helper waits for another request after it has answered this one.
     """
     collectors = {probe["collect"]["function"].partition(":")[0] for probe in request.get("probes", ())}
-    modules = _required_modules(helper, tuple(sorted(collectors)))
-    data = json.dumps({"modules": modules, "request": {"ask": helper} | request, "keep_running": keep_running})
-    return base64.b64encode(zlib.compress(data.encode(), 1)) + b"\n"
+    beginning, shared_compressor = _compress_modules(helper, tuple(sorted(collectors)))
+    compressor = shared_compressor.copy()
+    rest = json.dumps({"request": {"ask": helper} | request, "keep_running": keep_running}).removeprefix("{")
+    return base64.b64encode(beginning + compressor.compress(rest.encode()) + compressor.flush()) + b"\n"
 
 
 async def events(
