@@ -7,11 +7,12 @@ export PATH="$PATH:/usr/sbin:/sbin"
 bin=.venv/bin
 # Pure tests side by side: more workers than two cores have, because many tests wait. Each worker reads all tests; what
 # it compiled is kept, also where Python is told not to write such files beside its own. A worker gets whole files, so
-# that it makes once what their tests share, and takes from the others at the end.
+# that it makes once what their tests share, and takes from the others at the end. Tests start `python3` hundreds of
+# times, so it must not be a slow wrapper such as pyenv's.
 # shellcheck disable=SC2034
 pure_pytest=(
-    env -u PYTHONDONTWRITEBYTECODE "PYTHONPYCACHEPREFIX=$PWD/.venv/pycache"
-    "$bin/pytest" -q -n 4 --dist worksteal
+    env -u PYTHONDONTWRITEBYTECODE "PYTHONPYCACHEPREFIX=$PWD/.venv/pycache" "PATH=$PWD/$bin:$PATH"
+    "$bin/pytest" -q -p no:anyio -n 4 --dist worksteal
 )
 
 say() { printf '%s\n' "$*" >&2; }

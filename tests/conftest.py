@@ -6,12 +6,12 @@ Any test that failed while the computer's processors were taken away says nothin
 import gc
 import os
 import signal
-import socket
 from collections.abc import Generator
 from functools import cache
 from pathlib import Path
 
 import pytest
+from pytest_rerunfailures import StatusDB  # type: ignore[import-untyped]
 
 from holdfast.lab.lab import lab_obstacle
 from tests.support import effort
@@ -33,9 +33,11 @@ def pytest_configure(config: pytest.Config) -> None:
     """Heed Ctrl-C: what a shell starts in the background ignores it, and so would all that tests interrupt."""
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
+    # Most objects live as long as the session: searching them for garbage often would take a sixth of its time.
+    gc.set_threshold(100_000, 20, 20)
     effort.choose(config.option.markexpr)
     config.stash[PATIENCE] = patience()
-    answer_at_once(config)
+    count_reruns_locally(config)
 
 
 def pytest_sessionstart() -> None:
@@ -46,18 +48,17 @@ def pytest_sessionstart() -> None:
         )
 
 
-def answer_at_once(config: pytest.Config) -> None:
-    """Spare each test of a worker 40 ms: pytest-rerunfailures writes twice, and the second waits for a late ACK."""
-    reruns = getattr(getattr(config, "failures_db", None), "sock", None)
-    if isinstance(reruns, socket.socket):
-        reruns.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+def count_reruns_locally(config: pytest.Config) -> None:
+    """Spare each test of a worker a round trip to the controller, needed only to repeat a test after a crash."""
+    if hasattr(config, "workerinput"):
+        # The connection stays open until the worker exits, as the controller expects.
+        vars(config).update(unused_failures_db=vars(config)["failures_db"], failures_db=StatusDB())
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Spare a worker a tenth of its time: what was collected stays, and need not be looked at for garbage."""
     if hasattr(session.config, "workerinput"):
         gc.freeze()
-        gc.set_threshold(20_000, 20, 20)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

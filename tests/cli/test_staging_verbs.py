@@ -15,6 +15,7 @@ from holdfast.design.layout import layout_of
 from holdfast.design.load import load
 from holdfast.model.errors import Exit
 from holdfast.model.probes import Output
+from holdfast.runner import gate
 from holdfast.runner.transition import write_layout
 from tests.support.cli import Desk, Settled
 from tests.support.fake_machine import Data
@@ -27,6 +28,12 @@ layers:
   edge: {}
   app: {source: site, command: serve, domains: [www.example.org]}
 """
+
+
+@pytest.fixture(autouse=True)
+def short_gate(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A copy on these servers never reports that it is healthy, so waiting longer for it changes nothing."""
+    monkeypatch.setattr(gate, "NON_VITAL_WAIT_S", 0.1)
 
 
 @dataclass

@@ -22,6 +22,7 @@ def examine(component: str, name: str, **options: object) -> Reading:
     return reading_of(probe, collect(replace(probe.collect, options={**probe.collect.options, **options})))
 
 
+@pytest.mark.slow
 def test_a_certificate_counts_once_it_has_been_issued(tmp_path: Path) -> None:
     make_certificate(tmp_path / "host", 60)
     (tmp_path / "host.pem").write_text((tmp_path / "host.key").read_text() + (tmp_path / "host.crt").read_text())
@@ -53,6 +54,7 @@ def test_the_probe_of_postgres_does_not_wait_for_a_dcs_that_is_lost(tmp_path: Pa
     assert (reading.state, reading.role, reading.warnings) == (State.DEGRADED if lost else State.OK, "leader", {})
 
 
+@pytest.mark.slow
 def test_the_probe_of_postgres_reads_rows_and_state_files(tmp_path: Path) -> None:
     for name in ("data/base/5/16384_init", "data.damaged/old", "corrupt_marker"):
         files.replace(tmp_path / name, "")
@@ -87,6 +89,7 @@ def active_units(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("active_units")
 @pytest.mark.skipif(not shutil.which("ip"), reason="needs iproute2")
+@pytest.mark.slow
 def test_the_holder_has_the_address_unless_it_only_keeps_it_for_a_provider(tmp_path: Path) -> None:
     def read_role(**settings: object) -> str:
         (tmp_path / "settings").write_text(json.dumps({"folder": str(tmp_path), **settings}))
@@ -108,6 +111,7 @@ def test_the_firewall_reports_its_markers() -> None:
 
 
 @pytest.mark.usefixtures("active_units")
+@pytest.mark.slow
 def test_unarchived_wal_counts_only_on_a_leader_at_the_site_in_charge(tmp_path: Path) -> None:
     for name in ("data/postmaster.pid", "data/pg_wal/archive_status/1.ready", "given", "missed"):
         files.replace(tmp_path / name, "")

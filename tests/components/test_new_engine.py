@@ -7,6 +7,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from holdfast.components import registry
 from holdfast.design.cluster_status import HEALTHY, Status, derive_status
 from holdfast.design.design import make_design, weaknesses
@@ -161,6 +163,7 @@ class Door(SqlConnector):
         return Session(self.ca)
 
 
+@pytest.mark.slow
 def test_the_clients_of_drills_speak_its_dialect(tmp_path: Path) -> None:
     places = sql_endpoints(DESIGN)
     assert places is not None

@@ -41,7 +41,7 @@ class World(NamedTuple):
     commits: tuple[str, ...] = ()
 
     def but(self, index: int, host: Host) -> "World":
-        return self._replace(hosts=(*self.hosts[:index], host, *self.hosts[index + 1 :]))
+        return World((*self.hosts[:index], host, *self.hosts[index + 1 :]), self.fenced, self.commits)
 
     def at(self, site: str) -> list[str]:
         return [str(index) for index, each in enumerate(self.hosts) if each.site == site]
@@ -56,6 +56,8 @@ def gossip(world: World, index: int) -> Iterator[World]:
     host = world.hosts[index]
     for term in {each.term for each in world.hosts if each.term > host.term}:
         yield world.but(index, host._replace(term=term, open=host.open and term.site == host.site))
+    if host.open:
+        return
     heard = {str(number): Message(each.term, each.open, {}) for number, each in enumerate(world.hosts)}
     if gate.may_serve(host.term, host.site, world.at(host.site), world.at(OTHER[host.site]), heard, host.order):
         yield world.but(index, host._replace(open=True))
@@ -81,12 +83,13 @@ def follower(world: World, index: int) -> Iterator[World]:
     ours = host.term.site == host.site
     fenced = not ours and host.site in world.fenced and not host.writes
     yield world.but(index, host._replace(told=(host.term.number, fenced, host.log)))
-    told = {str(number): each.told for number, each in enumerate(world.hosts) if each.told}
-    reports = {name: Report(term, False, shut, False, [log], 0, {}) for name, (term, shut, log) in told.items()}
     if not ours:
         yield world._replace(fenced=world.fenced | {host.site})
-    elif host.open and standby.may_write(host.term, world.at(host.site), world.at(OTHER[host.site]), reports):
-        yield world._replace(fenced=world.fenced - {host.site})
+    elif host.open and host.site in world.fenced:
+        told = {str(number): each.told for number, each in enumerate(world.hosts) if each.told}
+        reports = {name: Report(term, False, shut, False, [log], 0, {}) for name, (term, shut, log) in told.items()}
+        if standby.may_write(host.term, world.at(host.site), world.at(OTHER[host.site]), reports):
+            yield world._replace(fenced=world.fenced - {host.site})
 
 
 def planned(world: World) -> Iterator[World]:
@@ -126,9 +129,11 @@ class Model:
         for world in (queue := [start]):
             assert self.safe(world), f"unsafe: {world}"
             for after in self.events(world):
-                if after not in sources:
+                if after == world:
+                    continue
+                if not (predecessors := sources[after]) and after != start:
                     queue.append(after)
-                sources[after].append(world)
+                predecessors.append(world)
         ends = [each for each in queue if self.done(each)]
         while ends:
             ends += sources.pop(ends.pop(), [])

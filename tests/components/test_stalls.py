@@ -30,6 +30,7 @@ def python(code: str) -> tuple[str, ...]:
 
 
 @pytest.mark.parametrize("code", WORKERS.values(), ids=WORKERS)
+@pytest.mark.slow
 def test_a_command_outlives_its_limit_while_its_child_works(code: str) -> None:
     result = commands.run(("sh", "-c", '"$@"; echo done', "sh", *python(code)), STALL)
     assert (result.exit_code, result.stdout) == (0, "done\n")
@@ -42,6 +43,7 @@ def test_a_command_that_hangs_or_polls_is_killed(script: str) -> None:
     assert "made no progress for 0.6 s" in result.failure
 
 
+@pytest.mark.slow
 def test_a_stall_after_work_ends_a_started_command() -> None:
     argv = python("os.write(null, bytes(10**7)); time.sleep(20)")
     with pytest.raises(TimedOutError, match="no progress"), commands.spawn(argv, STALL) as process:
@@ -53,6 +55,7 @@ def test_a_slow_reader_gets_all_of_its_input() -> None:
     assert commands.output(argv, Stall(1.4), stdin_data=bytes(MB)) == f"{MB}\n"
 
 
+@pytest.mark.slow
 def test_the_work_of_a_unit_counts_for_the_command_that_waits_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
     with commands.spawn(python(WORKERS["writes"]), 20) as worker:
         monkeypatch.setattr(activity, "unit_processes", lambda _units: [worker.pid])

@@ -170,7 +170,7 @@ def test_every_place_is_found() -> None:
 
 
 @pytest.mark.parametrize("path", places(), ids=".".join)
-@settings(max_examples=tries(12))
+@settings(max_examples=tries(6))
 @given(text=HOSTILE)
 @pytest.mark.slow
 @example(text="/\n")

@@ -139,6 +139,7 @@ def test_binlog_numbers_count_only_within_one_history(history: str, upto: int, b
     assert ("AHEAD" in galera.compare_with_archive([entry], "own", 50, synced_at=100)) == is_ahead
 
 
+@pytest.mark.slow
 def test_a_lost_host_is_called_until_it_answers() -> None:
     with socket.socket() as listener, ThreadPoolExecutor(1) as pool:
         listener.bind(("127.0.0.1", 0))

@@ -26,6 +26,7 @@ def test_an_incomplete_response_is_an_error(response: str) -> None:
         assert list(collect(http_request(f"http://127.0.0.1:{port}/"))) == ["error"]
 
 
+@pytest.mark.slow
 def test_a_missing_server_is_an_error_and_a_silent_one_times_out(tmp_path: Path) -> None:
     assert collect(http_request("http://127.0.0.1:1/")) == {"error": "nothing listens on port 1"}
     request = http_request("http://localhost/", address=str(tmp_path / "s"))
@@ -35,6 +36,7 @@ def test_a_missing_server_is_an_error_and_a_silent_one_times_out(tmp_path: Path)
 
 
 @pytest.mark.parametrize("days", [90, 36500])
+@pytest.mark.slow
 def test_tls_verifies_both_sides_and_reports_the_validity(tmp_path: Path, days: int) -> None:
     own, other = tmp_path / "own", tmp_path / "other"
     make_certificate(own, days)

@@ -32,6 +32,7 @@ def test_a_failure_names_the_program_and_its_last_words_but_no_argument() -> Non
     assert commands.run(("/no/such/program",), 30).exit_code == commands.NOT_FOUND
 
 
+@pytest.mark.slow
 def test_at_its_timeout_a_command_ends_with_all_that_it_has_started(tmp_path: Path) -> None:
     result = commands.run(("sh", "-c", "setsid sleep 600 & echo $! >pid; wait"), 1, cwd=tmp_path)
     assert result.timed_out

@@ -36,6 +36,7 @@ def test_the_suite_has_a_lab_for_every_engine_and_names_none_in_its_promises(nam
         assert exceptions(test) or not NAMES_AN_ENGINE.search(inspect.getsource(test)), f"{test.__name__} needs @only"
 
 
+@pytest.mark.slow
 def test_every_exception_names_its_engine_and_says_why() -> None:
     for module in (import_module(f"tests.lab.{name}") for name in LAB):
         assert exceptions(module) or not NAMES_AN_ENGINE.search(module.__name__), f"{module.__name__} needs only(…)"

@@ -91,10 +91,12 @@ def test_both_archives_have_every_file_of_the_package(dist: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("suffix", ["whl", "tar.gz"])
-def test_pipx_installs_a_command_that_needs_no_clone(dist: Path, suffix: str, tmp_path: Path) -> None:
-    """pip downloads the libraries, so one that only the tests declare is missing here."""
-    (archive,) = dist.glob(f"*.{suffix}")
+def test_pipx_installs_a_command_that_needs_no_clone(dist: Path, tmp_path: Path) -> None:
+    """pip downloads the libraries, so one that only the tests declare is missing here.
+
+    This covers the wheel too: pip builds it from the source archive, as `make dist` does, and installs it.
+    """
+    (archive,) = dist.glob("*.tar.gz")
     places = (f"PIPX_{name}={tmp_path}" for name in ("HOME", "BIN_DIR", "MAN_DIR"))
     options = f"--pip-args=--no-compile --constraint={dist / 'constraints.txt'}"
     run(tmp_path, "env", *places, sys.executable, "-m", "pipx", "install", archive, options)

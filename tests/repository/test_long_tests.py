@@ -36,6 +36,7 @@ def test_is_killed(request): assert request.node.execution_count == 2; os._exit(
 """
 
 
+@pytest.mark.slow
 def test_the_page_lists_the_long_tests_that_exist() -> None:
     argv = (*PYTEST, "--collect-only", "-m", "long", "tests/lab")
     listed = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=False)

@@ -67,6 +67,8 @@ def test_nobody_else_renames_a_file_into_place() -> None:
 
 def test_shell_that_moves_files_flushes_them() -> None:
     def says(path: Path, command: str) -> bool:
+        if f"{command} " not in project.text(path):
+            return False
         return any(re.search(rf"(^|\s){command} [-\w\"{{]", text) for _, text in texts_of(path))
 
     must_be_empty(

@@ -69,6 +69,7 @@ def test_a_changed_setting_shows_its_diff_and_effect(lab: Lab) -> None:
     assert not changes["a"].drift
 
 
+@pytest.mark.slow
 def test_a_running_cluster_is_changed_one_by_one_with_the_leader_last(lab: Lab) -> None:
     lab.roles(a="leader", b="replica", c="replica")
     lab.apply()
@@ -86,6 +87,7 @@ def test_a_running_cluster_is_changed_one_by_one_with_the_leader_last(lab: Lab) 
     assert lab.plan(spec(size=11)).is_empty
 
 
+@pytest.mark.slow
 def test_clients_are_drained_around_a_restart(lab: Lab) -> None:
     lab.roles(a="leader", b="replica", c="replica")
     lab.apply()
@@ -96,6 +98,7 @@ def test_clients_are_drained_around_a_restart(lab: Lab) -> None:
     assert drains == ["drain b", "undrain b", "drain c", "undrain c"]
 
 
+@pytest.mark.slow
 def test_a_member_that_stays_sick_stops_the_apply(lab: Lab) -> None:
     lab.roles(a="leader", b="replica", c="replica")
     lab.apply()
@@ -106,6 +109,7 @@ def test_a_member_that_stays_sick_stops_the_apply(lab: Lab) -> None:
     assert past_runs(lab.file)[-1].result.startswith("failed: not healthy within 1 s")
 
 
+@pytest.mark.slow
 def test_a_sick_member_that_no_customer_needs_holds_nobody_up(lab: Lab) -> None:
     lab.toys = TOYS | {"store": replace(TOYS["store"], vital=False)}
     lab.machines["b"].probes["store@b/role"] = {"exit_code": 1, "stdout": "", "stderr": "no disk"}
@@ -226,6 +230,7 @@ def test_a_member_that_was_done_along_with_another_is_not_interrupted(lab: Lab) 
     assert lab.plan().is_empty
 
 
+@pytest.mark.slow
 def test_a_sick_member_keeps_the_others_from_being_interrupted(lab: Lab) -> None:
     lab.roles(a="leader", b="replica", c="replica")
     lab.apply()
@@ -237,6 +242,7 @@ def test_a_sick_member_keeps_the_others_from_being_interrupted(lab: Lab) -> None
     assert [text for text in lab.told if text.startswith("changing")] == ["changing store@b"]
 
 
+@pytest.mark.slow
 def test_a_standby_is_interrupted_when_the_one_before_is_a_standby_again_and_not_sooner(lab: Lab) -> None:
     lab.roles(a="leader", b="standby", c="standby")
     lab.apply()
@@ -317,6 +323,7 @@ def test_no_step_begins_before_every_host_has_accepted_its_files(lab: Lab) -> No
     assert not [key for machine in lab.machines.values() for key in machine.done if key.startswith("step:")]
 
 
+@pytest.mark.slow
 def test_a_probe_that_only_timed_out_is_no_licence_to_change_members_together(lab: Lab) -> None:
     lab.roles(a="replica", b="replica", c="leader")
     lab.apply()

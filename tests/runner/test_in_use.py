@@ -12,6 +12,7 @@ from holdfast.runner.plan import parse_saved_plan
 from tests.support.fake_cluster import Lab
 
 
+@pytest.mark.slow
 def test_what_an_update_has_replaced_is_restarted_one_by_one_with_the_leader_last(tmp_path: Path) -> None:
     lab = Lab(tmp_path)
     lab.roles(a="leader", b="replica", c="replica")

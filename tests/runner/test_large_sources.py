@@ -70,6 +70,7 @@ def contents(root: Path) -> dict[str, object]:
     }
 
 
+@pytest.mark.slow
 def test_only_what_changed_travels(site: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     first, parts = released(site, monkeypatch)
     assert contents(first) == contents(site)
@@ -88,6 +89,7 @@ def test_only_what_changed_travels(site: Path, monkeypatch: pytest.MonkeyPatch) 
     assert store.stored_digests() == {source_digest(site), *kept}
 
 
+@pytest.mark.slow
 def test_a_new_release_inherits_no_damage(site: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     first, _ = released(site, monkeypatch)
     for path in first.rglob("*.php"):
@@ -140,6 +142,7 @@ def test_a_server_that_builds_gets_the_source_in_pieces(site: Path, tmp_path: Pa
     assert {path.name for path in kept.iterdir()} == set(parts.pieces)
 
 
+@pytest.mark.slow
 def test_of_what_was_built_only_what_changed_travels(
     site: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

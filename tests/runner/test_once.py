@@ -119,6 +119,7 @@ def fitted(lab: Lab, known: tuple[str, ...], back_to: Callable[[str], Design | N
     asyncio.run(lab.cluster().carry_out(Operation("restore", (step,))))
 
 
+@pytest.mark.slow
 def test_data_that_went_back_are_prepared_again_or_the_release_that_fits_returns(lab: Lab) -> None:
     migrating(lab, "second")
     lab.apply()

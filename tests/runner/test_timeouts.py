@@ -78,6 +78,7 @@ def test_a_slow_server_stretches_a_limit(monkeypatch: pytest.MonkeyPatch) -> Non
     assert (done.exit_code, done.stdout) == (0, "one\ntwo\n")
 
 
+@pytest.mark.slow
 def test_a_program_that_can_wait_stretches_the_limits_of_its_probes(monkeypatch: pytest.MonkeyPatch) -> None:
     slowed(monkeypatch, 20)
     slow = [shell_entry("sleep 0.7", 0.1)]
@@ -107,6 +108,7 @@ def test_a_quick_server_shortens_no_limit(monkeypatch: pytest.MonkeyPatch) -> No
     assert commands.measure_slowness() == 1
 
 
+@pytest.mark.slow
 def test_what_a_probe_has_started_ends_with_it(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     slowed(monkeypatch, 1)
     child = tmp_path / "pid"
@@ -122,6 +124,7 @@ def test_a_reader_gets_lines_that_end_as_on_unix() -> None:
     assert processes.run_checked(argv) == collect(command(*argv))["stdout"] == "role:master\n"
 
 
+@pytest.mark.slow
 def test_a_question_that_timed_out_is_asked_again(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     slowed(monkeypatch, 1)
     assert processes.ask(late_once(tmp_path / "asked", "exit 1"), 1.0).exit_code == 1
@@ -131,6 +134,7 @@ def read_exit_code(output: Output) -> Reading:
     return Reading(State.DOWN if output.exit_code else State.OK, warnings={Code.DATA_CORRUPT: output.stdout})
 
 
+@pytest.mark.slow
 def test_metrics_and_the_patcher_ask_again_too(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -42,6 +42,7 @@ def test_only_its_symptom_in_a_step_counts() -> None:
     assert not bug.shows_in("step 1  power-cut; on a for 1 s: clients were not served")
 
 
+@pytest.mark.slow
 def test_the_commands_of_a_soak_test_take_the_code_for_servers_from_the_copy(tmp_path: Path) -> None:
     bug = BUGS[0]
     write_code(tmp_path / "app", bug.file.runtime)

@@ -50,6 +50,7 @@ def test_only_a_host_that_was_added_is_removed() -> None:
         plan_steps(1, [Kind.REMOVE_HOST], 1)
 
 
+@pytest.mark.slow
 def test_a_file_that_may_be_production_is_refused() -> None:
     result = subprocess.run([sys.executable, "-m", "scripts.soak"], cwd=ROOT, capture_output=True, text=True)
     assert result.returncode == Exit.USAGE

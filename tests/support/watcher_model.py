@@ -152,7 +152,7 @@ def explore(bounds: Bounds, most: int) -> tuple[str, list[str], int]:
     while todo and len(seen) < most:
         world, path = todo.popleft()
         for name, after in steps(world, bounds):
-            if after in seen:
+            if after == world or after in seen:
                 continue
             seen.add(after)
             if why := broken(after, bounds):
@@ -240,7 +240,7 @@ def _counted(world: World) -> World:
 
 
 def _with(world: World, index: int, voter: Voter) -> World:
-    return world._replace(voters=(*world.voters[:index], voter, *world.voters[index + 1 :]))
+    return World((*world.voters[:index], voter, *world.voters[index + 1 :]), *world[1:])
 
 
 def _voter_steps(world: World, index: int, voter: Voter, bounds: Bounds) -> Iterator[tuple[str, World]]:
@@ -337,8 +337,11 @@ def _holds(world: World, guard: Compare, bounds: Bounds) -> bool:
     return world.promises[bounds.voters.index(guard.key.removeprefix("our:promise/"))].revision == guard.revision
 
 
+_parse_json = cache(loads)
+
+
 def _put(world: World, key: str, text: str, bounds: Bounds) -> World:
-    value = loads(text)
+    value = _parse_json(text)
     if key == "db:sync":
         voters = tuple(each for each in value["sync_standby"].split(",") if each)
         return world._replace(sync=SyncKey(LEADER, voters, world.sync.quorum, world.sync.revision + 1, text))

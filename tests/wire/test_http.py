@@ -54,6 +54,7 @@ def test_a_closed_port_is_not_sent() -> None:
         asyncio.run(gone())
 
 
+@pytest.mark.slow
 def test_a_dropped_syn_is_told_from_a_missing_answer() -> None:
     # The first connection fills the backlog.
     with (

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -120,6 +121,8 @@ def edges(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Edges]:
     made, signer, port, listeners = Edges(), pki.new_authority("test", pki.now()), 0, []
     monkeypatch.setattr(authority, "_run_dehydrated", made.dehydrated)
     monkeypatch.setattr(commands, "systemctl", lambda *_: commands.Result("systemctl", 0))
+    # Every poll would start openssl twice for each certificate.
+    monkeypatch.setattr(store, "parse_bundle", cache(parse_bundle))
     monkeypatch.setattr(renewal, "exists_in_dns", lambda _: True)
     for name in ("UNREACHABLE_WAIT_S", "SURVEY_INTERVAL_S", "RETRY_S"):
         monkeypatch.setattr(renewal, name, 0.1)

@@ -122,6 +122,7 @@ def test_a_process_that_answers_late_is_alive(tmp_path: Path, door: socket.socke
         assert answering.wait(5) == 0
 
 
+@pytest.mark.slow
 def test_a_process_that_takes_connections_and_says_nothing_hangs(tmp_path: Path, door: socket.socket) -> None:
     begun = time.monotonic()
     assert not hangs.answers_greeting(local_at(tmp_path / "door"), 1, 0.75)

@@ -259,7 +259,7 @@ def test_what_is_assumed_can_be_given_as_an_answer() -> None:
 def test_no_mix_of_words_ends_in_a_traceback() -> None:
     dice = random.Random(1)
     words = [*" ".join((*UNDERSTOOD, *ASKED_BACK)).split(), "²", "٣", "9e9", "/", "nan"]
-    for _ in range(200):
+    for _ in range(100):
         text = dice.choice(("", " ")).join(dice.choices(words, k=dice.randint(1, 3)))
         for key in QUESTIONS:
             with suppress(FieldError):

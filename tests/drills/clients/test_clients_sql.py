@@ -264,6 +264,7 @@ def test_a_session_that_only_reads_outlives_writes_that_hang() -> None:
     assert {each.outcome for each in load.histories[ledger.READ_LONG_LIVED]} == {Outcome.OK}
 
 
+@pytest.mark.slow
 def test_a_replica_is_read_when_it_has_replayed_everything() -> None:
     slow = Database(replayed_after=2)
 

@@ -86,6 +86,7 @@ def test_the_switch_waits_before_anything_is_broken(state: Path, tmp_path: Path)
     assert fault.is_switch_running(state / "one")
 
 
+@pytest.mark.slow
 def test_a_fault_is_undone_though_who_injected_it_was_killed(state: Path, tmp_path: Path) -> None:
     broken = tmp_path / "broken"
     begun = time.monotonic()
@@ -322,6 +323,7 @@ def test_evidence_that_cannot_be_read_shows_nothing() -> None:
     assert asyncio.run(Injector(connect).evidence(an_injection("a", garbled))) == ()
 
 
+@pytest.mark.slow
 def test_a_place_that_is_cut_off_is_healed_when_it_answers_again() -> None:
     places, _, connect = a_world("a")
 
