@@ -52,6 +52,13 @@ def open_tls_socket(
         yield tls_socket
 
 
+def accepts_connections(address: Address, timeout_s: float) -> bool:
+    """Return whether a TCP connection to an address succeeds."""
+    with suppress(OSError), socket.create_connection(address, timeout_s):
+        return True
+    return False
+
+
 def send(tls_socket: socket.socket, message: object) -> None:
     """Send a record (see `host/records.py`) as one line of JSON. Raises OSError."""
     tls_socket.sendall(records.to_json(message).encode() + b"\n")
@@ -114,7 +121,7 @@ def run_in_background(function: Callable[..., object], *arguments: object) -> No
 
 
 class TlsServer:
-    """A TLS server that passes each connection to ``handler``, and drops connections idle for ``timeout_s``.
+    """A TLS server that passes each connection to ``handler``, and drops idle connections after ``timeout_s``.
 
     With ``mutual``, clients must present a certificate from the same CA. Raises OSError if certificates are missing.
     """
@@ -124,18 +131,18 @@ class TlsServer:
     ) -> None:
         self._files = [Path(folder, name) for name in ("ca.crt", "host.crt", "host.key")]
         self._handler, self._timeout_s, self._mutual = handler, timeout_s, mutual
-        self._mtimes, self._context = self._load()
+        self._mtimes, self._context = self._load_certificates()
 
     def listen(self, address: Address) -> None:
         """Serve in the background, with one thread per client so that a slow one blocks no other. Raises OSError."""
-        run_in_background(self._accept, socket.create_server(address))
+        run_in_background(self._accept_forever, socket.create_server(address))
 
     def serve_connection(self, tcp_socket: socket.socket) -> None:
         """Serve one TCP connection. Errors are ignored, because health checks and audits connect and hang up."""
         # During a renewal, key and certificate may not match; the previous pair then stays in use.
         with suppress(OSError):
             if self._read_mtimes() != self._mtimes:
-                self._mtimes, self._context = self._load()
+                self._mtimes, self._context = self._load_certificates()
         with tcp_socket, suppress(OSError):
             tcp_socket.settimeout(self._timeout_s)
             tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -143,7 +150,7 @@ class TlsServer:
             with self._context.wrap_socket(tcp_socket, server_side=True) as tls_socket:
                 self._handler(tls_socket)
 
-    def _accept(self, listener: socket.socket) -> None:
+    def _accept_forever(self, listener: socket.socket) -> None:
         while True:
             # Starting a thread raises RuntimeError while there are too many threads.
             with suppress(OSError, RuntimeError):
@@ -152,9 +159,9 @@ class TlsServer:
     def _read_mtimes(self) -> list[int]:
         return [path.stat().st_mtime_ns for path in self._files]
 
-    def _load(self) -> tuple[list[int], ssl.SSLContext]:
-        mtimes, (authority, certificate, key) = self._read_mtimes(), self._files
-        context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=authority if self._mutual else None)
+    def _load_certificates(self) -> tuple[list[int], ssl.SSLContext]:
+        mtimes, (ca_file, certificate, key) = self._read_mtimes(), self._files
+        context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=ca_file if self._mutual else None)
         context.load_cert_chain(certificate, key)
         context.verify_mode = ssl.CERT_REQUIRED if self._mutual else ssl.CERT_NONE
         return mtimes, context

@@ -1,4 +1,7 @@
-"""The command that runs once before each release goes live. Each run is recorded with the application's data."""
+"""The option ``before_release``: a command that runs once before each release goes live.
+
+The releases for which the command has run are recorded in the application's database, or else in a file.
+"""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -6,7 +9,14 @@ from datetime import UTC, datetime
 from hashlib import sha256
 
 from holdfast.components.app.environment import environment_variables
-from holdfast.components.app.spec import AppOptions, app_data_dir, app_name, install_dir, local_data_folders
+from holdfast.components.app.spec import (
+    AppOptions,
+    app_data_dir,
+    app_name,
+    install_dir,
+    local_data_folders,
+    program_path,
+)
 from holdfast.model.component import Context
 from holdfast.model.fields import duration_seconds
 from holdfast.model.parts import Directory, File, Once, Package, Part
@@ -19,66 +29,63 @@ from holdfast.model.templates import render
 from holdfast.model.terms import LocalSqlTerms
 
 
-def before_release_package_parts(context: Context, runner: str) -> Iterator[Part]:
+def before_release_package_parts(context: Context) -> Iterator[Part]:
     """Yield the parts that run the ``before_release`` command of an application that is a Debian package.
 
-    A design does not know the package's version, so the command runs again only if it or the package's name changes.
+    A design does not know the package's version, so only a change of command or package name causes a new run.
     """
     layer, options = context.layer, AppOptions.of(context.layer)
     if options.package and options.before_release:
         digest = sha256(f"{options.package}\n{options.before_release}".encode()).hexdigest()
         # This folder holds the record of releases if the database does not keep one.
         yield Directory(install_dir(layer))
-        yield from before_release_parts(context, digest, app_data_dir(layer), runner)
+        yield from before_release_parts(context, digest, app_data_dir(layer))
 
 
-def before_release_parts(context: Context, digest: str, folder: str, runner: str) -> Iterator[Part]:
+def before_release_parts(context: Context, digest: str, folder: str) -> Iterator[Part]:
     """Yield the part that runs the ``before_release`` command in ``folder``, and the files that it needs.
 
-    ``digest`` identifies the release. ``runner`` is the path of the script that runs a command as the application.
+    ``digest`` identifies the release.
     """
     layer, options = context.layer, AppOptions.of(context.layer)
     if not options.before_release:
         return
-    migrations, settings_file = _migrations(context), _settings_file(layer)
+    migrations = _migrations(context)
+    program, settings_file = _launcher_argv(layer)
     # The command has a separate environment file, because the new release may have other variables than the live one.
-    environment = f"/etc/holdfast/{app_name(layer)}-before-release.env"
+    environment_path = f"/etc/holdfast/{app_name(layer)}-before-release.env"
     settings = {
         "application": app_name(layer),
         "user": app_name(layer),
-        "runner": runner,
-        "environment": environment,
-        "database": _database_program(layer) if migrations else "",
-        "file": _history_file(context),
+        "runner": program_path(layer, "run"),
+        "environment": environment_path,
+        "database": program_path(layer, "migrations") if migrations else "",
+        "file": _record_file(context),
         "longest_lock_s": duration_seconds(options.longest_lock),
     }
     if migrations:
         yield Package(migrations.client_package)
-        yield launcher_file(_database_program(layer), migrations.subcommand)
-    yield launcher_file(_program(layer), "app before_release")
+        yield launcher_file(program_path(layer, "migrations"), migrations.subcommand)
+    yield launcher_file(program, "app before_release")
     yield File(settings_file, json.dumps(settings, indent=1) + "\n")
     content = render(__package__, "app.env.j2", variables=environment_variables(context))
-    yield File(environment, content, mode=0o600, sensitive=True)
+    yield File(environment_path, content, mode=0o600, sensitive=True)
     yield Once(
         f"before release {digest[:12] if options.package else folder.rpartition('/')[2]}",
-        (_program(layer), settings_file, "run", digest, folder, options.before_release),
-        unless=(_program(layer), settings_file, "known", digest),
-        mark=(_program(layer), settings_file, "mark", digest),
+        (program, settings_file, "run", digest, folder, options.before_release),
+        unless=(program, settings_file, "known", digest),
+        mark=(program, settings_file, "mark", digest),
         required_files=tuple(sorted(options.settings)),
     )
 
 
 def prepared_releases_query(context: Context) -> PreparedReleasesQuery | None:
-    """Return how to list the releases whose command has run, or None if there is no such command."""
+    """Return the query that lists the releases for which ``before_release`` has run; None if it is not set."""
     layer = context.layer
     if not AppOptions.of(layer).before_release or layer.name not in context.spec.sources:
         return None
-    data_component = (
-        context.bindings_of(SqlTerms)[0].server.component if _migrations(context) else context.member.component
-    )
-    return PreparedReleasesQuery(
-        data_component, (_program(layer), _settings_file(layer), "list"), read_prepared_releases
-    )
+    record_keeper = context.bindings_of(SqlTerms)[0].server if _migrations(context) else context.member
+    return PreparedReleasesQuery(record_keeper.component, (*_launcher_argv(layer), "list"), read_prepared_releases)
 
 
 def read_prepared_releases(output: Output) -> Mapping[str, datetime] | None:
@@ -99,22 +106,15 @@ def _migrations(context: Context) -> Migrations | None:
     return databases[0].offer.terms.migrations if databases else None
 
 
-def _program(layer: Layer) -> str:
-    return f"/usr/local/lib/holdfast/{app_name(layer)}-before-release"
+def _launcher_argv(layer: Layer) -> tuple[str, str]:
+    """Return the paths of the launcher of `service/before_release.py` and of its settings file."""
+    return program_path(layer, "before-release"), f"/etc/holdfast/{app_name(layer)}-before-release.json"
 
 
-def _database_program(layer: Layer) -> str:
-    return f"/usr/local/lib/holdfast/{app_name(layer)}-migrations"
-
-
-def _settings_file(layer: Layer) -> str:
-    return f"/etc/holdfast/{app_name(layer)}-before-release.json"
-
-
-def _history_file(context: Context) -> str:
+def _record_file(context: Context) -> str:
     """Return the file that records releases if no database does.
 
-    It lies in the application's first local data folder, if there is one, so that it is restored with the data.
+    It is in the application's first local data folder, if there is one, so that it is restored with the data.
     """
     # The file never goes into a container's data folders, because the image decides who owns them.
     layer = context.layer

@@ -4,8 +4,8 @@ import shlex
 from collections.abc import Iterator
 
 from holdfast.components.app.before_release import before_release_package_parts, before_release_parts
-from holdfast.components.app.containers import PACKAGES as CONTAINER_PACKAGES
 from holdfast.components.app.containers import (
+    CONTAINER_PACKAGES,
     as_volume_owner,
     image_check_unit_file,
     volume_check_command,
@@ -15,9 +15,10 @@ from holdfast.components.app.environment import (
     environment_variables,
     generated_secret_name,
     operator_variable_names,
+    private_config_file,
     settings_file_variables,
 )
-from holdfast.components.app.php import PACKAGES, mount_point_check, php_command, php_parts
+from holdfast.components.app.php import PHP_PACKAGES, mount_point_check, php_parts
 from holdfast.components.app.recipes import interpreter_packages
 from holdfast.components.app.shared_folders import MERGE_STALL_S, shared_parts, sharing_check_command
 from holdfast.components.app.spec import (
@@ -26,23 +27,26 @@ from holdfast.components.app.spec import (
     app_name,
     app_unit,
     container_id_range,
+    current_release,
     environment_file,
     health_check_host,
     install_dir,
     is_awaiting_import,
     local_data_folders,
     port_of,
+    program_path,
     shard_layers_by_variable,
+    source_location,
     working_dir,
 )
 from holdfast.components.app.units import (
-    exit_hook_path,
+    UnitRole,
     mount_program_parts,
     ports_drop_in,
     render_app_unit,
     render_runner_script,
 )
-from holdfast.components.app.workers import lock_needs, restart_timeout_s, worker_parts
+from holdfast.components.app.workers import restart_timeout_s, worker_parts
 from holdfast.components.app.writable import scratch_folders
 from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.egress import UntrustedUser
@@ -68,7 +72,7 @@ from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import HttpTerms, KeptFilesTerms
 
-# A Debian package that needs a database would ask questions and create one on each host. This package prevents that.
+# Installing this keeps an application's Debian package from asking questions and creating a database on each host.
 NO_DBCONFIG_PACKAGE = "dbconfig-no-thanks"
 # The user that runs a release's build commands.
 BUILDER = UntrustedUser(User("nobody"))
@@ -77,43 +81,41 @@ BUILDER = UntrustedUser(User("nobody"))
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Declare that the application offers HTTP to the edge, and needs local routes to its database and caches."""
     options = AppOptions.of(layer)
-    # The application connects through the local router. From the database's own members it needs only a login.
-    database_needs = (
+    # The application connects through the local router. The database and the caches provide only the logins.
+    needs = [
         Need("local-sql", options.database, scope="here", optional=True),
         Need("sql", options.database, optional=True, connects=False, account=database_account(layer)),
-    )
-    cache_needs = tuple(
-        need
-        for cache_layer in spec.caches_of(layer)
-        for need in (
-            Need("local-cache", cache_layer.name, scope="here"),
-            Need("cache", cache_layer.name, connects=False),
-        )
-    )
+    ]
+    for cache in spec.caches_of(layer):
+        needs += (Need("local-cache", cache.name, scope="here"), Need("cache", cache.name, connects=False))
+    needs += (Need("cache-shard", name) for name in shard_layers_by_variable(spec, layer).values())
+    if options.files:
+        # On a new server the application's files are restored before it starts.
+        needs.append(Need("saved-files", scope="here", optional=True, connects=False))
+    for name in sorted({*options.shared_files(spec).values()}):
+        needs.append(Need("shared-folder", name, scope="here", connects=False))
+    if options.needs_dcs:
+        needs.append(Need("lock"))
+    if mail_mode_of(spec, layer):
+        needs.append(Need("mail", scope="here"))
     health_host, is_closed = health_check_host(spec, layer, host), is_awaiting_import(spec, layer)
     terms = HttpTerms(options.health, health_host, options.domains, options.path, is_closed, options.page_cache_s)
-    shard_needs = tuple(Need("cache-shard", layer=name) for name in shard_layers_by_variable(spec, layer).values())
-    # On a new server the application's files are restored before it starts.
-    file_needs = (Need("saved-files", scope="here", optional=True, connects=False),) if options.files else ()
-    shared_layers = sorted({*options.shared_files(spec).values()})
-    shared_needs = tuple(Need("shared-folder", name, scope="here", connects=False) for name in shared_layers)
-    # The port is unauthenticated: the application believes the headers in which the edge describes the visitor.
-    offers = (Offer(terms, port_of(layer), unauthenticated=True), *_backup_offers(spec, layer, host))
-    worker_needs = lock_needs(layer)
-    mail_needs = (Need("mail", scope="here"),) if mail_mode_of(spec, layer) else ()
     return Declaration(
-        offers,
-        (*database_needs, *cache_needs, *shard_needs, *file_needs, *shared_needs, *worker_needs, *mail_needs),
+        # The port is unauthenticated: the application trusts the headers in which the edge describes the visitor.
+        offers=(Offer(terms, port_of(layer), unauthenticated=True), *_backup_offers(spec, layer, host)),
+        needs=tuple(needs),
         user=app_name(layer),
         untrusted_users=(_untrusted_user(spec, layer), BUILDER),
-        identities=tuple(need.kind for need in worker_needs),
+        identities=("lock",) if options.needs_dcs else (),
     )
 
 
 def _untrusted_user(spec: Spec, layer: Layer) -> UntrustedUser:
-    ids = container_id_range(layer) if AppOptions.of(layer).image else None
+    id_range = container_id_range(layer) if AppOptions.of(layer).image else None
     allowed_services = ("local-sql", "local-cache", "cache-shard", *(("mail",) if mail_mode_of(spec, layer) else ()))
-    return UntrustedUser(application_user(layer), allowed_services, ids, layer.name, blocked_mail_ports(spec, layer))
+    return UntrustedUser(
+        application_user(layer), allowed_services, id_range, layer.name, blocked_mail_ports(spec, layer)
+    )
 
 
 def application_user(layer: Layer) -> User:
@@ -125,7 +127,7 @@ def _backup_offers(spec: Spec, layer: Layer, host: Host) -> tuple[Offer[KeptFile
     """Offer the folders to back up.
 
     Each host backs up its local folders. The layer's first host also backs up the shared folders. The second host
-    takes that over for as long as the first one makes no backups.
+    takes over while the first one makes no backups.
     """
     shared_folders = tuple(shared_folder_paths(spec, layer).values())
     primary = shared_folders if host.name in layer.hosts[:1] else ()
@@ -144,12 +146,6 @@ def database_account(layer: Layer) -> str:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one application host."""
     layer, options = context.layer, AppOptions.of(context.layer)
-    content = (
-        render(__package__, "app.env.j2", variables=environment_variables(context)) + context.spec.rotation.comment
-    )
-    web_unit_text = render_app_unit(
-        context, app_unit(layer), options.command or ("" if options.image else php_command(layer))
-    )
     return (
         *(Package(name, app_unit(layer), masked=True) for name in _packages(options)),
         # `holdfast app import` copies files with rsync.
@@ -157,45 +153,53 @@ def build(context: Context) -> tuple[Part, ...]:
         *(_generated_secret(layer, name) for name in options.secrets),
         *(operator_secret(layer.name, name) for name in operator_variable_names(context)),
         application_user(layer),
-        # Releases contain files that other users must not read, such as settings with passwords.
-        *(
-            (Directory(install_dir(layer), group=app_name(layer), mode=0o750),)
-            if working_dir(layer) != app_data_dir(layer)
-            else ()
-        ),
-        *(
-            Directory(folder, owner=app_name(layer), group=app_name(layer), mode=0o750)
-            for folder in (*local_data_folders(context.spec, layer), *scratch_folders(layer))
-            # The unit itself creates `app_data_dir`. For a container, the unit creates all the other folders too.
-            if folder != app_data_dir(layer) and not options.image
-        ),
-        File(
-            environment_file(layer), content, mode=0o600, sensitive=True, unit=app_unit(layer), effect=Effect.RESTART
-        ),
+        *_directories(context.spec, layer),
+        _environment_file_part(context),
         *((image_check_unit_file(), volume_check_program(layer)) if options.image else ()),
-        File(runner_path(layer), render_runner_script(context), mode=0o755),
+        File(program_path(layer, "run"), render_runner_script(context), mode=0o755),
         *_settings_parts(context),
         *shared_parts(context),
         *mount_program_parts(context),
         *php_parts(context),
         *_release_parts(context),
-        systemd_unit(app_unit(layer), web_unit_text),
-        ports_drop_in(context, app_unit(layer)),
-        File(exit_hook_path(layer), render(__package__, "ended.sh.j2", name=app_name(layer)), mode=0o755),
-        _web_unit(context),
+        *_web_unit_parts(context),
         *worker_parts(context),
     )
 
 
-def _web_unit(context: Context) -> Unit:
-    layer, sharing_check = context.layer, sharing_check_command(context)
+def _directories(spec: Spec, layer: Layer) -> Iterator[Directory]:
+    if source_location(layer):
+        # Releases contain files that other users must not read, such as settings with passwords.
+        yield Directory(install_dir(layer), group=app_name(layer), mode=0o750)
+    for folder in (*local_data_folders(spec, layer), *scratch_folders(layer)):
+        # The unit itself creates `app_data_dir`. For a container, the unit creates all the other folders too.
+        if folder != app_data_dir(layer) and not AppOptions.of(layer).image:
+            yield Directory(folder, owner=app_name(layer), group=app_name(layer), mode=0o750)
+
+
+def _environment_file_part(context: Context) -> File:
+    text = render(__package__, "app.env.j2", variables=environment_variables(context)) + context.spec.rotation.comment
+    return File.private(environment_file(context.layer), text, "root", app_unit(context.layer), Effect.RESTART)
+
+
+def _web_unit_parts(context: Context) -> Iterator[Part]:
+    """Yield the web server's unit, with the checks that must pass before it is restarted."""
+    layer, options = context.layer, AppOptions.of(context.layer)
+    title = "The application" if layer.name == "app" else f"The application {layer.name}"
+    # A web server may exit while its database is down. It is restarted after a short delay, because visitors wait.
+    role = UnitRole(f"{title} (by Holdfast)", stop_s=10, max_restart_delay="10s")
+    command = options.command or ("" if options.image else program_path(layer, "php"))
+    yield systemd_unit(app_unit(layer), render_app_unit(context, app_unit(layer), command, role))
+    yield ports_drop_in(context, app_unit(layer))
+    yield File(program_path(layer, "ended"), render(__package__, "ended.sh.j2", name=app_name(layer)), mode=0o755)
+    sharing_check = sharing_check_command(context)
     checks = [shlex.join(argv) for argv in (mount_point_check(context.spec, layer), sharing_check) if argv]
     if AppOptions.of(layer).image:
-        image = release_directories(install_dir(layer), context.spec.sources[layer.name].digest)[0]
-        checks.append(shlex.join((*volume_check_command(layer), image)))
+        image_folder = release_directories(install_dir(layer), context.spec.sources[layer.name].digest)[0]
+        checks.append(shlex.join((*volume_check_command(layer), image_folder)))
     verify = ("sh", "-c", " && ".join(checks)) if checks else ()
     timeout_s = restart_timeout_s(layer) + (MERGE_STALL_S if sharing_check else 0)
-    return Unit(app_unit(layer), verify=verify, timeout_s=timeout_s, loads_data=bool(sharing_check))
+    yield Unit(app_unit(layer), verify=verify, timeout_s=timeout_s, loads_data=bool(sharing_check))
 
 
 def _generated_secret(layer: Layer, variable: str) -> Secret:
@@ -210,15 +214,7 @@ def _settings_parts(context: Context) -> Iterator[Part]:
     for number, (path, local_file) in enumerate(sorted(AppOptions.of(layer).settings.items())):
         name = f"{app_name(layer)}/settings/{number}"
         yield Secret(name, file=local_file, variables=settings_file_variables(context))
-        yield File(
-            path,
-            value_mark(name),
-            group=app_name(layer),
-            mode=0o640,
-            unit=app_unit(layer),
-            effect=Effect.RESTART,
-            sensitive=True,
-        )
+        yield private_config_file(layer, path, value_mark(name))
 
 
 def _packages(options: AppOptions) -> list[str]:
@@ -227,37 +223,27 @@ def _packages(options: AppOptions) -> list[str]:
     app_packages = (
         (options.package, NO_DBCONFIG_PACKAGE) if options.package else interpreter_packages(options.command)
     )
-    return sorted({*options.packages, *app_packages, *(PACKAGES if options.php else ())})
+    return sorted({*options.packages, *app_packages, *(PHP_PACKAGES if options.php else ())})
 
 
-def _release_parts(context: Context) -> tuple[Part, ...]:
-    source = context.spec.sources.get(context.layer.name)
+def _release_parts(context: Context) -> Iterator[Part]:
+    layer, source = context.layer, context.spec.sources.get(context.layer.name)
     if source is None:
-        return tuple(before_release_package_parts(context, runner_path(context.layer)))
-    # One folder for each release, so that a rollback only switches the link back.
-    root = install_dir(context.layer)
+        yield from before_release_package_parts(context)
+        return
+    # Each release has its own folder, so that a rollback only switches the link back.
     source_digest, dependencies_digest = split_release_name(source.digest)
-    folder, dependencies_folder = release_directories(root, source.digest)
-    return (
-        *(
-            (Archive(dependencies_folder, source.name, dependencies_digest, unit=app_unit(context.layer)),)
-            if dependencies_digest
-            else ()
-        ),
-        Archive(folder, source.name, source_digest, dependencies_folder, app_unit(context.layer)),
-        *before_release_parts(context, source.digest, folder, runner_path(context.layer)),
-        Link(f"{root}/current", folder, unit=app_unit(context.layer), effect=Effect.RESTART),
-    )
-
-
-def runner_path(layer: Layer) -> str:
-    """Return the path of the program that runs a command as the application. Its first argument is a directory."""
-    return f"/usr/local/lib/holdfast/{app_name(layer)}-run"
+    folder, dependencies_folder = release_directories(install_dir(layer), source.digest)
+    if dependencies_digest:
+        yield Archive(dependencies_folder, source.name, dependencies_digest, unit=app_unit(layer))
+    yield Archive(folder, source.name, source_digest, dependencies_folder, app_unit(layer))
+    yield from before_release_parts(context, source.digest, folder)
+    yield Link(current_release(layer), folder, unit=app_unit(layer), effect=Effect.RESTART)
 
 
 def wrap_command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
     """Wrap a command so that it runs with the application's files, environment and user."""
-    return (runner_path(context.layer), working_dir(context.layer), *argv)
+    return (program_path(context.layer, "run"), working_dir(context.layer), *argv)
 
 
 def wrap_host_command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:

@@ -51,7 +51,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def _check_name(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Refuse a name that is a command, or that gives the containers of two applications the same user IDs."""
+    """Refuse a name that `holdfast release` would mistake for a subcommand, or that leads to duplicate user IDs."""
     if layer.name == "rollback":
         message = "an application cannot be called rollback: holdfast release rollback is a command"
         yield Problem(("layers", layer.name), message, "choose another name", on_key=True)
@@ -66,7 +66,7 @@ def _check_name(spec: Spec, layer: Layer) -> Iterator[Problem]:
 def _check_write_behind(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse the option ``write_behind`` on a shared folder that PHP writes to.
 
-    With that option a failed write may be reported only by close(), whose errors PHP ignores. The check also covers
+    With that option, a failed write may be reported only by close(), whose errors PHP ignores. The check also covers
     an application that starts PHP through ``command`` instead of the option ``php``.
     """
     options = AppOptions.of(layer)
@@ -89,9 +89,8 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionError]:
         if folder not in options.files:
             yield "local", f"{folder} is not among the folders under `files`", "add it there"
     for outer, inner in permutations(options.files, 2):
-        # Each folder of a PHP site is bind-mounted into its release. The site could replace the inner folder with a
-        # symlink, and systemd would follow that link when it mounts the folder, even for the unit's commands that run
-        # as root. Other applications are safe, because nothing is mounted below their writable folders.
+        # systemd bind-mounts each folder of a PHP site into the release. If the site replaced the inner folder with a
+        # symlink, systemd would follow it, and the wrong mount would affect even commands that run as root.
         if inner.startswith(f"{outer}/") and options.php:
             hint = f"name only {outer}, or only folders inside it"
             yield "files", f"{inner} is inside {outer}: the folders of a PHP site cannot be nested", hint
@@ -145,7 +144,7 @@ def _check_port(_spec: Spec, layer: Layer) -> Iterator[OptionError]:
 
 
 def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
-    """Refuse variables that would get two values, or make root load a library of the application."""
+    """Refuse variables that would get two values, or that would make root load an application's library."""
     options = AppOptions.of(layer)
     reserved = (*RESERVED_VARIABLES, *shard_layers_by_variable(spec, layer), *cache_layers_by_variable(spec, layer))
     for name, text in options.environment.items():
@@ -177,12 +176,12 @@ def _is_system_library(path: str) -> bool:
 def _check_database(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     database_names = [database.name for database in spec.of_kind("database")]
     chosen_name = AppOptions.of(layer).database
-    names = " or ".join(database_names)
+    choices = " or ".join(database_names)
     if chosen_name and chosen_name not in (*database_names, NO_DATABASE):
-        hint = f"write {names}" if database_names else "add one under `layers`, or remove this"
+        hint = f"write {choices}" if database_names else "add one under `layers`, or remove this"
         yield "database", f"there is no database {quote_input(chosen_name)}", hint
     elif not chosen_name and len(database_names) > 1:
-        message = f"layer {layer.name} does not say which database it uses: {names}"
+        message = f"layer {layer.name} does not say which database it uses: {choices}"
         yield "", message, f"for example `database: {database_names[0]}`"
 
 
@@ -196,13 +195,13 @@ def _check_cache(spec: Spec, layer: Layer) -> Iterator[OptionError]:
 
 def _check_domains(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     """Refuse domains and paths that do not lead to exactly one application."""
-    options, others = AppOptions.of(layer), [other for other in spec.of_kind("app") if other != layer]
-    if not options.domains and (others or options.path):
-        reason = "several applications can only be told apart by domain" if others else "`path` requires a domain"
+    options, other_apps = AppOptions.of(layer), [other for other in spec.of_kind("app") if other != layer]
+    if not options.domains and (other_apps or options.path):
+        reason = "several applications can only be told apart by domain" if other_apps else "`path` requires a domain"
         message = f"layer {layer.name} has no domains: {reason}"
         yield "", message, f"for example `domains: [{layer.name}.example.org]`"
     owner_by_route = {
-        (name, AppOptions.of(other).path): other.name for other in others for name in AppOptions.of(other).domains
+        (name, AppOptions.of(other).path): other.name for other in other_apps for name in AppOptions.of(other).domains
     }
     for name in options.domains:
         owner = owner_by_route.get((name, options.path), "")

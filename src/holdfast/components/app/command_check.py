@@ -121,7 +121,7 @@ def commands_by_option(options: AppOptions) -> dict[str, str]:
 
 
 def command_weaknesses(layer: Layer) -> Iterator[Finding]:
-    """Yield commands that will fail or do harm, and jobs that will never run."""
+    """Yield findings for commands that will fail or do harm, and for jobs that will never run."""
     options, prefix = AppOptions.of(layer), f"layers.{layer.name}"
     scripts = {f"build.{index}": script for index, script in enumerate(options.build)}
     scripts["before_release"] = options.before_release
@@ -129,8 +129,8 @@ def command_weaknesses(layer: Layer) -> Iterator[Finding]:
     for option, command in (commands_by_option(options) | scripts).items():
         find_problems = script_findings if option in scripts else command_findings
         yield from find_problems(command, f"{prefix}.{option}")
-        for option_pattern, pattern, harm, remedy in mistakes:
-            if re.fullmatch(option_pattern, option) and re.search(pattern, command):
+        for option_pattern, command_pattern, harm, remedy in mistakes:
+            if re.fullmatch(option_pattern, option) and re.search(command_pattern, command):
                 yield Finding(harm, f"{prefix}.{option}", remedy)
     if (ports := _PORT.findall(options.command)) and str(port_of(layer)) not in ports:
         message = f"the command listens on port {ports[0]}, but requests go to {port_of(layer)}"

@@ -16,30 +16,31 @@ from holdfast.components.app.spec import (
     app_data_dir,
     app_name,
     container_id_range,
+    current_release,
     install_dir,
+    program_path,
 )
 from holdfast.model.component import Context
 from holdfast.model.parts import File
-from holdfast.model.programs import LIBRARY, launcher_file
-from holdfast.model.quoting import quote_shell
+from holdfast.model.programs import launcher_file
 from holdfast.model.recipe import BUILD_RUNTIME_DIR, Recipe
 from holdfast.model.spec import Layer
 from holdfast.model.templates import render
 
-PACKAGES = ("catatonit", "podman")
+CONTAINER_PACKAGES = ("catatonit", "podman")
 PODMAN = "/usr/bin/podman --events-backend=none"
 IMAGE_CHECK_UNIT = "holdfast-image-check.service"
 # These suffixes distinguish an image archive from a Containerfile.
 ARCHIVE_SUFFIXES = (".tar", ".tar.gz", ".tgz")
 CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID")
 _IMAGE_TAG = "holdfast/built"
-# This variable keeps `podman build` from using ID-mapped mounts. Root is unmapped on such a mount, so that a COPY of
+# This variable keeps `podman build` from using ID-mapped mounts. Root is unmapped on such a mount, so a COPY of
 # a folder would fail with EOVERFLOW.
 _NO_IDMAP = "_CONTAINERS_OVERLAY_DISABLE_IDMAP=yes"
 # A power cut can damage the images that podman has unpacked. So the first container or build after each boot checks
 # podman's storage.
 _CHECKED_FILE = "/run/holdfast-images-checked"
-_CHECK = f"test -e {_CHECKED_FILE} || {{ {PODMAN} system check --repair --force; touch {_CHECKED_FILE}; }}"
+_CHECK_STORAGE = f"test -e {_CHECKED_FILE} || {{ {PODMAN} system check --repair --force; touch {_CHECKED_FILE}; }}"
 _LOADED_NAME_FILTER = "sed -n 's/^Loaded image[^:]*: //p'"
 
 
@@ -50,8 +51,14 @@ def container_recipe(layer: Layer, read_file: Callable[[str], str]) -> Recipe:
         raise ValueError(f"it has no {options.image}")
     # Image layers are saved uncompressed, so that a server which receives the release can recognise the data that it
     # already has.
-    save = f"podman save --quiet --uncompressed --format=oci-dir --output=. {_IMAGE_TAG}"
-    final_commands = (_CHECK, *_login_commands(options), _fetch_command(layer), "find . -mindepth 1 -delete", save)
+    save_command = f"podman save --quiet --uncompressed --format=oci-dir --output=. {_IMAGE_TAG}"
+    final_commands = (
+        _CHECK_STORAGE,
+        *_login_commands(options),
+        _obtain_image_command(layer),
+        "find . -mindepth 1 -delete",
+        save_command,
+    )
     description = options.image if options.source else "an image"
     secrets = (REGISTRY_PASSWORD,) if options.registry else ()
     # The registry login goes into the build's own runtime folder. By default podman would store the password where
@@ -59,7 +66,7 @@ def container_recipe(layer: Layer, read_file: Callable[[str], str]) -> Recipe:
     auth_env = {"REGISTRY_AUTH_FILE": f"{BUILD_RUNTIME_DIR}/registry.json"} if options.registry else {}
     return Recipe(
         install_dir(layer),
-        PACKAGES,
+        CONTAINER_PACKAGES,
         finish=final_commands,
         environment=auth_env,
         secrets=secrets,
@@ -72,34 +79,36 @@ def _login_commands(options: AppOptions) -> Iterator[str]:
     """Yield the command that logs in to the registry, if one is configured."""
     user, _, registry = options.registry.partition("@")
     if user:
-        yield f'echo "${REGISTRY_PASSWORD}" | podman login --username={quote_shell(user)} --password-stdin {registry}'
+        yield f'echo "${REGISTRY_PASSWORD}" | podman login --username={shlex.quote(user)} --password-stdin {registry}'
 
 
-def _fetch_command(layer: Layer) -> str:
+def _obtain_image_command(layer: Layer) -> str:
     """Return the command that pulls, loads or builds the image, and tags it as `_IMAGE_TAG`."""
     options = AppOptions.of(layer)
-    image = quote_shell(options.image)
+    image = shlex.quote(options.image)
     if not options.source:
         return f"podman pull --quiet {image} && podman tag {image} {_IMAGE_TAG}"
     if options.image.endswith(ARCHIVE_SUFFIXES):
         return f'podman tag "$(podman load --quiet --input={image} | {_LOADED_NAME_FILTER} | head -n 1)" {_IMAGE_TAG}'
     # The Containerfile's RUN lines get the user IDs of the application's containers. If they ran as the host's root,
     # the firewall would not restrict them.
-    users = " ".join(f"--userns-{kind}-map=0:{container_id_range(layer)[0]}:{IDS_PER_APP}" for kind in ("uid", "gid"))
+    id_maps = " ".join(
+        f"--userns-{kind}-map=0:{container_id_range(layer)[0]}:{IDS_PER_APP}" for kind in ("uid", "gid")
+    )
     # If the registry is unreachable, the cached base image is good enough.
-    return f"{_NO_IDMAP} podman build --network=host {users} --pull=newer --tag={_IMAGE_TAG} --file={image} ."
+    return f"{_NO_IDMAP} podman build --network=host {id_maps} --pull=newer --tag={_IMAGE_TAG} --file={image} ."
 
 
 def image_check_unit_file() -> File:
     """Return the unit that checks podman's storage after a boot. All containers of the host wait for it."""
     return File(
-        f"/etc/systemd/system/{IMAGE_CHECK_UNIT}", render(__package__, "image-check.service.j2", check=_CHECK)
+        f"/etc/systemd/system/{IMAGE_CHECK_UNIT}", render(__package__, "image-check.service.j2", check=_CHECK_STORAGE)
     )
 
 
 def volume_check_program(layer: Layer) -> File:
     """Return the program that refuses an image whose volumes would lose data."""
-    return launcher_file(f"{LIBRARY}/{app_name(layer)}-volumes", "app volumes")
+    return launcher_file(program_path(layer, "volumes"), "app volumes")
 
 
 def volume_check_command(layer: Layer) -> tuple[str, ...]:
@@ -109,9 +118,9 @@ def volume_check_command(layer: Layer) -> tuple[str, ...]:
 
 def container_command(context: Context, name: str, command: str) -> str:
     """Return the command line that runs ``command`` ("" for the image's default) in a container called ``name``."""
-    directory = f"{install_dir(context.layer)}/current"
+    directory = current_release(context.layer)
     arguments = (f"--name={name}", "--replace", "--log-driver=passthrough", f"oci:{directory}", *shlex.split(command))
-    return " ".join((PODMAN, "run", *container_options(context), *map(quote_shell, arguments)))
+    return " ".join((PODMAN, "run", *container_options(context), *map(shlex.quote, arguments)))
 
 
 def nosymfollow_mount(layer: Layer) -> str:
@@ -120,7 +129,7 @@ def nosymfollow_mount(layer: Layer) -> str:
 
 
 def as_volume_owner(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the command that runs a program of the host with the user and the ID map of a container.
+    """Wrap ``argv`` so that it runs outside the container, but with the container's user and ID map.
 
     The container's user is taken from the owner of `app_data_dir`. The host's root owns that folder until a container
     has started for the first time, and until then the command fails.
@@ -141,17 +150,17 @@ def container_options(context: Context) -> Iterator[str]:
 
     Most environment variables are passed by name only, and podman takes their values from its own environment.
     """
-    state_dir = app_data_dir(context.layer)
+    data_dir = app_data_dir(context.layer)
     # The processes stay in the unit's cgroup, so limiting, freezing or stopping the unit applies to them.
     yield from ("--rm", "--quiet", "--init", "--network=host", "--cgroups=disabled")
     first_id, _ = container_id_range(context.layer)
     yield from (f"--{kind}=0:{first_id}:{IDS_PER_APP}" for kind in ("uidmap", "gidmap"))
     # These capabilities suffice for images that start as root, prepare their files and then switch to another user.
     yield from ("--cap-drop=all", f"--cap-add={','.join(CAPABILITIES)}", "--security-opt=no-new-privileges")
-    yield from (f"--volume={state_dir}:{state_dir}", f"--volume={CA_FILE}:{CA_FILE}:ro")
-    # `state_dir` is mounted a second time only for the flag U, which makes podman chown it to the image's user.
+    yield from (f"--volume={data_dir}:{data_dir}", f"--volume={CA_FILE}:{CA_FILE}:ro")
+    # `data_dir` is mounted a second time only for the flag U, which makes podman chown it to the image's user.
     yield f"--volume={nosymfollow_mount(context.layer)}:/run/holdfast-owned:U"
     yield from (f"--env={name}" for name in environment_variables(context))
     yield from (
-        quote_shell(f"--env={name}={text}") for name, text in sorted(container_only_variables(context.layer).items())
+        shlex.quote(f"--env={name}={text}") for name, text in sorted(container_only_variables(context.layer).items())
     )

@@ -7,12 +7,13 @@ from holdfast.components.app.spec import (
     REGISTRY_PASSWORD,
     AppOptions,
     app_name,
+    app_unit,
     cache_layers_by_variable,
     port_of,
     shard_layers_by_variable,
 )
 from holdfast.model.component import Context
-from holdfast.model.parts import escape_marks, operator_secret, value_mark
+from holdfast.model.parts import Effect, File, escape_marks, operator_secret, value_mark
 from holdfast.model.quoting import systemd_value
 from holdfast.model.rotation import Phase, new_value_name
 from holdfast.model.spec import Layer
@@ -25,8 +26,14 @@ _PODMAN_VARIABLES = re.compile(r"HOME|PATH|TMPDIR|(LD|XDG|CONTAINERS)_\w*")
 
 
 def generated_secret_name(layer: Layer, variable: str) -> str:
-    """Return the name of the generated password behind a variable."""
+    """Return the name of the generated secret that provides the value of a variable."""
     return f"{app_name(layer)}/{variable.lower()}"
+
+
+def private_config_file(layer: Layer, path: str, text: str) -> File:
+    """Return a configuration file that only the application may read, because it can contain passwords."""
+    group = app_name(layer)
+    return File(path, text, group=group, mode=0o640, unit=app_unit(layer), effect=Effect.RESTART, sensitive=True)
 
 
 def container_only_variables(layer: Layer) -> dict[str, str]:
@@ -35,32 +42,22 @@ def container_only_variables(layer: Layer) -> dict[str, str]:
     Podman runs as root, and these variables could make it load files from a folder that the container can write to.
     """
     options = AppOptions.of(layer)
-    return {
-        name: text
-        for name, text in options.environment.items()
-        if options.image and _PODMAN_VARIABLES.fullmatch(name)
-    }
+    environment = options.environment if options.image else {}
+    return {name: text for name, text in environment.items() if _PODMAN_VARIABLES.fullmatch(name)}
 
 
 def environment_variables(context: Context) -> dict[str, str]:
     """Return the environment, quoted as systemd reads an ``EnvironmentFile``."""
-    cluster_variables = {
-        "HOST": context.host.address,
-        "PORT": str(port_of(context.layer)),
-        **_cache_variables(context),
-        **{
-            name: _shard_addresses(context, layer)
-            for name, layer in shard_layers_by_variable(context.spec, context.layer).items()
-        },
-    }
-    quoted_variables = {
-        name: systemd_value(text) for name, text in {**_common_variables(context), **cluster_variables}.items()
-    }
+    variables = _common_variables(context) | {"HOST": context.host.address, "PORT": str(port_of(context.layer))}
+    variables |= _cache_variables(context)
+    for name, cache_layer in shard_layers_by_variable(context.spec, context.layer).items():
+        variables[name] = _shard_addresses(context, cache_layer)
+    quoted_variables = {name: systemd_value(text) for name, text in variables.items()}
     return dict(sorted((quoted_variables | _operator_variables(context)).items()))
 
 
 def settings_file_variables(context: Context) -> tuple[tuple[str, str], ...]:
-    """Return the variables that files under the option ``settings`` may use. They are the same on all hosts."""
+    """Return the variables available to the files listed in ``settings``. The values are the same on all hosts."""
     return tuple(sorted((_common_variables(context) | _operator_variables(context)).items()))
 
 
@@ -81,7 +78,7 @@ def _operator_variables(context: Context) -> dict[str, str]:
 
 
 def operator_variable_names(context: Context) -> tuple[str, ...]:
-    """Return the variables whose values an operator has set, with `holdfast secret`."""
+    """Return the names of the variables that an operator has set with `holdfast secret set`."""
     return tuple(
         name for name in context.spec.secret_variables.get(context.layer.name, ()) if name != REGISTRY_PASSWORD
     )
@@ -98,13 +95,10 @@ def _database_variables(context: Context) -> dict[str, str]:
         leader_port, replica_port = route.terms.plain_ports
         login = replace(login, leader_port=leader_port, replica_port=replica_port, ca_file="")
     if terms.rotation_user and context.spec.rotation is Phase.ACCEPT:
-        # The next phase of the rotation changes the account's password before it restarts the application. So for
-        # now the application logs in with a substitute account that already has the new password.
-        login = replace(
-            login,
-            rotation_user=terms.rotation_user(account),
-            password=value_mark(new_value_name(terms.secret(account))),
-        )
+        # The secrets are being rotated, and the next phase will change the account's password before it restarts the
+        # application. Until then, the application uses a substitute account that already has the new password.
+        new_password = value_mark(new_value_name(terms.secret(account)))
+        login = replace(login, rotation_user=terms.rotation_user(account), password=new_password)
     return dict(terms.environment(login))
 
 

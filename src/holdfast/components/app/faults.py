@@ -10,14 +10,14 @@ from holdfast.model.spec import Layer
 
 # Cap the address space at its current size, so that every further allocation fails. The script sets only the soft
 # limit, and runs as the application's own user, who may raise that limit again. Arguments: unit, user.
-_STARVE = """
+_LIMIT_MEMORY = """
 set -eu
 pid=$(systemctl show --property=MainPID --value "$1")
 [ "$pid" != 0 ] || { echo "$1 does not run" >&2; exit 1; }
 now=$(awk '{ print $1 }' "/proc/$pid/statm")
 setpriv --reuid="$2" --regid="$2" --clear-groups prlimit --pid "$pid" --as="$((now * $(getconf PAGESIZE))):"
 """
-_UNDO_STARVE = """
+_LIFT_LIMIT = """
 pid=$(systemctl show --property=MainPID --value "$1")
 [ "$pid" = 0 ] || setpriv --reuid="$2" --regid="$2" --clear-groups prlimit --pid "$pid" --as=unlimited:
 """
@@ -41,21 +41,21 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             target="app",
             promise="the other hosts serve; the affected host may return errors, but never a wrong answer",
             diagnosis="the application on {hosts} has no memory left",
-            injections=on_each_host(hosts, lambda host: _starve(host, layer)),
+            injections=on_each_host(hosts, lambda host: _limit_memory(host, layer)),
             codes=("B6",),
         ),
     )
 
 
-def _starve(host: str, layer: Layer) -> Injection:
-    starve, undo, limit = (
-        shell_argv(script, app_unit(layer), app_name(layer)) for script in (_STARVE, _UNDO_STARVE, _SHOW_LIMIT)
+def _limit_memory(host: str, layer: Layer) -> Injection:
+    inject, heal, show = (
+        shell_argv(script, app_unit(layer), app_name(layer)) for script in (_LIMIT_MEMORY, _LIFT_LIMIT, _SHOW_LIMIT)
     )
-    return Injection(host, inject=(starve,), heal=(undo,), evidence=(Evidence(limit, read_memory_limit),))
+    return Injection(host, inject=(inject,), heal=(heal,), evidence=(Evidence(show, read_memory_limit),))
 
 
 def read_memory_limit(output: Output) -> str:
-    """Describe the address-space limit that `_SHOW_LIMIT` printed in bytes, or return "" if there is none."""
+    """Describe the address-space limit in the output of `_SHOW_LIMIT` (bytes). Return "" if there is no limit."""
     limit = output.stdout.strip()
-    limited = output.exit_code == 0 and limit.isdigit()
-    return f"the application's memory is limited to {int(limit) // 1048576} MiB" if limited else ""
+    is_limited = output.exit_code == 0 and limit.isdigit()
+    return f"the application's memory is limited to {int(limit) // 2**20} MiB" if is_limited else ""

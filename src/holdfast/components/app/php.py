@@ -6,8 +6,9 @@ Apache is used because such sites come with `.htaccess` files, and no other web 
 import posixpath
 import re
 from collections.abc import Iterator
+from functools import partial
 
-from holdfast.components.app.environment import CA_FILE, cache_terms_and_port
+from holdfast.components.app.environment import CA_FILE, cache_terms_and_port, private_config_file
 from holdfast.components.app.spec import (
     DEFAULT_HEALTH_PATH,
     AppOptions,
@@ -15,8 +16,11 @@ from holdfast.components.app.spec import (
     app_name,
     app_unit,
     cache_layers_by_variable,
+    current_release,
+    data_folder_path,
     install_dir,
     port_of,
+    program_path,
 )
 from holdfast.components.app.writable import folders_in_code
 from holdfast.components.app.written import PAGE_CACHE
@@ -34,7 +38,7 @@ EXTENSIONS = tuple(
     f"php-{name}" for name in ("bcmath", "curl", "gd", "intl", "mbstring", "mysql", "pgsql", "sqlite3", "xml", "zip")
 )
 # Only Apache's binaries are installed, because its main package would bring its own service and configuration.
-PACKAGES = ("apache2-bin", "media-types", "php-cli", "php-fpm", *EXTENSIONS)
+PHP_PACKAGES = ("apache2-bin", "media-types", "php-cli", "php-fpm", *EXTENSIONS)
 # The folder for the sockets of the web server and of PHP. Each site sees a private folder at this path.
 SOCKET_DIR = "/run/holdfast-php"
 # The Apache modules that `.htaccess` files of common applications use. Compression is left to the edge.
@@ -52,74 +56,60 @@ _REFUSE_LINKS = """for path; do
 done"""
 
 
-def php_command(layer: Layer) -> str:
-    """Return the path of the script that runs a PHP site."""
-    return f"/usr/local/lib/holdfast/{app_name(layer)}-php"
-
-
 def php_parts(context: Context) -> Iterator[Part]:
     """Yield the settings of the web server and of PHP, and the program that runs both."""
     layer, options = context.layer, AppOptions.of(context.layer)
     if not options.php:
         return
-    release = f"{install_dir(layer)}/current"
     # The option `php` names the document root. It is relative to the release; for a package it is absolute.
-    root = posixpath.normpath(posixpath.join(release, options.php))
-    # Apache runs no scripts in the folders listed in `uploads`. A staging copy may also write to its code, which must
-    # still run. So the copy gets the list of the application that it was copied from, which `layer.owner` names.
-    original_layer = context.spec.layers.get(layer.owner, layer)
-    uploads = [
-        mount_point
-        for _, mount_point in php_mounts(context.spec, original_layer, f"{install_dir(original_layer)}/current")
-    ]
-    uploads += options.writable
-    template_vars = {
-        "name": app_name(layer),
-        "folder": _config_folder(layer),
-        "ping": DEFAULT_HEALTH_PATH,
-        "run": SOCKET_DIR,
-        "translated": HTACCESS_OUTPUT,
-    }
-    template_vars |= {"author": "nobody" if layer.owner else app_name(layer), "staged": layer.owner}
-    apache_conf = render(
+    root = posixpath.normpath(posixpath.join(current_release(layer), options.php))
+    shared_paths = list(shared_folder_paths(context.spec, layer).values())
+    # `layer.owner` is set only for a staging copy, and names the production application.
+    is_staging = bool(layer.owner)
+    production = context.spec.layers.get(layer.owner, layer)
+    # Apache runs no scripts in the upload folders. A staging copy has the same upload folders as production.
+    uploads = [mount_point for _, mount_point in php_mounts(context.spec, production, current_release(production))]
+    render_template = partial(
+        render,
         __package__,
+        name=app_name(layer),
+        folder=_config_folder(layer),
+        root=root,
+        uploads=[*uploads, *options.writable],
+        health_path=DEFAULT_HEALTH_PATH,
+        socket_dir=SOCKET_DIR,
+        htaccess_output=HTACCESS_OUTPUT,
+        # Scripts owned by this user are never run. A staging copy is exempt, because its user owns its code.
+        untrusted_owner="nobody" if is_staging else app_name(layer),
+        is_staging=is_staging,
+    )
+    apache_conf = render_template(
         "apache.conf.j2",
         address=context.host.address,
         port=port_of(layer),
-        root=root,
         root_pattern=re.escape(root),
-        uploads=uploads,
-        mirrored=list(shared_folder_paths(context.spec, layer).values()) if context.spec.sites else [],
+        mirrored_folders=shared_paths if context.spec.sites else [],
         modules=MODULES,
         sensitive_path=SENSITIVE_PATH,
-        **template_vars,
     )
     yield _config_file(layer, "apache.conf", apache_conf)
-    # The number of PHP processes for health checks. With the default health path, only the probe of the home page
-    # runs PHP code, so one process is enough. A custom health path is requested four times a second, and needs more.
-    checks = 1 if options.health == DEFAULT_HEALTH_PATH else 4
-    yield _config_file(layer, "php-fpm.conf", render(__package__, "php-fpm.conf.j2", checks=checks, **template_vars))
+    # With the default health path, only the probe of the home page runs PHP code, so one process is enough for health
+    # checks. A custom health path is requested four times a second, and needs more processes.
+    check_processes = 1 if options.health == DEFAULT_HEALTH_PATH else 4
+    yield _config_file(layer, "php-fpm.conf", render_template("php-fpm.conf.j2", check_processes=check_processes))
     yield from _ini_parts(context)
-    translator = f"{programs.LIBRARY}/{app_name(layer)}-htaccess"
-    yield programs.launcher_file(translator, "app htaccess", unit=app_unit(layer))
+    yield programs.launcher_file(program_path(layer, "htaccess"), "app htaccess", unit=app_unit(layer))
     yield programs.code_digest_file(app_unit(layer), "app htaccess")
-    template_vars["preload"] = (
-        f"{_config_folder(layer)}/uploads.php" if shared_folder_paths(context.spec, layer) else ""
-    )
-    if template_vars["preload"]:
-        yield _config_file(layer, "uploads.php", render(__package__, "uploads.php.j2"))
-    template_vars["memory"] = f"{memory_budget.PROGRAM} {layer.name}"
-    package_folders = folders_in_code(layer) if options.package else ()
-    start_script = render(
-        __package__,
+    if shared_paths:
+        yield _config_file(layer, "uploads.php", render_template("uploads.php.j2"))
+    start_script = render_template(
         "php.sh.j2",
-        root=root,
-        uploads=uploads,
-        in_package=package_folders,
-        translator=translator,
-        **template_vars,
+        preload=f"{_config_folder(layer)}/uploads.php" if shared_paths else "",
+        memory_command=f"{memory_budget.PROGRAM} {layer.name}",
+        package_folders=folders_in_code(layer) if options.package else (),
+        htaccess_program=program_path(layer, "htaccess"),
     )
-    yield File(php_command(layer), start_script, mode=0o755, unit=app_unit(layer), effect=Effect.RESTART)
+    yield File(program_path(layer, "php"), start_script, mode=0o755, unit=app_unit(layer), effect=Effect.RESTART)
 
 
 def _ini_parts(context: Context) -> Iterator[Part]:
@@ -136,15 +126,11 @@ def php_mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str],
     """Return a PHP site's data folders, each with its mount point in the release or package."""
     options = AppOptions.of(layer)
     code_root = options.php if options.package else release
-    shared_folders = shared_folder_paths(spec, layer)
-    return tuple(
-        (shared_folders.get(folder, f"{app_data_dir(layer)}/{folder}"), f"{code_root}/{folder}")
-        for folder in folders_in_code(layer)
-    )
+    return tuple((data_folder_path(spec, layer, name), f"{code_root}/{name}") for name in folders_in_code(layer))
 
 
 def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the command that fails if a mount point's path in the release has a symlink, or () without mounts.
+    """Return a command that fails if the path to a mount point contains a symlink; () if there are no mounts.
 
     A build may have created such a link, and systemd would mount the site's files at the link's target. systemd does
     so before every command of the unit, even those that run as root, so a check inside the unit would come too late.
@@ -158,22 +144,20 @@ def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def purge_cache_command(layer: Layer) -> tuple[str, ...]:
-    """Return the command that deletes the pages in WordPress's page cache, or () if there is no such cache.
+    """Return the command that deletes WordPress's cached pages, or () if the site has no folder for them.
 
-    Plugins also keep rules, scripts and fonts there, and an empty index.html that prevents directory listings. The
-    command does not delete those files.
+    Plugins also keep rules, scripts and fonts in that folder, and an empty index.html that prevents directory
+    listings. The command does not delete those files.
     """
     folders = [
         f"{app_data_dir(layer)}/{folder}/" for folder in AppOptions.of(layer).files if folder.endswith(PAGE_CACHE)
     ]
-    pages = ("-type", "f", "(", "-name", "*.html*", "-o", "-name", "*wp-cache-*", ")", "!", "-empty")
-    return ("find", *folders, "-ignore_readdir_race", *pages, "-delete") if folders else ()
+    page_filter = ("-type", "f", "(", "-name", "*.html*", "-o", "-name", "*wp-cache-*", ")", "!", "-empty")
+    return ("find", *folders, "-ignore_readdir_race", *page_filter, "-delete") if folders else ()
 
 
 def _config_file(layer: Layer, name: str, text: str) -> File:
-    """Return a configuration file that only the application's user may read. PHP's ini file may hold a password."""
-    path, group = f"{_config_folder(layer)}/{name}", app_name(layer)
-    return File(path, text, group=group, mode=0o640, unit=app_unit(layer), effect=Effect.RESTART, sensitive=True)
+    return private_config_file(layer, f"{_config_folder(layer)}/{name}", text)
 
 
 def _config_folder(layer: Layer) -> str:

@@ -25,8 +25,8 @@ _NON_CODE = re.compile(
 # Code that tests for a PHP feature before it uses it.
 _FEATURE_TEST = re.compile(r"function_exists|is_callable|extension_loaded|PHP_(MAJOR_)?VERSION|phpversion")
 # Matches text that ends in a variable, a property or an array element.
-_VARIABLE = re.compile(r"(\$\w+|->\w+|\])\Z")
-# If the text before a name matches this, the name is not a call of a built-in function but, for example, a method.
+_ENDS_IN_VARIABLE = re.compile(r"(\$\w+|->\w+|\])\Z")
+# A name that follows such a prefix is not a built-in function. It may be a method, for example.
 _NON_CALL_PREFIX = re.compile(r"([\w$.]|(->|::|\bfunction|\bnew|\bconst)\s*&?\s*|\w\\)\Z")
 
 
@@ -75,7 +75,7 @@ def mask_non_code(text: str, keep_strings: bool = False) -> str:
 
 
 def line_at(text: str, position: int) -> int:
-    """Return the number of the line that contains an offset."""
+    """Return the line number of the character at ``position``."""
     return text.count("\n", 0, position) + 1
 
 
@@ -106,9 +106,9 @@ def find_obsolete_code(scripts: Mapping[str, str]) -> Iterator[tuple[str, int, s
 def _is_refused(text: str, position: int) -> bool:
     """Return whether a match of a `SyntaxRule` at ``position`` is code that PHP refuses, and not a false alarm."""
     # A brace is an index only after a variable. Test that first, because `mask_non_code` is slow.
-    return (
-        text[position] != "{" or bool(_VARIABLE.search(text[max(position - 40, 0) : position]))
-    ) and mask_non_code(text)[position] != " "
+    if text[position] == "{" and not _ENDS_IN_VARIABLE.search(text[max(position - 40, 0) : position]):
+        return False
+    return mask_non_code(text)[position] != " "
 
 
 def _is_guarded(text: str, call: re.Match[str]) -> bool:

@@ -10,7 +10,7 @@ from holdfast.model.probes import Answer, Output, Reading, State
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
 # How many characters of an error response are quoted.
-_LINE_MAX = 200
+_QUOTED_CHARS_MAX = 200
 # A job that starts this long after its scheduled time is late.
 _LATE_S = 120
 # A worker with more restarts than this is reported as failing repeatedly.
@@ -19,6 +19,11 @@ _RESTARTS_MAX = 2
 _WRONG_HOST_STATUSES = {"400", "403", "404", "421"}
 _DOMAIN_HINT = "if the application does not accept that name, set the option `domains`"
 _PATH_HINT = "if the application's health check has another path, set the option `health`"
+# The end of the warning about an interrupted job, by the job's result. A job is "cut off" if its host has failed.
+_INTERRUPTION_SUFFIXES = {
+    "cut off": "; it runs again when it is due",
+    "stopped": " by a restart; it runs again at once",
+}
 _REDIRECT_LOOP = (
     "its health path redirects HTTPS requests to HTTPS again, in a loop: "
     "the application must trust the header X-Forwarded-Proto"
@@ -36,7 +41,7 @@ def read_health(answer: Answer, host_header: str, path: str) -> Reading:
         return Reading(State.DOWN, reason=_REDIRECT_LOOP, facts=facts)
     if status.startswith(("2", "3")):
         return Reading(State.OK, facts=facts)
-    first_line = next(iter(answer["body"].strip().splitlines()), "")[:_LINE_MAX]
+    first_line = next(iter(answer["body"].strip().splitlines()), "")[:_QUOTED_CHARS_MAX]
     advice = f"{_PATH_HINT}; {_DOMAIN_HINT}" if status == "404" else _DOMAIN_HINT
     hint = f" (requested with Host: {host_header}; {advice})" if status in _WRONG_HOST_STATUSES else ""
     return Reading(
@@ -64,7 +69,7 @@ def read_worker_states(output: Output) -> Reading:
 def read_single_workers(output: Output) -> Reading:
     """Read which host runs the single workers and jobs, their states there, and each job's last result.
 
-    A *single* worker runs on one host at a time. ``output`` is the JSON of `status` in `service/single.py`.
+    A *single* worker runs on one host at a time. ``output`` is the JSON of `read_status` in `service/single.py`.
     """
     if output.exit_code:
         return Reading(
@@ -77,14 +82,10 @@ def read_single_workers(output: Output) -> Reading:
     if not status["here"]:
         return Reading(State.OK)
     problems, warnings = "; ".join(_stopped_workers(status["units"])), by_code(_job_warnings(status["jobs"]))
-    busy = {f"job {name}": float(limit_s) for name, limit_s in status.get("busy", {}).items()}
-    return Reading(
-        State.DEGRADED if problems else State.OK,
-        role="workers",
-        reason=problems,
-        warnings=warnings,
-        restart_waits_s=busy,
-    )
+    # "busy" says how long a restart waits for each running job.
+    waits_s = {f"job {name}": float(limit_s) for name, limit_s in status.get("busy", {}).items()}
+    state = State.DEGRADED if problems else State.OK
+    return Reading(state, role="workers", reason=problems, warnings=warnings, restart_waits_s=waits_s)
 
 
 def _stopped_workers(units: list[dict[str, str]]) -> Iterator[str]:
@@ -102,31 +103,18 @@ def _stopped_workers(units: list[dict[str, str]]) -> Iterator[str]:
 def _job_warnings(jobs: Mapping[str, Mapping[str, Any]]) -> Iterator[CodedWarning]:
     """Yield warnings about the last run of each job."""
     for name, last_run in jobs.items():
-        if last_run.get("result") == "cut off":
-            yield (
-                Code.JOB_INTERRUPTED,
-                f"job {name} was interrupted on {last_run['host']}; it runs again when it is due",
-            )
-            continue
-        if last_run.get("result") == "stopped":
-            yield (
-                Code.JOB_INTERRUPTED,
-                f"job {name} was interrupted on {last_run['host']} by a restart; it runs again at once",
-            )
+        if consequence := _INTERRUPTION_SUFFIXES.get(last_run.get("result", "")):
+            yield Code.JOB_INTERRUPTED, f"job {name} was interrupted on {last_run['host']}{consequence}"
             continue
         if last_run.get("ended") and (last_run["result"] != "success" or last_run["status"] not in ("", "0")):
             failure = f"job {name} failed at {_format_time(last_run['began'])} on {last_run['host']}"
             yield Code.JOB_FAILED, f"{failure} (exit code {last_run['status']})"
         if last_run.get("left_out"):
-            yield (
-                Code.JOB_OVERRAN,
-                f"job {name} was still running when its next run was due at {_format_time(last_run['left_out'])}",
-            )
+            missed_start = _format_time(last_run["left_out"])
+            yield Code.JOB_OVERRAN, f"job {name} was still running when its next run was due at {missed_start}"
         if (late_s := int(last_run.get("late_s", 0))) >= _LATE_S:
-            yield (
-                Code.JOB_DELAYED,
-                f"job {name} started {late_s // 60} min late, at {_format_time(last_run['began'])}",
-            )
+            start = _format_time(last_run["began"])
+            yield Code.JOB_DELAYED, f"job {name} started {late_s // 60} min late, at {start}"
 
 
 def _format_time(text: str) -> str:

@@ -19,8 +19,8 @@ DEPENDENCY_BIN_DIRS = (".venv/bin", "node_modules/.bin")
 FileReader = Callable[[str], str]
 # Lines of a requirements file that include another one.
 _INCLUDE = re.compile(r"^\s*(?:-r|-c|--requirement|--constraint)[ =]\s*(\S+)", re.MULTILINE)
-_PIP = ".venv/bin/pip install --no-input --disable-pip-version-check -r requirements.txt"
-_COMPOSER = "composer install --no-dev --no-interaction --no-progress --optimize-autoloader"
+_PIP_INSTALL = ".venv/bin/pip install --no-input --disable-pip-version-check -r requirements.txt"
+_COMPOSER_INSTALL = "composer install --no-dev --no-interaction --no-progress --optimize-autoloader"
 
 
 def recipe(layer: Layer, read_file: FileReader) -> Recipe | None:
@@ -63,12 +63,12 @@ def _python_recipe(read_file: FileReader) -> Recipe | None:
         inputs = {"requirements.txt": "".join(f"{requirement}\n" for requirement in requirements)}
     else:
         return None
-    install = ("python3 -m venv --system-site-packages .venv", _PIP)
+    install = ("python3 -m venv --system-site-packages .venv", _PIP_INSTALL)
     return Recipe(home="", packages=("python3-venv",), install=install, inputs=inputs, what=manifest)
 
 
 def _read_requirements(text: str, read_file: FileReader) -> dict[str, str]:
-    """Return the texts of requirements.txt and of all files in the source directory that it includes, by name."""
+    """Return the texts of requirements.txt and its included files, by name. Files outside the source are skipped."""
     contents, pending = {"requirements.txt": text}, _INCLUDE.findall(text)
     while pending:
         name = pending.pop()
@@ -114,7 +114,7 @@ def _composer_recipe(read_file: FileReader) -> Recipe | None:
     is_vendored = read_file("vendor/autoload.php") and not read_file("composer.lock")
     if is_vendored or not read_file("composer.json"):
         return None
-    return Recipe(home="", packages=("composer",), finish=(_COMPOSER,), what="composer.json")
+    return Recipe(home="", packages=("composer",), finish=(_COMPOSER_INSTALL,), what="composer.json")
 
 
 def interpreter_packages(command: str) -> tuple[str, ...]:

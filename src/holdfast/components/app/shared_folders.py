@@ -3,19 +3,19 @@
 from collections.abc import Iterator
 from itertools import chain
 
-from holdfast.components.app.spec import app_data_dir, app_name
+from holdfast.components.app.spec import app_data_dir, app_name, program_path
 from holdfast.model.component import Context
 from holdfast.model.folders import shared_folder_paths
 from holdfast.model.parts import File, Part, Step
-from holdfast.model.programs import LIBRARY, launcher_file
+from holdfast.model.programs import launcher_file
 from holdfast.model.templates import render
 
 # When the application starts, the *merge* (see `service/sharing.py`) copies the host's local files into the shared
 # folders. This is how long such a start may go without progress.
 MERGE_STALL_S = 3600
-# The merge leaves a report file for the operator, and a step prints and deletes it. A hostile application could
-# prevent the deletion, or freeze the program that prints it, and that must not make `apply` fail. So each attempt
-# touches a marker file that root owns ($0), and the step counts as done while that file is less than a minute old.
+# The merge leaves a report for the operator in the file FOLDER.untold. A step of the apply prints and deletes it.
+# A hostile application could block that step, which must not make the apply fail. The step therefore also touches a
+# marker file that root owns ($0). The step is done if no report is left, or if the marker is less than a minute old.
 _PRINT_REPORT = 'timeout -s KILL 20 "$@"; touch "$0"'
 _NO_REPORT_PENDING = (
     'for own; do [ ! -f "$own.untold" ] || find "$0" -mmin -1 2>/dev/null | grep -q . || exit 1; done'
@@ -24,22 +24,20 @@ _NO_REPORT_PENDING = (
 
 def folder_wait_program(context: Context) -> str:
     """Return the program that waits for an application's shared folders, or "" if it has none."""
-    return f"{LIBRARY}/{app_name(context.layer)}-folders" if _shared_links(context) else ""
+    return program_path(context.layer, "folders") if _shared_links(context) else ""
 
 
 def shared_parts(context: Context) -> Iterator[Part]:
-    """Yield the programs and the step that prints the merge's report, if the application has shared folders."""
+    """Yield the helper programs for shared folders, if there are any, and a step to print the merge's report."""
     layer, links = context.layer, _shared_links(context)
     if not links:
         return
-    template_vars = {"name": app_name(layer), "sites": bool(context.spec.sites)}
-    text = render(__package__, "folders.sh.j2", folders=links.items(), **template_vars)
-    yield launcher_file(_sharing_program(context), "app sharing")
-    # The `before_release` command needs this file, and runs before any unit is changed. So the file names no unit to
-    # restart: files without a unit are installed early.
+    text = render(__package__, "folders.sh.j2", folders=links.items(), name=app_name(layer), sites=context.spec.sites)
+    yield launcher_file(program_path(context.layer, "sharing"), "app sharing")
+    # This file names no unit to restart, so that it is installed early, in time for the `before_release` command.
     yield File(folder_wait_program(context), text, mode=0o755)
     marker_file = f"/run/holdfast-{app_name(layer)}.told"
-    report_command = ("sh", "-c", _PRINT_REPORT, marker_file, *_as_user(context, "tell", *links))
+    report_command = ("sh", "-c", _PRINT_REPORT, marker_file, *_sharing_command(context, "tell", *links))
     done_check = ("sh", "-c", _NO_REPORT_PENDING, marker_file, *links)
     yield Step(f"tell which files of {layer.name} are shared now", report_command, done_check)
 
@@ -50,12 +48,12 @@ def sharing_check_command(context: Context) -> tuple[str, ...]:
     It runs before the application is stopped, so a refusal causes no outage.
     """
     links = _shared_links(context)
-    return _as_user(context, "check", *chain(*links.items())) if links else ()
+    return _sharing_command(context, "check", *chain(*links.items())) if links else ()
 
 
 def merge_command(context: Context) -> str:
     """Return the command that moves a host's local files into the shared folders while the application is down."""
-    return " ".join((_sharing_program(context), "merge", *chain(*_shared_links(context).items())))
+    return " ".join((program_path(context.layer, "sharing"), "merge", *chain(*_shared_links(context).items())))
 
 
 def _shared_links(context: Context) -> dict[str, str]:
@@ -66,10 +64,7 @@ def _shared_links(context: Context) -> dict[str, str]:
     }
 
 
-def _sharing_program(context: Context) -> str:
-    return f"{LIBRARY}/{app_name(context.layer)}-sharing"
-
-
-def _as_user(context: Context, *arguments: str) -> tuple[str, ...]:
-    user = app_name(context.layer)
-    return ("setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups", _sharing_program(context), *arguments)
+def _sharing_command(context: Context, *arguments: str) -> tuple[str, ...]:
+    """Return the command that runs `service/sharing.py` as the application's user."""
+    user, program = app_name(context.layer), program_path(context.layer, "sharing")
+    return ("setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups", program, *arguments)

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 
 from holdfast.components.app.php_syntax import find_calls, find_obsolete_code, line_at, mask_non_code
-from holdfast.components.app.spec import AppOptions, install_dir
+from holdfast.components.app.spec import AppOptions, current_release
 from holdfast.components.app.weaknesses import LOCAL_SESSIONS, session_remedy
 from holdfast.components.app.written import PAGE_CACHE, written_folders
 from holdfast.model import htaccess
@@ -21,9 +21,9 @@ _SITE_COPY_STEM = r"(?i)([^/]*|(?!wp-content/(plugins|themes)/|(.*/)?vendor/).*(
 _ARCHIVE = re.compile(_SITE_COPY_STEM + r"(7z|rar|tar|tgz|zip|tar\.\w+)")
 _DUMP = re.compile(_SITE_COPY_STEM + r"(dump|sql|wpress)(\.(bz2|gz|xz|zst))?")
 # Matches folders whose code is never run by a visitor's request.
-_NOT_RUN = re.compile(r"(?i)(^|/)(docs?|examples?|samples?|stubs|tests?)/")
+_UNUSED_CODE_FOLDER = re.compile(r"(?i)(^|/)(docs?|examples?|samples?|stubs|tests?)/")
 # Paths at which hosting providers keep sites.
-_OLD_PATH = re.compile(
+_OLD_SERVER_PATH = re.compile(
     r"/(?:home\d?/[\w.-]+/(?:[\w.-]+/)*?(?:public_html|htdocs|httpdocs|www|web|logs|tmp|domains)\b"
     r"|(?:var/www|srv/www|srv/htdocs|usr/www|www/htdocs|homepages|customers/\w/\w|mnt/web\d+)/\w)[\w./-]*"
 )
@@ -35,7 +35,7 @@ _PRIVATE_FOLDER = re.compile(
     r"(?i)(^|/)(backups?|conf|config|data|invoices|logs?|private|secrets?|sessions?|storage)$"
 )
 _LOG_FILE_REMEDY = "remove the line: `holdfast logs` shows PHP's errors"
-_UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
+_BYTES_BY_SUFFIX = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
 # File, line, problem and remedy.
 SourceProblem = tuple[str, int, str, str]
 
@@ -45,7 +45,9 @@ def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
     options = AppOptions.of(layer)
     if not options.php:
         return
-    scripts = {name: tree.read(name) for name in tree.names if name.endswith(".php") and not _NOT_RUN.search(name)}
+    scripts = {
+        name: tree.read(name) for name in tree.names if name.endswith(".php") and not _UNUSED_CODE_FOLDER.search(name)
+    }
     config_files = {
         name: tree.read(name) for name in tree.names if posixpath.basename(name) in (".htaccess", ".user.ini")
     }
@@ -68,17 +70,22 @@ def _group_findings(source: str, problems: Iterable[SourceProblem]) -> Iterator[
     Each plugin or library gets its own finding, and all remaining files share one.
     """
     groups = group_by_key(
-        ((*_THIRD_PARTY_FOLDER.findall(problem[0])[:1], problem[2]), problem) for problem in problems
+        ((message, _third_party_folder(name)), (name, line, remedy)) for name, line, message, remedy in problems
     )
-    for (name, line, message, problem_remedy), *duplicates in groups.values():
-        plugin = re.match(r"(?:.*/)?wp-content/(?:plugins|themes)/([^/]+)/", name)
-        remedy = (
-            f"update {plugin[1]}, or {problem_remedy}" if plugin and message.startswith("PHP") else problem_remedy
-        )
-        if message.startswith("PHP") and re.search(r"\bwp-(admin|includes)/", name):
+    for (message, _), occurrences in groups.items():
+        (name, line, remedy), duplicates = occurrences[0], occurrences[1:]
+        is_obsolete_code = message.startswith("PHP")
+        if is_obsolete_code and re.search(r"\bwp-(admin|includes)/", name):
             remedy = "update WordPress"
+        elif is_obsolete_code and (plugin := re.match(r"(?:.*/)?wp-content/(?:plugins|themes)/([^/]+)/", name)):
+            remedy = f"update {plugin[1]}, or {remedy}"
         location = f"{posixpath.normpath(f'{source}/{name}')}:{line}"
         yield Finding(message + (f" (and in {len(duplicates)} more)" if duplicates else ""), location, remedy)
+
+
+def _third_party_folder(name: str) -> str:
+    match = _THIRD_PARTY_FOLDER.search(name)
+    return match[0] if match else ""
 
 
 def _find_old_paths(
@@ -88,21 +95,21 @@ def _find_old_paths(
     for name, text in scripts.items():
         if "vendor/" in name:
             continue
-        for match in _OLD_PATH.finditer(text):
+        for match in _OLD_SERVER_PATH.finditer(text):
             position = match.start()
-            if (
-                text[position - 1] in "'\""
-                and mask_non_code(text, True)[position] != " "
-                and not _is_only_mentioned(text, position)
-            ):
+            begins_string = text[position - 1] in "'\"" and mask_non_code(text, keep_strings=True)[position] != " "
+            if begins_string and not _is_only_mentioned(text, position):
                 remedy = _LOG_FILE_REMEDY if match[0].endswith("log") else "build the path from __DIR__"
                 yield name, line_at(text, position), message.format(quote_input(match[0])), remedy
     for name, text in config_files.items():
-        for line in htaccess.parse_directives(text):
-            rule_match = not htaccess.SETS_MANAGED_SETTING.match(line.text) and _OLD_PATH.search(line.text)
-            if rule_match and line.text[0] != ";" and line.text[rule_match.start() - 1] in " \t'\"=:":
-                remedy = f"use the site's new path, {install_dir(layer)}/current, or remove the line"
-                yield name, line.number, message.format(quote_input(rule_match[0])), remedy
+        for directive in htaccess.parse_directives(text):
+            path_match = not htaccess.SETS_MANAGED_SETTING.match(directive.text) and _OLD_SERVER_PATH.search(
+                directive.text
+            )
+            # Skip the comments of .user.ini (";"), and matches in the middle of a longer path.
+            if path_match and directive.text[0] != ";" and directive.text[path_match.start() - 1] in " \t'\"=:":
+                remedy = f"use the site's new path, {current_release(layer)}, or remove the line"
+                yield name, directive.number, message.format(quote_input(path_match[0])), remedy
 
 
 def _is_only_mentioned(text: str, position: int) -> bool:
@@ -115,13 +122,13 @@ def _is_only_mentioned(text: str, position: int) -> bool:
 
 def _check_directives(spec: Spec, layer: Layer, name: str, text: str) -> Iterator[SourceProblem]:
     """Report the ignored or harmful directives in ``text``, the contents of the PHP or Apache file ``name``."""
-    limit = spec.edge.max_body_size
+    max_body_size = spec.edge.max_body_size
     is_in_writable_folder = any(name.startswith(f"{folder}/") for folder in AppOptions.of(layer).files)
     if is_in_writable_folder:
-        for line in htaccess.parse_directives(text):
-            if htaccess.HTTPS.search(line.text):
+        for directive in htaccess.parse_directives(text):
+            if htaccess.HTTPS.search(directive.text):
                 remedy = "remove the rule: the edge sends everybody to HTTPS"
-                yield name, line.number, "%{HTTPS} is always off in a folder listed in `files`", remedy
+                yield name, directive.number, "%{HTTPS} is always off in a folder listed in `files`", remedy
     if name.endswith(".user.ini"):
         for match in htaccess.SETS_MANAGED_SETTING.finditer(text):
             yield name, line_at(text, match.start()), f"this overrides the cluster's {match[1]}", "remove the line"
@@ -133,14 +140,14 @@ def _check_directives(spec: Spec, layer: Layer, name: str, text: str) -> Iterato
             yield name, setting.line_number, message, "remove the line"
         elif setting.is_conditional:
             yield name, setting.line_number, f"{setting.name} is ignored inside a section", "move the line out of it"
-        elif setting.name == "upload_max_filesize" and 0 < _parse_size(limit) < _parse_size(setting.value):
-            message = f"the site allows uploads of {setting.value}, but the edge accepts only {limit}"
+        elif setting.name == "upload_max_filesize" and 0 < _parse_size(max_body_size) < _parse_size(setting.value):
+            message = f"the site allows uploads of {setting.value}, but the edge accepts only {max_body_size}"
             yield name, setting.line_number, message, f"give the edge `max_body_size: {setting.value.lower()}`"
 
 
 def _parse_size(size: str) -> int:
     match = re.fullmatch(r"(\d{1,18})([kmg]?)", size.lower())
-    return int(match[1]) * _UNITS[match[2]] if match else 0
+    return int(match[1]) * _BYTES_BY_SUFFIX[match[2]] if match else 0
 
 
 def _find_first_call(scripts: Mapping[str, str], function: str) -> tuple[str, int] | None:
@@ -175,10 +182,13 @@ def _find_site_copies(layer: Layer, names: Iterable[str]) -> Iterator[Finding]:
         for name in names
         if name.startswith(root_prefix) and not name.startswith(f"{root_prefix}.")
     ]
-    dangers = {_ARCHIVE: "anybody can download {}", _DUMP: "every release copies {} to the servers needlessly"}
-    for pattern, danger in dangers.items():
+    message_templates = {
+        _ARCHIVE: "anybody can download {}",
+        _DUMP: "every release copies {} to the servers needlessly",
+    }
+    for pattern, template in message_templates.items():
         if copies := [path for path in served_paths if pattern.fullmatch(path)]:
-            message = danger.format(quote_input(copies[0]) + (f" and {len(copies) - 1} more" if copies[1:] else ""))
+            message = template.format(quote_input(copies[0]) + (f" and {len(copies) - 1} more" if copies[1:] else ""))
             location = posixpath.normpath(f"{options.source}/{root_prefix}{copies[0]}")
             yield Finding(message, location, "move copies of the site out of its folder")
 

@@ -35,16 +35,16 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
     has_code = options.build or any(name.endswith(".php") for name in (*tree.names, *tree.links))
     if options.php and has_code and not (is_wordpress or is_reported) and (remedy := session_remedy(spec, layer)):
         yield Finding(LOCAL_SESSIONS, location, remedy)
-    if key := next(filter(_PRIVATE_KEY_FILE.fullmatch, tree.names), ""):
-        message = f"every release copies the private key {quote_input(key)} to the servers"
+    if key_file := next(filter(_PRIVATE_KEY_FILE.fullmatch, tree.names), ""):
+        message = f"every release copies the private key {quote_input(key_file)} to the servers"
         yield Finding(message, f"{location}.source", "move it out of the application's folder")
     yield from _check_dotenv(options, tree, f"{location}.source")
     # Missing files are reported only if there is no build, because a build may create any file.
     if options.php and not options.build:
         yield from _check_document_root(options, tree, f"{location}.php")
     if not (options.build or options.image or "package.json" in tree.names):
-        for option, line in (commands_by_option(options) | {"before_release": options.before_release}).items():
-            if (match := _SCRIPT.match(line)) and not tree.may_have(posixpath.normpath(match[1])):
+        for option, command in (commands_by_option(options) | {"before_release": options.before_release}).items():
+            if (match := _SCRIPT.match(command)) and not tree.may_have(posixpath.normpath(match[1])):
                 message = f"{quote_input(options.source)} has no file {match[1]}"
                 yield Finding(message, f"{location}.{option}", "give the script's path within that folder")
 
@@ -60,8 +60,10 @@ def _check_dotenv(options: AppOptions, tree: Tree, location: str) -> Iterator[Fi
 
 def _check_document_root(options: AppOptions, tree: Tree, location: str) -> Iterator[Finding]:
     """Yield a finding if the option ``php`` is not an existing folder, or is above the real document root."""
-    indexes = (name for name in (*tree.names, *tree.links) if posixpath.basename(name) in ("index.php", "index.html"))
-    roots = sorted((posixpath.dirname(name) or "." for name in indexes), key=lambda root: (root.count("/"), root))
+    index_files = (
+        name for name in (*tree.names, *tree.links) if posixpath.basename(name) in ("index.php", "index.html")
+    )
+    roots = sorted((posixpath.dirname(name) or "." for name in index_files), key=lambda root: (root.count("/"), root))
     usual_roots = [root for root in roots if root in ("public", "public_html", "htdocs", "web", "webroot", "www")]
     remedy = f"write `php: {(usual_roots or roots)[0]}`" if roots else "name the folder that contains index.php"
     if options.php != "." and not tree.may_have(options.php):

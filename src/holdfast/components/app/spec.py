@@ -18,6 +18,7 @@ from holdfast.model.fields import (
     matching,
 )
 from holdfast.model.folders import shared_folder_paths
+from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import ApplicationOptions, Host, Layer, ShardedOptions, Spec
 
 PathPrefix = Annotated[
@@ -40,7 +41,7 @@ DEFAULT_HEALTH_PATH = "/healthz"
 
 
 # The name of the secret that holds the password for the image's registry. The application never receives it.
-REGISTRY_PASSWORD = "REGISTRY_PASSWORD"  # noqa: S105 (its name)
+REGISTRY_PASSWORD = "REGISTRY_PASSWORD"  # noqa: S105 (not a password)
 
 # An application whose layer is not named "app" listens on a port in this range, derived from the layer's name.
 FIRST_PORT, PORT_COUNT = 8100, 900
@@ -240,6 +241,16 @@ def install_dir(layer: Layer) -> str:
     return f"/opt/holdfast/{app_name(layer)}"
 
 
+def current_release(layer: Layer) -> str:
+    """Return the path of the link to an application's live release."""
+    return f"{install_dir(layer)}/current"
+
+
+def program_path(layer: Layer, name: str) -> str:
+    """Return the path of one of the helper programs that Holdfast installs for an application."""
+    return f"{LIBRARY}/{app_name(layer)}-{name}"
+
+
 def app_unit(layer: Layer) -> str:
     """Return the systemd unit of an application."""
     return f"{app_name(layer)}.service"
@@ -257,7 +268,12 @@ def environment_file(layer: Layer) -> str:
 
 def working_dir(layer: Layer) -> str:
     """Return the directory in which an application runs."""
-    return f"{install_dir(layer)}/current" if source_location(layer) else app_data_dir(layer)
+    return current_release(layer) if source_location(layer) else app_data_dir(layer)
+
+
+def data_folder_path(spec: Spec, layer: Layer, folder: str) -> str:
+    """Return where an entry of the option ``files`` is stored: in a shared folder, or on the host's own disk."""
+    return shared_folder_paths(spec, layer).get(folder, f"{app_data_dir(layer)}/{folder}")
 
 
 def local_data_folders(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -273,7 +289,7 @@ def port_of(layer: Layer) -> int:
 
 
 def container_id_range(layer: Layer) -> tuple[int, int]:
-    """Return the first and last host ID for the users and groups of an application's containers."""
+    """Return the first and last user or group ID that an application's containers use on the host."""
     first = FIRST_ID + IDS_PER_APP * layer.name_hash(ID_RANGES)
     return first, first + IDS_PER_APP - 1
 
@@ -293,14 +309,14 @@ def health_check_host(spec: Spec, layer: Layer, host: Host) -> str:
 
 
 def shard_layers_by_variable(spec: Spec, app_layer: Layer) -> dict[str, str]:
-    """Map each variable that lists the servers of a sharded cache to that cache's layer."""
+    """Return the layer name of each sharded cache, keyed by the environment variable that lists its servers."""
     sharded = (layer.name for layer in spec.of_kind("cache") if isinstance(layer.options, ShardedOptions))
     used = (name for name in sharded if AppOptions.of(app_layer).uses_cache(name))
     return {f"{name.upper().replace('-', '_')}_SERVERS": name for name in used}
 
 
 def cache_layers_by_variable(spec: Spec, layer: Layer) -> dict[str, str]:
-    """Map each variable that holds a cache's URL to that cache's layer. CACHE_URL is added for the first cache."""
+    """Return each cache's layer name, keyed by the variable with its URL. The first cache also gets CACHE_URL."""
     cache_layers = spec.caches_of(layer)
     variables = {f"{cache.name_in_file.upper().replace('-', '_')}_URL": cache.name for cache in cache_layers}
     return {"CACHE_URL": cache_layers[0].name, **variables} if cache_layers else {}

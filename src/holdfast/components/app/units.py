@@ -1,7 +1,7 @@
 """The systemd units and wrapper scripts that run an application's programs."""
 
 import shlex
-from functools import partial
+from dataclasses import dataclass
 
 from holdfast.components.app.containers import (
     IMAGE_CHECK_UNIT,
@@ -18,10 +18,11 @@ from holdfast.components.app.spec import (
     AppOptions,
     app_data_dir,
     app_name,
+    current_release,
     environment_file,
-    install_dir,
     local_data_folders,
     port_of,
+    program_path,
     working_dir,
 )
 from holdfast.components.app.writable import scratch_folders, writable_mounts
@@ -31,7 +32,6 @@ from holdfast.model.parts import File, escape_marks
 from holdfast.model.quoting import systemd_word
 from holdfast.model.recipe import split_release_name
 from holdfast.model.site_state import GATE_PROGRAM, IN_CHARGE
-from holdfast.model.spec import Layer
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
 
@@ -65,51 +65,73 @@ SANDBOX = (
 )
 
 
-def render_app_unit(context: Context, name: str, command: str, **overrides: object) -> str:
-    """Return the text of the unit ``name``, which runs the application's web server or one of its workers or jobs.
+@dataclass(frozen=True, slots=True)
+class UnitRole:
+    """The unit settings that differ between the web server, workers and jobs.
 
-    ``overrides`` are the template variables in which the unit differs from that of the web server.
+    - ``stop_s``: how long the program may take to exit after SIGTERM.
+    - ``max_restart_delay``: the longest delay before a program that keeps exiting is restarted.
+    - ``part_of``: the unit with which a worker or job stops; "" for the web server.
+    - ``is_single``: whether the program runs on only one host at a time.
+    - ``job``, ``record_command``: the name of a job, and the command that records its runs.
     """
+
+    title: str
+    stop_s: int
+    max_restart_delay: str = "1min"
+    part_of: str = ""
+    is_single: bool = False
+    job: str = ""
+    record_command: str = ""
+
+
+def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -> str:
+    """Return the text of the unit ``name``, which runs the application's web server or one of its workers or jobs."""
     layer, source = context.layer, context.spec.sources.get(context.layer.name)
-    has_dependencies = source is not None and split_release_name(source.digest)[1]
+    bin_dirs = DEPENDENCY_BIN_DIRS if source and split_release_name(source.digest)[1] else ()
     container = name.removesuffix(".service") if AppOptions.of(layer).image else ""
     command = container_command(context, container, command) if container else command
-    if context.spec.sites and "owner" in overrides:
-        # Only workers and jobs have an "owner": they stop whenever that unit stops. They run under `GATE_PROGRAM`,
-        # which waits until their site is in charge. Those that run on one host only ("single") also wait until their
-        # counterpart at the other site has stopped.
-        # A web server need not wait: at the standby site it gets no requests, and so does nothing.
-        stop_s = float(str(overrides["stop_s"]))
-        command = f"{GATE_PROGRAM} {stop_s + SWITCH_NOTICE_S if 'single' in overrides else 0:g} {stop_s:g} {command}"
-    title = f"The application{'' if layer.name == 'app' else f' {layer.name}'} (by Holdfast)"
-    # A web server may exit while its database is down. It is restarted after a short pause, because visitors wait.
-    defaults = {"title": title, "stop_s": 10, "pause_max": "10s", "ended": exit_hook_path(layer)}
-    return render(
-        __package__,
+    if context.spec.sites and role.part_of:
+        # `GATE_PROGRAM` delays a worker or job until its site is in charge. With ``is_single``, it also waits for
+        # the other site's instance to stop. A web server needs no gate: the standby site gets no requests.
+        start_delay_s = role.stop_s + SWITCH_NOTICE_S if role.is_single else 0
+        command = f"{GATE_PROGRAM} {start_delay_s:g} {role.stop_s:g} {command}"
+    return _render(
+        context,
         "app.service.j2",
-        in_charge=IN_CHARGE if context.spec.sites else "",
+        role=role,
         container=container,
-        sandbox=SANDBOX,
-        image_check=IMAGE_CHECK_UNIT,
-        mounts=_mounts(context, f"{install_dir(layer)}/current"),
-        scratch=scratch_folders(layer),
-        sockets=SOCKET_DIR if AppOptions.of(layer).php else "",
-        pins=_safe_mount_paths(context),
-        pin=_mount_program(layer),
-        shared=folder_wait_program(context),
-        shared_by=[binding.offer.terms.unit for binding in context.bindings_of(SharedFolderTerms)],
-        shared_root=MOUNT_ROOT,
-        sites=bool(context.spec.sites),
-        merge=merge_command(context),
         command=escape_marks(quote_for_systemd(command)),
         directory=working_dir(layer),
-        release=working_dir(layer) if source else "",
-        environment=environment_file(layer),
+        has_releases=source is not None,
+        bin_dirs=[f"{current_release(layer)}/{bin_dir}" for bin_dir in bin_dirs],
+        mounts=_mounts(context, current_release(layer)),
+        mount_units=[binding.offer.terms.unit for binding in context.bindings_of(SharedFolderTerms)],
+        merge_command=merge_command(context),
+        socket_dir=SOCKET_DIR if AppOptions.of(layer).php else "",
+        exit_hook=program_path(layer, "ended"),
+        sites=context.spec.sites,
+        in_charge=IN_CHARGE,
+    )
+
+
+def _render(context: Context, template: str, **values: object) -> str:
+    """Render a template with ``values``, and with the values that units and scripts have in common."""
+    layer = context.layer
+    return render(
+        __package__,
+        template,
         user=app_name(layer),
-        programs=[f"{install_dir(layer)}/current/{bin_dir}" for bin_dir in DEPENDENCY_BIN_DIRS]
-        if has_dependencies
-        else [],
-        **defaults | overrides,
+        environment=environment_file(layer),
+        sandbox=SANDBOX,
+        image_check=IMAGE_CHECK_UNIT,
+        scratch=scratch_folders(layer),
+        safe_root=f"{SAFE_MOUNT_ROOT}/{app_name(layer)}",
+        safe_paths=_safe_mount_paths(context),
+        mount_program=program_path(layer, "mounts"),
+        folder_wait_program=folder_wait_program(context),
+        shared_root=MOUNT_ROOT,
+        **values,
     )
 
 
@@ -123,43 +145,24 @@ def ports_drop_in(context: Context, name: str) -> File:
     return File(f"/etc/systemd/system/{name}.d/ports.conf", render(__package__, "ports.conf.j2", ports=other_ports))
 
 
-def exit_hook_path(layer: Layer) -> str:
-    """Return the path of the program that runs when one of an application's units has stopped."""
-    return f"/usr/local/lib/holdfast/{app_name(layer)}-ended"
-
-
 def render_runner_script(context: Context) -> str:
     """Return the script that runs one command as the application's user, with its environment and its PATH."""
-    layer = context.layer
-    template_vars: dict[str, object] = {"user": app_name(layer), "environment": environment_file(layer)}
-    template_vars |= {"pin": _mount_program(layer)}
-    if AppOptions.of(layer).image:
-        template_vars["volume_check"] = shlex.join(volume_check_command(layer))
+    if AppOptions.of(context.layer).image:
+        volume_check = shlex.join(volume_check_command(context.layer))
         options = escape_marks(" ".join(container_options(context)))
-        return render(
-            __package__, "run-container.sh.j2", options=options, image_check=IMAGE_CHECK_UNIT, **template_vars
-        )
-    template_vars |= {"shared": folder_wait_program(context), "shared_root": MOUNT_ROOT, "sandbox": SANDBOX}
-    mount_pairs = _mounts(context, "$directory")
-    return render(
-        __package__,
-        "run.sh.j2",
-        installed=DEPENDENCY_BIN_DIRS,
-        mounts=mount_pairs,
-        pins=_safe_mount_paths(context),
-        **template_vars,
-    )
+        return _render(context, "run-container.sh.j2", options=options, volume_check=volume_check)
+    return _render(context, "run.sh.j2", bin_dirs=DEPENDENCY_BIN_DIRS, mounts=_mounts(context, "$directory"))
 
 
-def _mounts(context: Context, release: str) -> tuple[tuple[str, str], ...]:
-    return (*php_mounts(context.spec, context.layer, release), *writable_mounts(context.spec, context.layer))
+def _mounts(context: Context, release_dir: str) -> tuple[tuple[str, str], ...]:
+    return (*php_mounts(context.spec, context.layer, release_dir), *writable_mounts(context.spec, context.layer))
 
 
 def _safe_mount_paths(context: Context) -> dict[str, str]:
-    """Map each folder in `app_data_dir` that the units mount to a path below `SAFE_MOUNT_ROOT`.
+    """Return a path below `SAFE_MOUNT_ROOT` for each folder that the units mount from `app_data_dir`.
 
     Root bind-mounts the folder at that path, and the units mount it from there, because the application could replace
-    the original folder with a symlink. The templates call these paths *pins*.
+    the original folder with a symlink.
     """
     layer = context.layer
     data_prefix = f"{app_data_dir(layer)}/"
@@ -170,22 +173,19 @@ def _safe_mount_paths(context: Context) -> dict[str, str]:
     }
 
 
-def _mount_program(layer: Layer) -> str:
-    return f"/usr/local/lib/holdfast/{app_name(layer)}-mounts"
-
-
 def mount_program_parts(context: Context) -> tuple[File, ...]:
     """Return the program that bind-mounts the application's folders below `SAFE_MOUNT_ROOT`, if it has any."""
-    layer, safe_paths = context.layer, _safe_mount_paths(context)
-    render_script = partial(render, __package__, name=app_name(layer), pinned=f"{SAFE_MOUNT_ROOT}/{app_name(layer)}")
+    layer = context.layer
     if AppOptions.of(layer).image:
         folders = local_data_folders(context.spec, layer)
-        text = render_script("volume.sh.j2", own=app_data_dir(layer), view=nosymfollow_mount(layer), folders=folders)
-    elif safe_paths:
-        text = render_script("mounts.sh.j2", pins=safe_paths, scratch=scratch_folders(layer))
+        text = _render(
+            context, "volume.sh.j2", source=app_data_dir(layer), target=nosymfollow_mount(layer), folders=folders
+        )
+    elif _safe_mount_paths(context):
+        text = _render(context, "mounts.sh.j2")
     else:
         return ()
-    return (File(_mount_program(layer), text, mode=0o755),)
+    return (File(program_path(layer, "mounts"), text, mode=0o755),)
 
 
 def quote_for_systemd(command: str) -> str:

@@ -15,12 +15,12 @@ from holdfast.model.spec import Layer, ShardedOptions, Spec
 from holdfast.model.storage import BackupOptions
 
 LOCAL_SESSIONS = "PHP's sessions stay on one server, so visitors lose their login or cart"
-_DEVELOPMENT = "this is for development: error pages may show code and secrets to visitors"
+_DEBUG_MODE_HARM = "this is for development: error pages may show code and secrets to visitors"
 _USE_CLUSTER_URLS = "have the application read DATABASE_URL or CACHE_URL"
 # Each entry has a pattern for an environment variable (NAME=value), the harm that it does, and the remedy.
 _VARIABLE_MISTAKES = (
-    (r"((APP|DJANGO|FLASK|WP)_)?DEBUG=(1|on|true|yes)", _DEVELOPMENT, "set it to false"),
-    (r"(APP|FLASK|NODE|RACK|RAILS|ASPNETCORE)_ENV\w*=(dev\w*|local)", _DEVELOPMENT, "set it to production"),
+    (r"((APP|DJANGO|FLASK|WP)_)?DEBUG=(1|on|true|yes)", _DEBUG_MODE_HARM, "set it to false"),
+    (r"(APP|FLASK|NODE|RACK|RAILS|ASPNETCORE)_ENV\w*=(dev\w*|local)", _DEBUG_MODE_HARM, "set it to production"),
     (
         r"(NODE_TLS_REJECT_UNAUTHORIZED|PYTHONHTTPSVERIFY)=0|PGSSLMODE=disable",
         "this switches TLS off, or disables the verification of certificates",
@@ -59,7 +59,7 @@ _SYSTEM_SETTINGS = re.compile(
     r"apparmor|apt|chrony|dbus-1|default|dpkg|holdfast|netplan|network|polkit-1|security|ss[hl]|systemd|udev|wireguard"
     r"|cron\..*|.*\.d"
 )
-_DATABASE_LOGIN = ("DB_HOST", "DB_NAME", "DB_PASSWORD", "DB_PORT", "DB_SSL_CA", "DB_USER")
+_DATABASE_VARIABLES = ("DB_HOST", "DB_NAME", "DB_PASSWORD", "DB_PORT", "DB_SSL_CA", "DB_USER")
 
 
 # The option that has a weakness, the harm, and the remedy.
@@ -69,22 +69,13 @@ OptionWeakness = tuple[str, str, str]
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Yield the weaknesses of an application's commands, variables, folders and placement."""
     yield from command_weaknesses(layer)
-    option_weaknesses = (
-        *_check_environment(spec, layer),
-        *_check_files(spec, layer),
-        *_check_settings(layer),
-        *_check_image_tag(layer),
-    )
     options, location = AppOptions.of(layer), f"layers.{layer.name}"
-    for option, harm, remedy in option_weaknesses:
-        yield Finding(harm, f"{location}.{option}", remedy)
+    for check in (_check_environment, _check_files, _check_settings, _check_image_tag):
+        for option, harm, remedy in check(spec, layer):
+            yield Finding(harm, f"{location}.{option}", remedy)
     if options.mail == "catch":
-        yield Finding(
-            "the application's mail never leaves the host",
-            f"{location}.mail",
-            "remove `mail: catch` to go live",
-            Severity.LOW,
-        )
+        harm = "the application's mail never leaves the host"
+        yield Finding(harm, f"{location}.mail", "remove `mail: catch` to go live", Severity.LOW)
     # Only packages are checked for local sessions here; `source_check` does that for an application with a source.
     # WordPress is exempt, because it keeps logins in cookies.
     if options.php and options.package not in ("", "wordpress") and (remedy := session_remedy(spec, layer)):
@@ -93,10 +84,10 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     yield from _check_restore_queries(spec)
 
 
-def is_for_development(name: str, text: str) -> bool:
+def is_for_development(name: str, value: str) -> bool:
     """Return whether a variable switches on a framework's debug mode."""
-    patterns = (pattern for pattern, harm, _ in _VARIABLE_MISTAKES if harm == _DEVELOPMENT)
-    return any(re.fullmatch(pattern, f"{name}={text}", re.IGNORECASE) for pattern in patterns)
+    patterns = (pattern for pattern, harm, _ in _VARIABLE_MISTAKES if harm == _DEBUG_MODE_HARM)
+    return any(re.fullmatch(pattern, f"{name}={value}", re.IGNORECASE) for pattern in patterns)
 
 
 def session_remedy(spec: Spec, layer: Layer) -> str:
@@ -113,7 +104,7 @@ def session_remedy(spec: Spec, layer: Layer) -> str:
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return the cost of losing members.
+    """Return the outage that results when some of the application's hosts are lost.
 
     Any remaining host can serve visitors, but files that are not shared are lost with their host.
     """
@@ -128,7 +119,7 @@ def outage(context: Context, loss: Loss) -> Outage:
     return NO_OUTAGE
 
 
-def _check_image_tag(layer: Layer) -> Iterator[OptionWeakness]:
+def _check_image_tag(_spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     """Report an image without a version tag. An image name is pulled only once, so such an image is never updated."""
     options = AppOptions.of(layer)
     name, _, version = options.image.rpartition("/")[2].partition(":")
@@ -142,16 +133,16 @@ def _check_image_tag(layer: Layer) -> Iterator[OptionWeakness]:
 def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     options = AppOptions.of(layer)
     mistakes = (*_VARIABLE_MISTAKES, *_MULTI_HOST_MISTAKES) if len(layer.hosts) > 1 else _VARIABLE_MISTAKES
-    for name, text in options.environment.items():
+    for name, value in options.environment.items():
         for pattern, harm, remedy in mistakes:
-            if re.fullmatch(pattern, f"{name}={text}", re.IGNORECASE):
+            if re.fullmatch(pattern, f"{name}={value}", re.IGNORECASE):
                 yield f"environment.{name}", harm, remedy
     for name in filter(_PROVIDER_SECRET.fullmatch, options.secrets):
         harm = f"this generates a random {name}, which your provider will not accept"
         yield "secrets", harm, f"remove it, and run holdfast secret set {name} --app {layer.name}"
     if spec.of_kind("database") and options.database != NO_DATABASE:
         for option, names in (("environment", options.environment), ("secrets", options.secrets)):
-            if overridden_names := ", ".join(name for name in _DATABASE_LOGIN if name in names):
+            if overridden_names := ", ".join(name for name in _DATABASE_VARIABLES if name in names):
                 harm = f"this replaces the cluster's {overridden_names}: the application may not reach its database"
                 yield option, harm, f"remove {overridden_names}; for a database elsewhere, add `database: none`"
 
@@ -177,23 +168,20 @@ def _sharing_remedy(spec: Spec, options: AppOptions) -> str:
     if options.image:
         return "keep a container's uploads in the database or an object storage"
     three_hosts = spec.spread_over_zones((), (host.name for host in spec.hosts), 3)
-    hosts = f", hosts: [{', '.join(three_hosts)}]" if len(spec.hosts) > len(three_hosts) else ""
+    hosts_option = f", hosts: [{', '.join(three_hosts)}]" if len(spec.hosts) > len(three_hosts) else ""
     first_step = "a third host, and " if len(three_hosts) < 3 else ""
-    return f"add {first_step}`uploads: {{kind: files{hosts}}}` under `layers`"
+    return f"add {first_step}`uploads: {{kind: files{hosts_option}}}` under `layers`"
 
 
-def _check_settings(layer: Layer) -> Iterator[OptionWeakness]:
+def _check_settings(_spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     """Report ``settings`` that configure the server itself, or that copy a system file of the operator's computer."""
     for path, local_file in AppOptions.of(layer).settings.items():
         if _SYSTEM_SETTINGS.fullmatch(path.split("/")[2]):
             harm = f"{path} configures the server itself: a mistake can lock you out, or give others root access"
             yield "settings", harm, "name only the application's own files, below /etc/NAME"
         if is_system_path(local_file):
-            yield (
-                "settings",
-                f"this computer's {local_file} is copied to the servers",
-                "name a file beside the cluster file",
-            )
+            harm = f"this computer's {local_file} is copied to the servers"
+            yield "settings", harm, "name a file beside the cluster file"
 
 
 def _check_restore_queries(spec: Spec) -> Iterator[Finding]:

@@ -8,9 +8,17 @@ dcs starts that target.
 import json
 from collections.abc import Iterator
 
-from holdfast.components.app.spec import AppOptions, Job, Worker, app_name, app_unit, is_awaiting_import, working_dir
-from holdfast.components.app.units import ports_drop_in, render_app_unit
-from holdfast.model.component import Binding, Context, Need
+from holdfast.components.app.spec import (
+    AppOptions,
+    Worker,
+    app_name,
+    app_unit,
+    is_awaiting_import,
+    program_path,
+    working_dir,
+)
+from holdfast.components.app.units import UnitRole, ports_drop_in, render_app_unit
+from holdfast.model.component import Context
 from holdfast.model.fields import duration_seconds
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value_mark
 from holdfast.model.programs import code_digest_file, launcher_file
@@ -18,38 +26,21 @@ from holdfast.model.spec import Layer
 from holdfast.model.templates import render
 from holdfast.model.terms import LockTerms
 
-SYSTEMD_DIR = "/etc/systemd/system"
 # A restart waits for a running job, but only for a limited time. After that the job is stopped, and has this long to
 # exit and record its result. That is enough even on a busy host.
 JOB_STOP_S = 30
 # How long a restart may take when it has no worker to wait for.
 RESTART_S = 120
-# The longest delay before a worker that keeps exiting is restarted.
-RESTART_DELAY_MAX = "1min"
 
 
-def list_single_workers_and_jobs(layer: Layer) -> tuple[dict[str, Worker], dict[str, Job]]:
-    """Return the single workers and all jobs, each by name. Both kinds run on one host at a time."""
-    options = AppOptions.of(layer)
-    return {name: worker for name, worker in options.workers.items() if worker.single}, options.schedule
+def workers_by_unit(layer: Layer, *, single: bool) -> dict[str, Worker]:
+    """Return either the single workers or the workers that run on every host, by the name of their unit."""
+    workers = AppOptions.of(layer).workers.items()
+    return {f"{app_name(layer)}-worker-{name}.service": worker for name, worker in workers if worker.single == single}
 
 
-def lock_needs(layer: Layer) -> tuple[Need, ...]:
-    """Return the `Need` for the guards' lock, or nothing if the application has no single workers or jobs."""
-    return (Need("lock"),) if AppOptions.of(layer).needs_dcs else ()
-
-
-def per_host_workers(layer: Layer) -> dict[str, Worker]:
-    """Return the workers that run on every host, keyed by their unit."""
-    options = AppOptions.of(layer)
-    return {
-        service_name(layer, "worker", name): worker for name, worker in options.workers.items() if not worker.single
-    }
-
-
-def service_name(layer: Layer, kind: str, name: str) -> str:
-    """Return the name of the systemd service of a worker or a job. ``kind`` is "worker" or "job"."""
-    return f"{app_name(layer)}-{kind}-{name}.service"
+def _job_unit(layer: Layer, name: str, unit_type: str = "service") -> str:
+    return f"{app_name(layer)}-job-{name}.{unit_type}"
 
 
 def guard_unit_name(layer: Layer) -> str:
@@ -59,122 +50,92 @@ def guard_unit_name(layer: Layer) -> str:
 
 def single_target_name(layer: Layer) -> str:
     """Return the name of the target that groups the single workers and jobs."""
-    return guard_unit_name(layer).replace(".service", ".target")
+    return f"{app_name(layer)}-single.target"
 
 
-def guard_program(layer: Layer) -> str:
-    """Return the path of the guard's program. Each application has its own: no file may belong to two members."""
-    return f"/usr/local/lib/holdfast/{app_name(layer)}-single"
-
-
-def guard_settings_path(layer: Layer) -> str:
-    """Return the path of the guard's settings."""
-    return f"/etc/holdfast/{app_name(layer)}-single/settings.json"
+def guard_command(layer: Layer) -> tuple[str, str]:
+    """Return the command that runs the guard: the path of its program, and the path of its settings."""
+    return program_path(layer, "single"), f"/etc/holdfast/{app_name(layer)}-single/settings.json"
 
 
 def restart_timeout_s(layer: Layer) -> float:
     """Return how long a restart of the application may take, including the wait for its slowest worker."""
-    return RESTART_S + max(
-        (duration_seconds(worker.stop_within) for worker in AppOptions.of(layer).workers.values()), default=0
-    )
+    stop_times_s = [duration_seconds(worker.stop_within) for worker in AppOptions.of(layer).workers.values()]
+    return RESTART_S + max(stop_times_s, default=0)
 
 
 def worker_parts(context: Context) -> Iterator[Part]:
     """Yield the units of workers and jobs. Single workers and jobs are started by the guard."""
-    layer, (single_workers, jobs) = context.layer, list_single_workers_and_jobs(context.layer)
-    for name, worker in per_host_workers(layer).items():
-        title = f"A worker of {app_name(layer)} (by Holdfast)"
-        overrides: dict[str, object] = {"title": title, "owner": app_unit(layer), "pause_max": RESTART_DELAY_MAX}
-        overrides["stop_s"] = duration_seconds(worker.stop_within)
-        text = render_app_unit(context, name, worker.command, **overrides)
-        yield systemd_unit(name, text)
-        yield ports_drop_in(context, name)
-        yield Unit(name, timeout_s=restart_timeout_s(layer))
-    owner = single_target_name(layer)
-    for kind, programs in (("worker", single_workers), ("job", jobs)):
-        for short_name, definition in programs.items():
-            name = service_name(layer, kind, short_name)
-            title = f"A {kind} of {app_name(layer)} (by Holdfast)"
-            stop_s = duration_seconds(definition.stop_within) if kind == "worker" else JOB_STOP_S
-            overrides = {
-                "title": title,
-                "owner": owner,
-                "stop_s": stop_s,
-                "single": True,
-                "pause_max": RESTART_DELAY_MAX,
-            }
-            if kind == "job":
-                overrides |= {"job": short_name, "record": f"{guard_program(layer)} {guard_settings_path(layer)}"}
-            # A job must not act on partly imported data, so until the import its command is replaced with `true`.
-            is_paused = kind == "job" and is_awaiting_import(context.spec, layer)
-            text = render_app_unit(context, name, "true" if is_paused else definition.command, **overrides)
-            yield File(f"{SYSTEMD_DIR}/{name}", text, unit=guard_unit_name(layer), effect=Effect.RESTART)
-            yield ports_drop_in(context, name)
-    yield from guard_parts(context)
+    layer, options = context.layer, AppOptions.of(context.layer)
+    title, target = f"A worker of {app_name(layer)} (by Holdfast)", single_target_name(layer)
+    for unit, worker in workers_by_unit(layer, single=False).items():
+        role = UnitRole(title, duration_seconds(worker.stop_within), part_of=app_unit(layer))
+        yield systemd_unit(unit, render_app_unit(context, unit, worker.command, role))
+        yield ports_drop_in(context, unit)
+        yield Unit(unit, timeout_s=restart_timeout_s(layer))
+    for unit, worker in workers_by_unit(layer, single=True).items():
+        role = UnitRole(title, duration_seconds(worker.stop_within), part_of=target, is_single=True)
+        yield _guarded_unit_file(layer, unit, render_app_unit(context, unit, worker.command, role))
+        yield ports_drop_in(context, unit)
+    title, record_command = f"A job of {app_name(layer)} (by Holdfast)", " ".join(guard_command(layer))
+    for name, job in options.schedule.items():
+        unit = _job_unit(layer, name)
+        role = UnitRole(title, JOB_STOP_S, part_of=target, is_single=True, job=name, record_command=record_command)
+        # A job must not act on partly imported data, so until the import its command is replaced with `true`.
+        command = "true" if is_awaiting_import(context.spec, layer) else job.command
+        yield _guarded_unit_file(layer, unit, render_app_unit(context, unit, command, role))
+        yield ports_drop_in(context, unit)
+    if options.needs_dcs:
+        yield from _guard_parts(context)
 
 
-def guard_parts(context: Context) -> Iterator[Part]:
+def _guard_parts(context: Context) -> Iterator[Part]:
     """Yield the guard, its target, and the timers of the jobs."""
-    layer, (workers, jobs) = context.layer, list_single_workers_and_jobs(context.layer)
-    if not workers and not jobs:
-        return
-    guard_unit, folder = guard_unit_name(layer), guard_settings_path(layer).rpartition("/")[0]
-    timers = {name: _timer(layer, name) for name in jobs}
-    units = [service_name(layer, "worker", name) for name in workers]
+    layer, jobs = context.layer, AppOptions.of(context.layer).schedule
+    guard_unit, target = guard_unit_name(layer), single_target_name(layer)
+    program, settings_path = guard_command(layer)
+    folder = settings_path.rpartition("/")[0]
     yield Package("python3")
-    yield launcher_file(guard_program(layer), "app single", unit=guard_unit)
+    yield launcher_file(program, "app single", unit=guard_unit)
     yield code_digest_file(guard_unit, "app single")
     yield Directory(folder, mode=0o700)
-    tls_dir = f"{folder}/tls"
-    yield from _certificates(context.host.name, tls_dir)
+    yield from _certificates(context.host.name, f"{folder}/tls")
+
+    workers = workers_by_unit(layer, single=True)
+    services = [*workers, *(_job_unit(layer, name) for name in jobs)]
+    # The guard tries the broker (the server of the lock) on its own host first.
+    brokers = sorted(context.bindings_of(LockTerms), key=lambda broker: broker.host != context.host)
     settings = {
         "lock": layer.name,
         "host": context.host.name,
-        "tls": tls_dir,
-        "endpoints": [f"{server.host.address}:{server.offer.port}" for server in _lock_servers_local_first(context)],
-        "target": single_target_name(layer),
-        "units": [*units, *(service_name(layer, "job", name) for name in jobs)],
-        "jobs": {name: _job_settings(layer, name, job) for name, job in jobs.items()},
+        "tls": f"{folder}/tls",
+        "endpoints": [f"{broker.host.address}:{broker.offer.port}" for broker in brokers],
+        "target": target,
+        "units": services,
+        "jobs": {
+            name: {"at": job.at, "unit": _job_unit(layer, name), "stop_within_s": duration_seconds(job.stop_within)}
+            for name, job in jobs.items()
+        },
     }
-    yield File(
-        guard_settings_path(layer), json.dumps(settings, indent=1) + "\n", unit=guard_unit, effect=Effect.RESTART
-    )
-    target_units = [*units, *timers.values()]
-    texts = {
-        single_target_name(layer): render(
-            __package__, "single.target.j2", name=app_name(layer), guard=guard_unit, units=target_units
-        )
-    }
-    texts |= {
-        timers[name]: render(__package__, "job.timer.j2", name=name, at=job.at, target=single_target_name(layer))
-        for name, job in jobs.items()
-    }
-    command = f"{guard_program(layer)} {guard_settings_path(layer)}"
+    yield File(settings_path, json.dumps(settings, indent=1) + "\n", unit=guard_unit, effect=Effect.RESTART)
+
+    def render_unit(unit: str, template: str, **values: object) -> File:
+        return _guarded_unit_file(layer, unit, render(__package__, template, name=app_name(layer), **values))
+
+    timers = {name: _job_unit(layer, name, "timer") for name in jobs}
+    yield render_unit(target, "single.target.j2", guard=guard_unit, units=[*workers, *timers.values()])
+    for name, job in jobs.items():
+        yield render_unit(timers[name], "job.timer.j2", job=name, at=job.at, target=target)
     release = working_dir(layer) if layer.name in context.spec.sources else ""
-    texts[guard_unit] = render(
-        __package__,
-        "single.service.j2",
-        release=release,
-        name=app_name(layer),
-        command=command,
-        units=settings["units"],
-    )
-    for name, text in texts.items():
-        yield File(f"{SYSTEMD_DIR}/{name}", text, unit=guard_unit, effect=Effect.RESTART)
+    command = f"{program} {settings_path}"
+    yield render_unit(guard_unit, "single.service.j2", release=release, command=command, units=services)
     verify = ("systemd-analyze", "calendar", *(job.at for job in jobs.values())) if jobs else ()
     yield Unit(guard_unit, verify=verify, timeout_s=restart_timeout_s(layer))
 
 
-def _job_settings(layer: Layer, name: str, job: Job) -> dict[str, object]:
-    return {
-        "at": job.at,
-        "unit": service_name(layer, "job", name),
-        "stop_within_s": duration_seconds(job.stop_within),
-    }
-
-
-def _timer(layer: Layer, name: str) -> str:
-    return service_name(layer, "job", name).replace(".service", ".timer")
+def _guarded_unit_file(layer: Layer, unit: str, text: str) -> File:
+    """Return a unit file. Changing it restarts the guard, and thus all single workers and jobs."""
+    return File(f"/etc/systemd/system/{unit}", text, unit=guard_unit_name(layer), effect=Effect.RESTART)
 
 
 def _certificates(host: str, folder: str) -> Iterator[Part]:
@@ -183,7 +144,3 @@ def _certificates(host: str, folder: str) -> Iterator[Part]:
     for name, pki_name in pki_names.items():
         # The guard reads these files again for each connection, so a change needs no restart.
         yield File(f"{folder}/{name}", value_mark(pki_name), mode=0o600, sensitive=name.endswith("key"))
-
-
-def _lock_servers_local_first(context: Context) -> list[Binding[LockTerms]]:
-    return sorted(context.bindings_of(LockTerms), key=lambda server: server.host != context.host)

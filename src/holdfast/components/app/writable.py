@@ -8,13 +8,12 @@ import re
 from collections.abc import Iterator
 from itertools import permutations
 
-from holdfast.components.app.spec import AppOptions, app_data_dir
-from holdfast.model.folders import shared_folder_paths
+from holdfast.components.app.spec import AppOptions, app_data_dir, data_folder_path
 from holdfast.model.spec import Layer, Problem, Spec
 
 # Commands that run as root in the application's units see the mounts too. Mount points are therefore allowed only in
 # directory trees that hold no programs or settings of the system.
-ROOTS = ("/usr/share", "/var/cache", "/var/lib", "/var/log", "/var/spool")
+TREES = ("/usr/share", "/var/cache", "/var/lib", "/var/log", "/var/spool")
 _SYSTEM_FOLDER = re.compile(r"(apt|dbus|debconf|dpkg|holdfast.*|journal|pam|private|python3?|systemd)")
 
 
@@ -24,11 +23,8 @@ def writable_mounts(spec: Spec, layer: Layer) -> tuple[tuple[str, str], ...]:
     The listed path is the mount point. If it ends in an entry of the option ``files``, the source is the data folder
     of that entry. Otherwise the source is a scratch folder, which is neither shared nor backed up.
     """
-    shared_folders = shared_folder_paths(spec, layer)
     entries = {path: _files_entry(layer, path) for path in AppOptions.of(layer).writable}
-    data_mounts = (
-        (shared_folders.get(name, f"{app_data_dir(layer)}/{name}"), path) for path, name in entries.items() if name
-    )
+    data_mounts = ((data_folder_path(spec, layer, name), path) for path, name in entries.items() if name)
     return (*data_mounts, *scratch_folders(layer).items())
 
 
@@ -56,11 +52,11 @@ def _files_entry(layer: Layer, path: str) -> str:
     return max((folder for folder in AppOptions.of(layer).files if path.endswith(f"/{folder}")), key=len, default="")
 
 
-def _folder_below_root(path: str) -> str:
-    """Return the name that follows one of `ROOTS` in a path ("x" for /var/lib/x/y), or "" if it is in no root."""
-    for root in ROOTS:
-        if path.startswith(f"{root}/"):
-            return path.removeprefix(f"{root}/").partition("/")[0]
+def _top_folder_in_tree(path: str) -> str:
+    """Return a path's first folder below one of `TREES` ("x" for /var/lib/x/y), or "" for other paths."""
+    for tree in TREES:
+        if path.startswith(f"{tree}/"):
+            return path.removeprefix(f"{tree}/").partition("/")[0]
     return ""
 
 
@@ -68,21 +64,20 @@ def check_writable_paths(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse writable paths that do not belong to the package alone, or that overlap."""
     options, option_path = AppOptions.of(layer), ("layers", layer.name, "writable")
     if options.writable and not options.package:
-        yield Problem(
-            option_path,
-            "`writable` applies only to a package",
-            f"other applications write to {app_data_dir(layer)}, and to the folders listed in `files`",
-        )
+        hint = f"other applications write to {app_data_dir(layer)}, and to the folders listed in `files`"
+        yield Problem(option_path, "`writable` applies only to a package", hint)
         return
     engines = tuple(other.engine for other in spec.layers.values() if other.kind != layer.kind)
     package_prefix = options.package.partition("-")[0]
     # Other services keep their data in /var/lib, so a document root there must also belong to the package.
-    root = [options.php] if options.package and options.php.startswith("/var/lib/") else []
-    for path, key in (dict.fromkeys(root, "php") | dict.fromkeys(options.writable, "writable")).items():
-        name = _folder_below_root(path)
+    option_by_path = {options.php: "php"} if options.package and options.php.startswith("/var/lib/") else {}
+    option_by_path |= dict.fromkeys(options.writable, "writable")
+    for path, option in option_by_path.items():
+        name = _top_folder_in_tree(path)
         if not name.startswith(package_prefix) or name.startswith(engines) or _SYSTEM_FOLDER.fullmatch(name):
-            hint = f"it must be in {', '.join(ROOTS[:-1])} or {ROOTS[-1]}, in a folder named after the package"
-            yield Problem((*option_path[:2], key), f"{path} does not belong to package {options.package} alone", hint)
+            hint = f"it must be in {', '.join(TREES[:-1])} or {TREES[-1]}, in a folder named after the package"
+            message = f"{path} does not belong to package {options.package} alone"
+            yield Problem(("layers", layer.name, option), message, hint)
     public_paths = [path for path in options.writable if options.php and path.startswith(f"{options.php}/")]
     public_by_entry = {_files_entry(layer, path): path for path in public_paths if _files_entry(layer, path)}
     for path in options.writable:

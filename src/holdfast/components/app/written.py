@@ -34,18 +34,13 @@ def written_folders(names: Collection[str], root: str = ".") -> tuple[str, ...]:
 
     ``names`` are the paths of all files in the source, and ``root`` is the document root within the source.
     """
-    name_set, folders_found = set(names), set[str]()
-    for prefix in {"", "" if root == "." else f"{root}/"}:
-        folders_found |= {
-            prefix + folder
-            for marker, folders in _FOLDERS_BY_MARKER.items()
-            if prefix + marker in name_set
-            for folder in folders
-        }
+    all_names, folders = set(names), set[str]()
+    # The program may be at the top of the source, or in the document root.
+    for prefix in ("",) if root == "." else ("", f"{root}/"):
+        for marker, program_folders in _FOLDERS_BY_MARKER.items():
+            if prefix + marker in all_names:
+                folders.update(prefix + folder for folder in program_folders)
         matches = (_WRITTEN_FILE.match(name, len(prefix)) for name in names if name.startswith(prefix))
-        folders_found |= {prefix + (match[1] or match[2]) for match in matches if match}
-    return tuple(
-        sorted(
-            folder for folder in folders_found if not any(folder.startswith(f"{other}/") for other in folders_found)
-        )
-    )
+        folders.update(prefix + (match[1] or match[2]) for match in matches if match)
+    nested_folders = {folder for folder in folders for outer in folders if folder.startswith(f"{outer}/")}
+    return tuple(sorted(folders - nested_folders))

@@ -13,7 +13,6 @@ from holdfast.components.app.build import build as build_application
 from holdfast.components.app.build import database_account
 from holdfast.components.app.build import declare as declare_application
 from holdfast.components.app.environment import CA_FILE
-from holdfast.components.app.php import php_command
 from holdfast.components.app.recipes import DEPENDENCY_BIN_DIRS
 from holdfast.components.app.spec import (
     NO_DATABASE,
@@ -22,16 +21,17 @@ from holdfast.components.app.spec import (
     app_data_dir,
     app_name,
     app_unit,
+    data_folder_path,
     environment_file,
     install_dir,
+    program_path,
     working_dir,
 )
 from holdfast.components.app.units import SANDBOX
-from holdfast.components.app.workers import per_host_workers
+from holdfast.components.app.workers import workers_by_unit
 from holdfast.components.staging.names import StagingNames
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer
 from holdfast.model.domains import is_wildcard
-from holdfast.model.folders import shared_folder_paths
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, User, systemd_drop_in, value_mark
 from holdfast.model.programs import launcher_file
 from holdfast.model.spec import NO_CACHE, Host, Layer, Spec
@@ -89,18 +89,16 @@ def staging_layer(spec: Spec, production: Layer) -> Layer:
     """Return the copy as a layer. It inherits no job, cache, shared folder or user-supplied secret."""
     names, production_options = StagingNames(production), AppOptions.of(production)
     layer = replace(production, name=names.layer, hosts=place(spec, production), owner=production.name)
-    domain_pattern = re.compile(
-        rf"(?<![\w.@-])({'|'.join(map(re.escape, production_domains(spec, production)))})(?![\w.-])"
-    )
+    # The copy's domain replaces production's domains in the environment, except in mail addresses and longer names.
+    any_domain = "|".join(map(re.escape, production_domains(spec, production)))
     environment = {
-        name: domain_pattern.sub(_domain(spec, production), text)
+        name: re.sub(rf"(?<![\w.@-])({any_domain})(?![\w.-])", _domain(spec, production), text)
         for name, text in production_options.environment.items()
     }
-    database = Worker(
-        command=f"{names.program_path('serve')} {names.program_path('database')} serve {_database_arguments(names)}"
-    )
+    database_arguments = f"serve {names.folder}/database {names.database_port} {names.folder}/tls"
+    database = Worker(command=f"{names.program_path('serve')} {names.program_path('database')} {database_arguments}")
     options = AppOptions.model_construct(
-        command=f"{names.program_path('serve')} {production_options.command or php_command(layer)}",
+        command=f"{names.program_path('serve')} {production_options.command or program_path(layer, 'php')}",
         php=production_options.php and posixpath.normpath(f"{working_dir(production)}/{production_options.php}"),
         port=names.port,
         environment=environment | ({"PHP_CHILDREN": str(PHP_CHILDREN)} if production_options.php else {}),
@@ -115,14 +113,10 @@ def staging_layer(spec: Spec, production: Layer) -> Layer:
     return replace(layer, options=options)
 
 
-def _database_arguments(names: StagingNames) -> str:
-    return f"{names.folder}/database {names.database_port} {names.folder}/tls"
-
-
 def declare(spec: Spec, production: Layer, host: Host) -> Declaration:
     """Declare that the copy is offered to the edge.
 
-    The copy declares a need for production's database only to get that engine's terms, which include the program that
+    The copy declares a need for production's database only to get its `SqlTerms`. They include the program that
     runs the copy's own database server. The firewall blocks the copy's access to production's database.
     """
     names, declaration = StagingNames(production), declare_application(spec, staging_layer(spec, production), host)
@@ -151,33 +145,34 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of the copy. Its units start at once, but wait until `holdfast staging create` loads data."""
     production, names, app_context = context.layer, StagingNames(context.layer), _as_application(context)
     properties, web_unit = _unit_properties(production, app_context.layer), app_unit(app_context.layer)
-    variables = {"names": names, "current": working_dir(production), "installed": DEPENDENCY_BIN_DIRS}
-    serve_script = render(__package__, "serve.sh.j2", percent=UPLOADS_REFUSED_PERCENT, **variables)
-    run_script = render(
-        __package__,
-        "run.sh.j2",
-        properties=SANDBOX + properties,
-        environment=environment_file(app_context.layer),
-        **variables,
-    )
-    drop_in = render(__package__, "staging.conf.j2", properties=properties)
+    units = (web_unit, *workers_by_unit(app_context.layer, single=False))
+    serve_script = _render(context, "serve.sh.j2", percent=UPLOADS_REFUSED_PERCENT)
+    environment = environment_file(app_context.layer)
+    command_script = _render(context, "run.sh.j2", properties=SANDBOX + properties, environment=environment)
+    drop_in = _render(context, "staging.conf.j2", properties=properties)
     return (
         *(_without_fixed_uid(part) if isinstance(part, User) else part for part in build_application(app_context)),
         Secret(names.password_secret, length=20),
         Directory(names.folder, group=names.user, mode=0o750),
         *(Directory(f"{names.folder}/{name}", names.user, names.user, 0o700) for name in ("code", "database")),
         File(names.program_path("serve"), serve_script, mode=0o755),
-        File(names.program_path("command"), run_script, mode=0o755),
+        File(names.program_path("command"), command_script, mode=0o755),
         launcher_file(names.program_path("tool"), "staging tool"),
         File(names.config_path("staging.json"), _settings(context, app_context.layer)),
-        *(systemd_drop_in(unit_name, drop_in) for unit_name in (web_unit, *per_host_workers(app_context.layer))),
+        *(systemd_drop_in(unit_name, drop_in) for unit_name in units),
         *_database_parts(app_context, names),
         *(_php_parts(context, web_unit) if AppOptions.of(production).php else ()),
     )
 
 
+def _render(context: Context, template: str, **values: object) -> str:
+    production = context.layer
+    values |= {"domain": _domain(context.spec, production), "current": working_dir(production)}
+    return render(__package__, template, names=StagingNames(production), bin_dirs=DEPENDENCY_BIN_DIRS, **values)
+
+
 def _as_application(context: Context) -> Context:
-    """Return the copy's context as an application, with its database bound to the copy's own server."""
+    """Return the context in which the copy is built like an application, but with its own database server."""
     names = StagingNames(context.layer)
     port = names.database_port
     bindings = [binding for binding in context.bindings if not isinstance(binding.offer.terms, SqlTerms)]
@@ -195,7 +190,7 @@ def _as_application(context: Context) -> Context:
 
 
 def _unit_properties(production: Layer, copy_layer: Layer) -> tuple[str, ...]:
-    """Return unit settings that mount the copy's files at production's paths, because its code refers to those."""
+    """Return unit settings that mount the copy's files at production's paths, which the code refers to."""
     folder = StagingNames(production).folder
     return (
         f"TemporaryFileSystem={install_dir(production)}:ro",
@@ -221,20 +216,14 @@ def _database_parts(app_context: Context, names: StagingNames) -> Iterator[Part]
 
 def _php_parts(context: Context, web_unit: str) -> Iterator[Part]:
     names = StagingNames(context.layer)
-    variables = {
-        "names": names,
-        "domain": _domain(context.spec, context.layer),
-        "current": working_dir(context.layer),
-    }
-    ini = render(__package__, "staging.ini.j2", **variables)
+    ini = _render(context, "staging.ini.j2")
     yield File(names.config_path("php/staging.ini"), ini, unit=web_unit, effect=Effect.RESTART)
     for name in ("prepend.php", "update.php"):
-        yield File(names.config_path(name), render(__package__, f"{name}.j2", **variables))
+        yield File(names.config_path(name), _render(context, f"{name}.j2"))
 
 
 def _settings(context: Context, copy_layer: Layer) -> str:
     production, names, options = context.layer, StagingNames(context.layer), AppOptions.of(context.layer)
-    shared_paths = shared_folder_paths(context.spec, production)
     load_command = (names.program_path("database"), "load", f"{names.folder}/database", database_account(production))
     has_database = _has_database(context.spec, production)
     listen_addresses = [(context.host.address, names.port)]
@@ -244,14 +233,11 @@ def _settings(context: Context, copy_layer: Layer) -> str:
         "user": names.user,
         "folder": names.folder,
         "state": app_data_dir(copy_layer),
-        "units": [app_unit(copy_layer), *per_host_workers(copy_layer)],
+        "units": [app_unit(copy_layer), *workers_by_unit(copy_layer, single=False)],
         "listens": listen_addresses,
         "original": app_name(production),
         "release": working_dir(production),
-        "files": {
-            folder: shared_paths.get(folder, f"{app_data_dir(production)}/{folder}")
-            for folder in sorted(options.files)
-        },
+        "files": {folder: data_folder_path(context.spec, production, folder) for folder in sorted(options.files)},
         "files_in_code": bool(options.php),
         "load": (*load_command, names.config_path("database-password")) if has_database else (),
     }

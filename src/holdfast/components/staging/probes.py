@@ -1,4 +1,4 @@
-"""Probe when the staging copy got its data. Its pages are not checked, because a copy is allowed to break."""
+"""Report when the staging copy got its data. Its web pages are not checked: they are allowed to break."""
 
 from holdfast.components.staging.names import StagingNames
 from holdfast.components.staging.readings import read_creation_time

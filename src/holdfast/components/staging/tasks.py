@@ -9,7 +9,7 @@ from holdfast.model.component import Context
 from holdfast.model.spec import Layer
 from holdfast.model.task import Task
 
-# Deletes a copy's user and data, which an apply never does.
+# Deletes a copy's user and data. `holdfast apply` never deletes them.
 # Arguments: the folder of all copies, the user, and the user's folders.
 _PURGE = """set -e
 root=$1 user=$2

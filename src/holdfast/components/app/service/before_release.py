@@ -5,8 +5,8 @@ before-release SETTINGS run RELEASE FOLDER COMMAND     run the command in FOLDER
 before-release SETTINGS mark RELEASE                   record that another host has run the command
 before-release SETTINGS list                           print, as JSON, when the command ran for each release
 
-The record is part of the application's data: it is a table in the database, or a file in a data folder. A restore
-therefore takes the record back in time too, and the command runs again for a release that the restored record lacks.
+The history of releases is part of the application's data: a table in the database, or a file in a data folder.
+Restoring a backup therefore restores the history too. The command then runs again if the release is missing from it.
 """
 
 import json
@@ -76,7 +76,7 @@ def main(path: str, verb: str, *arguments: str) -> None:
 
 
 class FileHistory:
-    """The record of releases in a file, among the application's data or beside its releases."""
+    """The history of releases in a file, among the application's data or beside its releases."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -122,7 +122,7 @@ def as_owner(folder: Path) -> Iterator[None]:
 
 
 class DatabaseHistory:
-    """The record of releases in the application's database, accessed through a program of its engine."""
+    """The history of releases in the application's database, accessed through a program of its engine."""
 
     def __init__(self, settings: BeforeReleaseSettings) -> None:
         self.argv = (settings.database_program, settings.environment_file, settings.user)

@@ -51,13 +51,11 @@ def format_ini_settings(folder: Path, root: Path, text: str, changeable: Collect
 
 
 def _should_apply(setting: Setting) -> bool:
-    # A setting that names a path which existed only on the old server would break every page.
-    is_missing_path = setting.value.startswith("/") and not os.path.lexists(setting.value)
-    return not (
-        setting.is_conditional
-        or setting.name in MANAGED_SETTINGS
-        or (is_missing_path and setting.name != "session.cookie_path")
-    )
+    if setting.is_conditional or setting.name in MANAGED_SETTINGS:
+        return False
+    # The path may have existed only on the old server. Applying the setting would then break every page.
+    is_file_path = setting.value.startswith("/") and setting.name != "session.cookie_path"
+    return not is_file_path or os.path.lexists(setting.value)
 
 
 def _quote(value: str) -> str:
@@ -71,12 +69,14 @@ def to_directory_section(folder: Path, text: str, known_directives: Collection[s
     """
 
     def is_known(line: str) -> bool:
-        return re.split(r"[\s>]", line.replace("</", "<", 1))[0].lower() in known_directives
+        # Apache lists a section as "<name", which must also match the closing tag "</name>".
+        name = re.split(r"[\s>]", line.replace("</", "<", 1))[0]
+        return name.lower() in known_directives
 
     known_lines = (
         directive.text
         for directive in parse_directives(text)
-        if all(map(is_known, (directive.text, *directive.sections)))
+        if is_known(directive.text) and all(map(is_known, directive.sections))
     )
     rules = HTTPS.sub("%{ENV:VISITOR_HTTPS}", "\n".join(known_lines))
     block = f'<Directory "{folder}">\nAllowOverride None\n{rules}\n</Directory>\n'
@@ -99,43 +99,39 @@ def find_htaccess_files(folder: Path, writable_folders: Collection[str]) -> Iter
                 yield from find_htaccess_files(Path(entry), writable_folders)
 
 
-def hide_variables(rules: str, output: Path, writable_folders: Collection[str]) -> None:
+def hide_variables(rules: str, output_dir: Path, writable_folders: Collection[str]) -> None:
     """Write the files ``uploads.conf`` and ``variables``, which hide variables from uploaded `.htaccess` files.
 
     ``rules`` is the text of all the site's own `.htaccess` files.
     """
     unset = "".join(f"UnsetEnv {name}\n" for name in _SETS_VARIABLE.findall(rules))
-    _write(
-        output / "uploads.conf",
-        "".join(f'<Directory "{folder}">\n{unset}</Directory>\n' for folder in writable_folders),
-    )
-    _write(output / "variables", "".join(f"{name}\n" for name in _READS_VARIABLE.findall(rules)))
+    sections = (f'<Directory "{folder}">\n{unset}</Directory>\n' for folder in writable_folders)
+    _write(output_dir / "uploads.conf", "".join(sections))
+    _write(output_dir / "variables", "".join(f"{name}\n" for name in _READS_VARIABLE.findall(rules)))
 
 
-def main(root: Path, conf: str, output: Path, writable_folders: Collection[str]) -> None:
-    """Write all generated files into ``output``. Raises HostError.
+def main(root: Path, conf: str, output_dir: Path, writable_folders: Collection[str]) -> None:
+    """Write all generated files into ``output_dir``. Raises HostError.
 
     If Apache refuses a `<Directory>` section, that section is left out, and the `.htaccess` file stays in force.
     """
     texts = dict(find_htaccess_files(root, writable_folders))
-    hide_variables("\n".join(texts.values()), output, writable_folders)
-    if matching_texts := {folder: text for folder, text in texts.items() if any(parse_php_settings(text))}:
+    hide_variables("\n".join(texts.values()), output_dir, writable_folders)
+    if texts_with_php := {folder: text for folder, text in texts.items() if any(parse_php_settings(text))}:
         changeable = commands.output(("php", "-r", LIST_CHANGEABLE), TIMEOUT_S).split()
-        _write(
-            output / "htaccess.ini",
-            "".join(format_ini_settings(folder, root, text, changeable) for folder, text in matching_texts.items()),
-        )
-    if matching_texts := {folder: text for folder, text in texts.items() if HTTPS.search(text)}:
+        sections = (format_ini_settings(folder, root, text, changeable) for folder, text in texts_with_php.items())
+        _write(output_dir / "htaccess.ini", "".join(sections))
+    if texts_with_https := {folder: text for folder, text in texts.items() if HTTPS.search(text)}:
         directive_list = commands.output((APACHE, "-e", "error", "-f", conf, "-L"), TIMEOUT_S)
         known_directives = set(re.findall(r"(?m)^[^\s>]+", directive_list.lower()))
         accepted_conf = VISITOR_HTTPS_RULES
-        for folder, text in matching_texts.items():
+        for folder, text in texts_with_https.items():
             candidate = accepted_conf + to_directory_section(folder, text, known_directives)
-            _write(output / "htaccess.conf", candidate)
+            _write(output_dir / "htaccess.conf", candidate)
             if (result := commands.run((APACHE, "-e", "error", "-f", conf, "-t"), TIMEOUT_S)).ok:
                 accepted_conf = candidate
             else:
-                _write(output / "htaccess.conf", accepted_conf)
+                _write(output_dir / "htaccess.conf", accepted_conf)
                 print(f"%{{HTTPS}} stays off in {folder}/.htaccess: {result.failure}", file=sys.stderr)
 
 

@@ -73,7 +73,7 @@ def walk(folder: Path) -> Iterator[Path]:
 
 
 def merge(local_folder: Path, shared_folder: Path) -> None:
-    """Copy a local folder's files into the shared folder, and replace it with a link to the shared one."""
+    """Copy a local folder's files into the shared folder, then replace the local folder with a link to it."""
     if not local_folder.is_symlink():
         files.remove_empty_folder(local_folder)
         if local_folder.is_dir():
@@ -139,8 +139,8 @@ def copy_entry(path: Path, target: Path) -> bool:
             return target.readlink() == path.readlink()
         target.symlink_to(path.readlink())
     elif stat.S_ISREG(source_stat.st_mode):
-        is_identical = not target_stat or filecmp.cmp(path, target, shallow=False)
-        if not target_stat or (not is_identical and target_stat.st_mtime_ns < source_stat.st_mtime_ns):
+        is_new_or_identical = not target_stat or filecmp.cmp(path, target, shallow=False)
+        if not target_stat or (not is_new_or_identical and target_stat.st_mtime_ns < source_stat.st_mtime_ns):
             # files.copy is not used here, because it lists the whole folder for each file.
             draft = target.with_name(f".sharing-{os.uname().nodename}")
             draft.unlink(missing_ok=True)
@@ -148,7 +148,7 @@ def copy_entry(path: Path, target: Path) -> bool:
             draft.chmod(source_stat.st_mode & 0o777)
             os.utime(draft, ns=(source_stat.st_atime_ns, source_stat.st_mtime_ns))
             files.move(draft, target)
-        return is_identical
+        return is_new_or_identical
     return True
 
 

@@ -13,6 +13,7 @@ dcs. ``status`` prints the JSON that the probe reads.
 
 import json
 import os
+import re
 import signal
 import sys
 import threading
@@ -29,7 +30,7 @@ from holdfast.host.peers import client_tls_context
 from holdfast.host.waiting import FOREVER
 from holdfast.model.stored_keys import stored_keys
 
-Data = dict[str, Any]
+JsonObject = dict[str, Any]
 # The lifetime of the lease, and the interval between renewals.
 LEASE_S, RENEW_S = 10, 2.0
 # All units are killed if no renewal has succeeded for this long. This leaves a margin before the lease expires,
@@ -41,7 +42,7 @@ REQUEST_TIMEOUT_S, CALENDAR_TIMEOUT_S = 0.6, 60.0
 # Taking the lock gets a longer timeout: it needs two disk writes in the dcs, and if the response is missed, the lock
 # stays taken until the lease ends.
 TAKE_TIMEOUT_S = 2.0
-# The unit properties that `status` reports.
+# The unit properties that `read_status` reports.
 UNIT_PROPERTIES = "Id,ActiveState,SubState,NRestarts,ExecMainStatus"
 # The result that is recorded for a job which was stopped before it finished, by a release or another restart.
 STOPPED = "stopped"
@@ -109,7 +110,7 @@ class LockStore:
         """Store a text under a name. Raises DcsError."""
         self._post("/write", name=name, text=text)
 
-    def _post(self, path: str, **fields: str) -> Data:
+    def _post(self, path: str, **fields: str) -> JsonObject:
         return self._brokers.post(path, {"lock": self._lock} | fields)
 
 
@@ -124,7 +125,7 @@ def systemctl(*arguments: str) -> str:
 
 
 def log(text: str) -> None:
-    """Write a line to the journal."""
+    """Print a line at once. Under systemd it goes to the journal."""
     print(text, flush=True)
 
 
@@ -144,7 +145,7 @@ def watch(settings: GuardSettings) -> None:
         stop_requested.wait(POLL_S)
 
 
-def hold_lease(store: LockStore, settings: GuardSettings, lease: str, stopping: threading.Event) -> None:
+def hold_lease(store: LockStore, settings: GuardSettings, lease: str, stop_requested: threading.Event) -> None:
     """Run the single workers and jobs for as long as the lease is held. Raises DcsError only before they start."""
     overdue_units = find_overdue_jobs(store, settings)
     # Renew the lease before starting anything. Taking the lock and reading the job records may have taken so long
@@ -156,7 +157,7 @@ def hold_lease(store: LockStore, settings: GuardSettings, lease: str, stopping: 
         return
     log("this host runs the single workers and jobs now")
     systemctl("start", "--no-block", settings.target, *overdue_units)
-    while not stopping.wait(RENEW_S):
+    while not stop_requested.wait(RENEW_S):
         notify("WATCHDOG=1")
         requested_at = time.monotonic()
         try:
@@ -175,12 +176,12 @@ def hold_lease(store: LockStore, settings: GuardSettings, lease: str, stopping: 
 
 
 def find_overdue_jobs(store: LockStore, settings: GuardSettings) -> list[str]:
-    """Return the units of the jobs that are due now, and record which jobs died with their host.
+    """Return the units of the overdue jobs, and record which jobs died with their host.
 
-    A job is due if its time came while no host held the lease, or if a restart interrupted it. In a job's record,
-    the key ``due`` holds the time after which its next scheduled start is looked for.
+    A job is overdue if its time came while no host held the lease, or if a restart interrupted it. In a job's
+    record, the key ``due`` holds the time from which the next start is calculated.
     """
-    due_units, now = [], datetime.now(UTC)
+    overdue_units, now = [], datetime.now(UTC)
     for name, job in settings.jobs.items():
         last_run = json.loads(store.read(f"jobs/{name}") or "{}")
         if last_run.get("began") and not last_run.get("ended"):
@@ -188,23 +189,21 @@ def find_overdue_jobs(store: LockStore, settings: GuardSettings) -> list[str]:
             log(f"job {name} was interrupted on {last_run['host']}")
         if last_run.get("result") == STOPPED:
             log(f"job {name} was interrupted on {last_run['host']} by a restart: it runs again")
-            due_units.append(job.unit)
+            overdue_units.append(job.unit)
         elif last_run and next_due(job.calendar, datetime.fromisoformat(last_run["due"])) < now:
-            due_units.append(job.unit)
+            overdue_units.append(job.unit)
         else:
             last_run["due"] = now.isoformat()
         store.write(f"jobs/{name}", json.dumps(last_run))
-    return due_units
+    return overdue_units
 
 
 def next_due(calendar: str, after: datetime) -> datetime:
     """Return the first time after ``after`` at which a schedule is due, or ``datetime.max`` if it never is."""
     argv = ("systemd-analyze", "calendar", f"--base-time={after:%Y-%m-%d %H:%M:%S} UTC", calendar)
     stdout = commands.run(argv, CALENDAR_TIMEOUT_S, env=os.environ | {"TZ": "UTC"}).stdout
-    for line in stdout.splitlines():
-        fields = line.split()
-        if line.strip().startswith("Next elapse:") and len(fields) >= 5:
-            return datetime.fromisoformat(f"{fields[3]} {fields[4]}").replace(tzinfo=UTC)
+    if match := re.search(r"Next elapse: +\w+ ([\d-]+ [\d:.]+)", stdout):
+        return datetime.fromisoformat(match[1]).replace(tzinfo=UTC)
     return datetime.max.replace(tzinfo=UTC)
 
 
@@ -212,30 +211,30 @@ def record_job_event(settings: GuardSettings, event: str, name: str) -> None:
     """Record in the dcs that a job began, or that it ended and with which result."""
     store, now, calendar = LockStore(settings), datetime.now(UTC), settings.jobs[name].calendar
     with suppress(DcsError):
-        job_state: Data = json.loads(store.read(f"jobs/{name}") or "{}")
+        last_run: JsonObject = json.loads(store.read(f"jobs/{name}") or "{}")
         if event == "began":
-            job_state = start_record(job_state, calendar, now) | {"host": settings.host}
+            last_run = start_record(last_run, calendar, now) | {"host": settings.host}
         else:
             outcome = {"result": os.environ.get("SERVICE_RESULT", ""), "status": os.environ.get("EXIT_STATUS", "")}
             if is_stopping(settings.target):
                 outcome["result"] = STOPPED
-            job_state |= end_record(job_state, calendar, now) | outcome
-        store.write(f"jobs/{name}", json.dumps(job_state))
+            last_run |= end_record(last_run, calendar, now) | outcome
+        store.write(f"jobs/{name}", json.dumps(last_run))
 
 
 def is_stopping(target: str) -> bool:
     """Return whether the target is being stopped, as for a release, a restart or a shutdown."""
     # The property holds the ID of systemd's pending operation on the target. Without one it is empty or 0.
-    return bool(systemctl("show", "--property=Job", "--value", target).strip().strip("0"))
+    return systemctl("show", "--property=Job", "--value", target).strip() not in ("", "0")
 
 
-def start_record(last_run: Data, calendar: str, now: datetime) -> Data:
+def start_record(last_run: JsonObject, calendar: str, now: datetime) -> JsonObject:
     """Return the record of a job that starts now. The key ``late_s`` holds how long ago the job was due."""
     due = next_due(calendar, datetime.fromisoformat(last_run["due"])) if "due" in last_run else now
     return {"began": now.isoformat(), "due": now.isoformat(), "late_s": max(int((now - due).total_seconds()), 0)}
 
 
-def end_record(last_run: Data, calendar: str, now: datetime) -> Data:
+def end_record(last_run: JsonObject, calendar: str, now: datetime) -> JsonObject:
     """Return the fields to add when a job ends.
 
     If the job missed its next start because it was still running, the key ``left_out`` holds that start time.
@@ -244,8 +243,8 @@ def end_record(last_run: Data, calendar: str, now: datetime) -> Data:
     return {"ended": now.isoformat()} | ({"left_out": due.isoformat()} if due < now else {})
 
 
-def status(settings: GuardSettings) -> Data:
-    """Return the lock's holder, the states of the units if that is this host, and each job's last run."""
+def read_status(settings: GuardSettings) -> JsonObject:
+    """Return the lock's holder and each job's last run. The holder also reports its units and its running jobs."""
     store = LockStore(settings)
     host = store.read("host")
     units = settings.units if host == settings.host else []
@@ -264,7 +263,7 @@ def main() -> None:
     settings = records.parse(GuardSettings, Path(sys.argv[1]).read_text())
     if sys.argv[2:3] == ["status"]:
         try:
-            log(json.dumps(status(settings)))
+            log(json.dumps(read_status(settings)))
         except DcsError as error:
             sys.exit(str(error))
     elif len(sys.argv) > 2:

@@ -20,7 +20,7 @@ from holdfast.host.errors import HostError
 
 
 def read_volumes(image: Path) -> set[str]:
-    """Return the absolute paths of the volumes that a directory in the OCI layout declares.
+    """Return the absolute paths of the volumes that an image declares. ``image`` is an OCI directory.
 
     Raises HostError if the directory is not a readable image.
     """
@@ -43,8 +43,8 @@ def refuse_volumes(
     container: str, allowed_paths: Collection[str], new_volumes: set[str], running_volumes: set[str]
 ) -> None:
     """Raise HostError, with instructions, if the new or the running image has a volume that is not allowed."""
-    state_dir = f"/var/lib/{container}"
-    erased_paths = sorted((new_volumes | running_volumes) - {state_dir, *allowed_paths})
+    data_dir = f"/var/lib/{container}"
+    erased_paths = sorted((new_volumes | running_volumes) - {data_dir, *allowed_paths})
     if not erased_paths:
         return
     lines = [
@@ -56,22 +56,19 @@ def refuse_volumes(
             # The copy goes to /root: in the application's folder, root could be made to follow a symlink.
             copy_argv = ("podman", "cp", f"{container}:{path}", f"/root/{container}{path.replace('/', '-')}")
             lines.append(f"  {shlex.join(copy_argv)}")
-    lines.append(f"Configure the application to keep its data in {state_dir}, and move any saved files there.")
+    lines.append(f"Configure the application to keep its data in {data_dir}, and move any saved files there.")
     lines.append(f"Then add to its layer: discard_volumes: {json.dumps(sorted({*allowed_paths, *erased_paths}))}")
     raise HostError("\n".join(lines))
 
 
 def main(container: str, *arguments: str) -> None:
-    """Check the new release's image, and also the live image if the container's unit is active. Raises HostError."""
+    """Check the new release's image, and the running image if the container's unit is active. Raises HostError."""
     *allowed_paths, image = arguments
-    live_image = Path("/opt/holdfast", container, "current")
+    running_image = Path("/opt/holdfast", container, "current")
     state = commands.systemctl("show", "--value", "--property=ActiveState", f"{container}.service").stdout_or_raise()
-    running_volumes = read_volumes(live_image) if state.strip() == "active" else set()
+    running_volumes = read_volumes(running_image) if state.strip() == "active" else set()
     refuse_volumes(container, allowed_paths, read_volumes(Path(image)), running_volumes)
 
 
 if __name__ == "__main__":
-    try:
-        main(*sys.argv[1:])
-    except HostError as failure:
-        sys.exit(str(failure))
+    main(*sys.argv[1:])

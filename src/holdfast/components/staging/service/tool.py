@@ -15,7 +15,6 @@ import json
 import os
 import pwd
 import shlex
-import socket
 import stat
 import sys
 import time
@@ -28,6 +27,7 @@ from pathlib import Path
 from holdfast.host import commands, disks, files, records
 from holdfast.host.errors import HostError
 from holdfast.host.packing import retry_on_deleted_files
+from holdfast.host.peers import accepts_connections
 from holdfast.host.waiting import holds_within
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.stored_keys import stored_keys
@@ -105,10 +105,9 @@ def run_shell(settings: StagingSettings, script: str) -> str:
 
 def copy_folder(settings: StagingSettings, source: Path, target: Path) -> None:
     """Copy a folder from production to the staging copy. Raises HostError."""
-    sizes = run_shell(
-        settings, f"{as_user(settings.production_user, 'du', '--summarize', '--bytes', f'{source}/')} || true"
-    )
-    if reason := disks.find_copy_obstacle(settings.folder, int(next(iter(sizes.split()), 0))):
+    measure = as_user(settings.production_user, "du", "--summarize", "--bytes", f"{source}/")
+    du_fields = run_shell(settings, f"{measure} || true").split()
+    if reason := disks.find_copy_obstacle(settings.folder, int(du_fields[0]) if du_fields else 0):
         raise HostError(reason)
     pack = PACK_COMMAND.format(as_user(settings.production_user, "tar"), shlex.quote(str(source)))
     unpack = as_user(settings.user, "tar", "--extract", "--no-overwrite-dir", f"--directory={target}")
@@ -125,13 +124,13 @@ def copy_uploads(settings: StagingSettings) -> None:
             run_shell(settings, as_user(settings.user, "rm", "-rf", "--", target, settings.state_dir / name))
         copy_folder(settings, source, target)
         if in_code:
-            # The copy sees its own code at the path ``release``, so this link does not lead to production.
+            # In the copy's units, its own code is mounted at `settings.release`, so the link stays within the copy.
             make_parent = as_user(settings.user, "mkdir", "--parents", (settings.state_dir / name).parent)
             make_link = as_user(settings.user, "ln", "-sfT", settings.release / name, settings.state_dir / name)
             run_shell(settings, f"{make_parent}; {make_link}")
 
 
-def copy_database(settings: StagingSettings, dump: Sequence[str]) -> None:
+def copy_database(settings: StagingSettings, dump_argv: Sequence[str]) -> None:
     """Create the database from a dump, and a certificate that only the copy trusts. Raises HostError."""
     print("restoring the database", flush=True)
     key, certificate = settings.folder / "tls.key", settings.folder / "tls.crt"
@@ -141,11 +140,11 @@ def copy_database(settings: StagingSettings, dump: Sequence[str]) -> None:
     run_shell(
         settings, f"{create_certificate}; chgrp {settings.user} {key} {certificate}; chmod 640 {key} {certificate}"
     )
-    run_shell(settings, f"{shlex.join(dump)} | {as_user(settings.user, *settings.load_command)}")
+    run_shell(settings, f"{shlex.join(dump_argv)} | {as_user(settings.user, *settings.load_command)}")
 
 
 def clear_copy(settings: StagingSettings) -> None:
-    """Remove the copy's code, files and database."""
+    """Remove the copy's code, uploads and database."""
     user = pwd.getpwnam(settings.user)
     files.remove(settings.folder / "made")
     files.remove(settings.baseline_file)
@@ -155,19 +154,20 @@ def clear_copy(settings: StagingSettings) -> None:
 
 
 def copy_code_and_uploads(settings: StagingSettings, settings_path: str) -> str:
-    """Empty the copy, then copy code and uploads into it. Return the code's digests as JSON. Raises HostError."""
+    """Empty the staging copy, then add code and uploads. Return the code's digests as JSON. Raises HostError."""
     clear_copy(settings)
-    # Resolve the link first, because a new release may change it meanwhile.
+    # `settings.release` is a symlink. Resolve it first, because a new release may change it during the copying.
     copy_folder(settings, settings.release.resolve(), settings.code_dir)
-    # The verb `list` gives up root's privileges, so it must run in a process of its own.
+    # The subcommand `list` gives up root's privileges, so it must run in its own process. `own_command` is the
+    # command line that started this program, without the program's arguments.
     own_command = sys.orig_argv[: len(sys.orig_argv) - len(sys.argv[1:])]
     listing = json.loads(run_shell(settings, shlex.join((*own_command, settings_path, "list"))))
     copy_uploads(settings)
     return json.dumps(listing["now"])
 
 
-def fill(settings: StagingSettings, settings_path: str, dump: Sequence[str]) -> None:
-    """Replace the copy's code, files and database with production's. Raises HostError.
+def fill(settings: StagingSettings, settings_path: str, dump_argv: Sequence[str]) -> None:
+    """Replace the copy's code, uploads and database with production's. Raises HostError.
 
     If that fails, the copy is emptied to free its disk space.
     """
@@ -175,7 +175,7 @@ def fill(settings: StagingSettings, settings_path: str, dump: Sequence[str]) -> 
     try:
         baseline = retry_on_deleted_files(partial(copy_code_and_uploads, settings, settings_path), HostError)
         if settings.load_command:
-            copy_database(settings, dump)
+            copy_database(settings, dump_argv)
         files.flush(settings.folder, settings.state_dir)
         files.replace(settings.baseline_file, baseline, 0o600)
         files.replace(settings.folder / "made", str(time.time()))
@@ -185,19 +185,13 @@ def fill(settings: StagingSettings, settings_path: str, dump: Sequence[str]) -> 
         raise
     finally:
         commands.systemctl("start", *settings.units, timeout_s=START_TIMEOUT_S)
+    is_listening = partial(accepts_connections, timeout_s=2.0)
     if not holds_within(lambda: all(map(is_listening, settings.listen_addresses)), START_TIMEOUT_S):
         journal = commands.run(
             ("journalctl", "-o", "cat", "-n", "8", *(f"--unit={unit}" for unit in settings.units)), 60.0
         )
         raise HostError(f"the copy has its data, but does not start:\n{journal.stdout.strip()}")
     print("the copy runs")
-
-
-def is_listening(address: tuple[str, int]) -> bool:
-    """Return whether an address accepts TCP connections."""
-    with suppress(OSError), socket.create_connection(address, 2.0):
-        return True
-    return False
 
 
 def hash_code_files(settings: StagingSettings) -> Iterator[tuple[str, tuple[str, int]]]:
@@ -233,18 +227,18 @@ def send(settings: StagingSettings, names: Sequence[str]) -> None:
         print(".")
 
 
-def main(settings_path: str, verb: str, *dump: str) -> None:
-    """Run a verb. Raises HostError, OSError."""
+def main(settings_path: str, subcommand: str, *dump_argv: str) -> None:
+    """Run a subcommand. Raises HostError, OSError."""
     settings = records.read(StagingSettings, Path(settings_path))
     baseline = json.loads(settings.baseline_file.read_text()) if settings.baseline_file.exists() else {}
-    if verb == "fill":
-        fill(settings, settings_path, dump)
-    elif verb == "note":
+    if subcommand == "fill":
+        fill(settings, settings_path, dump_argv)
+    elif subcommand == "note":
         new_baseline = {name: digest for name, digest in (baseline | json.load(sys.stdin)).items() if digest}
         records.write(settings.baseline_file, new_baseline, 0o600)
     else:
         commands.become_user(settings.user)
-        if verb == "send":
+        if subcommand == "send":
             send(settings, json.load(sys.stdin))
         else:
             digests, obstacle = dict(hash_code_files(settings)), disks.find_copy_obstacle(settings.folder)
