@@ -13,7 +13,7 @@ import pytest
 
 from holdfast.components.gluster.service import comparison, scrubbing
 from holdfast.components.gluster.service.comparison import Mounts
-from holdfast.components.gluster.service.currency import is_confirmed
+from holdfast.components.gluster.service.freshness import is_confirmed
 from holdfast.components.gluster.service.witness import WitnessReply
 from holdfast.components.restic.service import backups, local_copy, placing, settings
 from holdfast.components.rsync.service import changes, copying

@@ -17,7 +17,9 @@ def path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The first folder of PATH, on a server that knows its volume."""
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setattr(facts, "SETTINGS_FILE", tmp_path / "facts")
-    records.write(facts.SETTINGS_FILE, facts.VolumeSettings("uploads", "a", {"a": "1"}, "/brick", "/mounted", {}))
+    records.write(
+        facts.SETTINGS_FILE, facts.VolumeSettings("uploads", "a", {"a": "1"}, Path("/brick"), "/mounted", {})
+    )
     return tmp_path
 
 
@@ -55,7 +57,8 @@ def test_the_client_is_restarted_until_it_has_the_folder(path: Path, monkeypatch
 def test_options_for_replicas_wait_for_the_second_brick(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     options = {"cluster.quorum-type": "auto", "client.ssl": "on"}
     records.write(
-        facts.SETTINGS_FILE, facts.VolumeSettings("uploads", "a", {"a": "1", "b": "2"}, "/brick", "/mounted", options)
+        facts.SETTINGS_FILE,
+        facts.VolumeSettings("uploads", "a", {"a": "1", "b": "2"}, Path("/brick"), "/mounted", options),
     )
     monkeypatch.setattr(facts, "STATE_FOLDER", path)
     info = path / "vols/uploads/info"

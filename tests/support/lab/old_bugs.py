@@ -72,11 +72,11 @@ BUGS = (
         (
             Edit(
                 "components/gluster/service/volume.py",
-                "    durability.make_synchronous(Path(read_settings().brick_path))\n",
+                "    durability.make_synchronous(read_settings().brick_path)\n",
             ),
             Edit(
                 "components/gluster/service/volume.py",
-                " and not durability.needs_attribute(Path(read_settings().brick_path))",
+                " and not durability.needs_attribute(read_settings().brick_path)",
             ),
             Edit("components/gluster/service/status.py", '"synchronous": not durability.needs_attribute(brick),'),
         ),
@@ -91,7 +91,7 @@ BUGS = (
         "A power cut just after a release could leave all its files empty.",
         (
             Edit("runner/onhost/unpack.py", "    files.flush(new_dir)\n"),
-            Edit("host/files.py", "        else:\n            _flush_disk(folder)\n"),
+            Edit("host/files.py", "        else:\n            _flush_file_system(folder_fd)\n"),
             Edit("runner/onhost/act.py", "files.flush(*files.SYSTEM_FOLDERS)\n    return {}", "return {}"),
             Edit("runner/onhost/act.py", "files.flush(*files.SYSTEM_FOLDERS)\n        if result.", "if result."),
         ),

@@ -6,6 +6,7 @@ A brick is one server's copy of all files. The bricks together form the volume, 
 import json
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from uuid import NAMESPACE_DNS, uuid5
 
 from holdfast.components.gluster.spec import FolderOptions
@@ -45,10 +46,10 @@ BRICK_PROGRAM = f"{LIBRARY}/gluster-brick"
 # The folder of the bricks, on the server's own disk.
 BRICKS = "/var/lib/files"
 VOLUMES, RUN_FOLDER = "/var/lib/glusterd/vols", "/run/gluster"
-# The engine runs these hooks on every server: "pre" before the volume gets a new brick, "post" a few seconds after.
+# GlusterFS runs these hooks on every server: "pre" before the volume gets a new brick, "post" a few seconds after.
 HOOKS = "/var/lib/glusterd/hooks/1/add-brick"
-# The purpose of the certificates. It selects the CA that signs them.
-PURPOSE = SharedFolderTerms.kind
+# Selects the CA that signs the certificates.
+CERTIFICATE_PURPOSE = SharedFolderTerms.kind
 STEP_TIMEOUT_S = 240.0
 
 OPTIONS = {
@@ -79,7 +80,7 @@ OPTIONS = {
     "performance.md-cache-timeout": "60",
     # A brick refuses writes when less than this percentage of its disk is free.
     "storage.reserve": str(100 - UPLOADS_REFUSED_PERCENT),
-    # At the default level a brick logs 7 kB for every file name that is too long, and could fill the database's disk.
+    # At the default level a brick logs 7 kB for every file name that is too long, and could fill the disk.
     # Clients still log their errors to the journal.
     "diagnostics.brick-log-level": "CRITICAL",
     # The locks of a dead host are released after 6 s; the default is 40 s.
@@ -100,6 +101,9 @@ WRITE_BEHIND = {
 # With these caches on, the next holder of a lock may not see what the previous holder wrote.
 CACHE_OPTIONS = tuple(f"performance.{name}" for name in ("quick-read", "stat-prefetch", "open-behind"))
 
+# Renders a template with the values that are the same in every cluster.
+_render = partial(render, __package__, program=PROGRAM, brick_program=BRICK_PROGRAM, run_folder=RUN_FOLDER)
+
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the hosts that store the files, and the hosts of the applications that use them."""
@@ -117,7 +121,7 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     return Declaration(
         offers=(Offer(terms, PORT),),
         peers=tuple(Peer(port, "shared files") for port in ports),
-        identities=(PURPOSE,),
+        identities=(CERTIFICATE_PURPOSE,),
     )
 
 
@@ -147,8 +151,12 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _certificate_parts(host: str) -> Iterator[Part]:
-    """Yield the certificate files, which the engine rereads for each connection."""
-    contents = {"ca": f"pki/ca/{PURPOSE}.crt", "pem": f"pki/{PURPOSE}/{host}.crt", "key": f"pki/{PURPOSE}/{host}.key"}
+    """Yield the certificate files, which GlusterFS rereads for each connection."""
+    contents = {
+        "ca": f"pki/ca/{CERTIFICATE_PURPOSE}.crt",
+        "pem": f"pki/{CERTIFICATE_PURPOSE}/{host}.crt",
+        "key": f"pki/{CERTIFICATE_PURPOSE}/{host}.key",
+    }
     for kind, content in contents.items():
         yield File(f"/etc/ssl/glusterfs.{kind}", value_mark(content), mode=0o600, sensitive=kind == "key")
 
@@ -176,33 +184,23 @@ def _server_parts() -> Iterator[Part]:
     yield Package("iproute2")
     yield Directory(BRICKS)
     yield from _witness_parts()
-    glusterd_config = render(__package__, "glusterd.vol.j2", port=PORT, copy_port=BRICK_PORT, run=RUN_FOLDER)
+    glusterd_config = _render("glusterd.vol.j2", port=PORT, brick_port=BRICK_PORT)
     yield File("/etc/glusterfs/glusterd.vol", glusterd_config, unit=SERVER_UNIT, effect=Effect.RESTART)
-    drop_in = render(
-        __package__,
-        "glusterd.service.j2",
-        program=PROGRAM,
-        brick_program=BRICK_PROGRAM,
-        copy_port=BRICK_PORT,
-        run=RUN_FOLDER,
-        bricks=BRICKS,
-    )
-    yield systemd_drop_in(SERVER_UNIT, drop_in)
+    yield systemd_drop_in(SERVER_UNIT, _render("glusterd.service.j2", brick_port=BRICK_PORT, bricks=BRICKS))
     for phase, arguments in {"pre": "reindex --due", "post": "reindex"}.items():
         yield File(f"{HOOKS}/{phase}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {arguments}\n", mode=0o755)
-    scrub = render(__package__, "scrub.service.j2", program=PROGRAM, server=SERVER_UNIT, mount=MOUNT_UNIT)
+    scrub = _render("scrub.service.j2", server=SERVER_UNIT, mount=MOUNT_UNIT)
     yield File(f"{UNIT_FOLDER}/{SCRUB_UNIT}", scrub)
     # The timeout is long, because the brick is compared with the others before it starts.
     yield Unit(SERVER_UNIT, timeout_s=3600.0, loads_data=True)
-    timer = f"{UPKEEP}.timer"
-    yield File(IS_DUE_SCRIPT, render(__package__, "is_due.sh.j2", upkeep=UPKEEP, run=RUN_FOLDER), mode=0o755)
-    upkeep = render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER_UNIT, is_due=IS_DUE_SCRIPT)
+    yield File(IS_DUE_SCRIPT, _render("is_due.sh.j2", upkeep=UPKEEP), mode=0o755)
+    upkeep = _render("upkeep.service.j2", server=SERVER_UNIT, is_due=IS_DUE_SCRIPT)
     yield File(f"{UNIT_FOLDER}/{UPKEEP}.service", upkeep)
-    yield from running_unit(timer, render(__package__, "upkeep.timer.j2"))
+    yield from running_unit(f"{UPKEEP}.timer", _render("upkeep.timer.j2"))
 
 
 def _credential_links() -> Iterator[Part]:
-    """Yield links that give the engine's certificates and key the names that `host/peers.py` expects."""
+    """Yield links to GlusterFS's certificates and key, under the names that `host/peers.py` expects."""
     yield Directory(WITNESS_TLS)
     for name, kind in {"ca.crt": "ca", "host.crt": "pem", "host.key": "key"}.items():
         yield Link(f"{WITNESS_TLS}/{name}", f"/etc/ssl/glusterfs.{kind}")
@@ -210,9 +208,9 @@ def _credential_links() -> Iterator[Part]:
 
 def _witness_parts() -> Iterator[Part]:
     """Yield the on-demand service that answers other servers before their bricks start, and receives bulk loads."""
-    service = render(__package__, "witness@.service.j2", program=BRICK_PROGRAM, bricks=BRICKS)
+    service = _render("witness@.service.j2", bricks=BRICKS)
     yield File(f"{UNIT_FOLDER}/{WITNESS}@.service", service)
-    yield from running_unit(f"{WITNESS}.socket", render(__package__, "witness.socket.j2", port=WITNESS_PORT))
+    yield from running_unit(f"{WITNESS}.socket", _render("witness.socket.j2", port=WITNESS_PORT))
 
 
 def _mount_parts(context: Context) -> Iterator[Part]:
@@ -221,15 +219,13 @@ def _mount_parts(context: Context) -> Iterator[Part]:
     The client's configuration names no server. Adding or removing a host therefore does not restart the client, and
     files stay open.
     """
-    volume, listener = context.layer.name, f"{RELAY}.socket"
-    yield File(
-        f"{UNIT_FOLDER}/{RELAY}@.service", render(__package__, "relay@.service.j2", program=PROGRAM, port=PORT)
-    )
-    text = render(__package__, "relay.socket.j2", socket=SOCKET)
-    yield from running_unit(listener, text)
-    variables = {"volume": volume, "relay": listener, "socket": SOCKET, "path": mount_point(volume)}
-    text = render(__package__, "mount.service.j2", locking=FolderOptions.of(context.layer).locking, **variables)
-    yield from running_unit(MOUNT_UNIT, text)
+    volume, socket_unit = context.layer.name, f"{RELAY}.socket"
+    yield File(f"{UNIT_FOLDER}/{RELAY}@.service", _render("relay@.service.j2", port=PORT))
+    unit_text = _render("relay.socket.j2", socket=SOCKET)
+    yield from running_unit(socket_unit, unit_text)
+    variables = {"volume": volume, "relay": socket_unit, "socket": SOCKET, "path": mount_point(volume)}
+    unit_text = _render("mount.service.j2", locking=FolderOptions.of(context.layer).locking, **variables)
+    yield from running_unit(MOUNT_UNIT, unit_text)
 
 
 def _volume_steps(context: Context) -> Iterator[Part]:
@@ -242,15 +238,13 @@ def _volume_steps(context: Context) -> Iterator[Part]:
 
 
 def _folder_steps(context: Context) -> Iterator[Part]:
-    """Yield the steps that create each application's folders. They take a UID, as the volume stores no user names."""
+    """Yield the steps that create each application's folders. Owners are UIDs, as the volume stores no names."""
     for app in applications_using(context.spec, context.layer):
         if context.host.name not in app.hosts:
             continue
         for name, path in shared_folder_paths(context.spec, app).items():
-            argv, check_argv = (
-                (PROGRAM, "folder", MOUNT_UNIT, path, str(application_uid(app))),
-                (PROGRAM, "has", path),
-            )
+            argv = (PROGRAM, "folder", MOUNT_UNIT, path, str(application_uid(app)))
+            check_argv = (PROGRAM, "has", path)
             yield Step(f"the shared folder {name} of {app.name}", argv, check_argv, timeout_s=STEP_TIMEOUT_S)
 
 

@@ -1,4 +1,4 @@
-"""Faults specific to this engine: loss of quorum, and endless uploads."""
+"""Faults specific to GlusterFS: loss of quorum, and endless uploads."""
 
 from holdfast.components.gluster.build import SERVER_UNIT
 from holdfast.components.gluster.spec import MAJORITY
@@ -18,7 +18,7 @@ done
 
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
-    """Return the faults of this engine."""
+    """Return the faults of GlusterFS."""
     brick_hosts = contexts[0].layer.hosts if contexts else ()
 
     def keep_majority_down(_targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
@@ -26,10 +26,8 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
     def flood_disk(host: str) -> Injection:
         folder = f"{mount_point(contexts[0].layer.name)}/.drill-{host}"
-        upload_argv, remove_argv = (
-            shell_argv(_ENDLESS_UPLOAD_SCRIPT, folder),
-            ("rm", "--force", "--recursive", folder),
-        )
+        upload_argv = shell_argv(_ENDLESS_UPLOAD_SCRIPT, folder)
+        remove_argv = ("rm", "--force", "--recursive", folder)
         percent = UPLOADS_REFUSED_PERCENT - HEADROOM_PERCENT
         return fill_disk(host, percent, upload_argv, "No space left", "uploads are refused", remove_argv)
 

@@ -1,4 +1,4 @@
-"""The probe that checks that the folder is mounted and that all bricks are complete."""
+"""The health probe: checks that the shared folder is mounted and all bricks are complete."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -22,9 +22,11 @@ def probes(context: Context) -> tuple[Probe, ...]:
 def explain_irreplaceable(other_readings: Mapping[Member, Reading]) -> str:
     """Return the reason why a member cannot be replaced, or "" if it can.
 
-    While another member is unhealthy, this member's brick may be the only one that has all files. A member that is
-    only healing does not count as unhealthy. Healing is reported only while every brick is reachable, including the
-    one to be replaced. This is taken to mean that the replacement has already begun, and it must be able to finish.
+    While another member is unhealthy, this member's brick may be the only one that has all files.
+
+    A member that is healing (`Reading.is_full_copy`) does not block the replacement. Healing is reported only while
+    every brick is reachable. So the replacement server is probably receiving its files already, and must be allowed
+    to finish.
     """
     unhealthy_hosts = [
         member.host

@@ -8,7 +8,7 @@ from holdfast.model.progress import Progress
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.model.warnings import Code, Warnings
 
-# With fewer reachable bricks nothing can be read or written. (A single server needs only its one brick.)
+# The number of bricks that must be reachable for reads and writes. (A single server needs only its own.)
 MAJORITY = 2
 HEAL_PAUSED_MESSAGE = "healing is paused until the change of hosts is finished: run holdfast apply"
 # A scrub compares the bricks byte for byte. After an unclean stop, the folder counts as starting until the scrub has
@@ -60,11 +60,9 @@ def read_folder(output: Output, brick_host: str) -> Reading:
         return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
     if due_scrub.get("cause") == "unclean stop" and due_scrub["for_s"] < SCRUB_WAIT_S and not paused_message:
         return Reading(State.STARTING, reason=SCRUB_RUNNING_MESSAGE, facts=facts, is_full_copy=True)
-    warnings = (
-        {Code.HEAL_PAUSED: paused_message}
-        if paused_message
-        else _durability_warning(answer) or _scrub_warning(due_scrub, last_scrub)
-    )
+    if paused_message:
+        return Reading(State.OK, facts=facts, warnings={Code.HEAL_PAUSED: paused_message, **space_warning})
+    warnings = _durability_warning(answer) or _scrub_warning(due_scrub, last_scrub)
     return Reading(State.OK, facts=facts, warnings={**warnings, **space_warning})
 
 

@@ -27,17 +27,13 @@ class FolderOptions(SharedFolderOptions):
     )
 
 
-def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Return the problems that make the folder unsafe or unusable."""
-    return (*_check_hosts(spec, layer), *_check_applications(spec, layer), *_check_write_behind(layer))
-
-
-def _check_write_behind(layer: Layer) -> Iterator[Problem]:
-    options, path = FolderOptions.of(layer), ("layers", layer.name, "write_behind")
-    if options.write_behind and options.locking:
-        yield Problem(
-            path, "the next holder of a lock would miss delayed writes", "remove either `write_behind` or `locking`"
-        )
+def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    """Yield the problems that make the folder unsafe or unusable."""
+    yield from _check_hosts(spec, layer)
+    yield from _check_applications(spec, layer)
+    if FolderOptions.of(layer).write_behind and FolderOptions.of(layer).locking:
+        message = "the next holder of a lock would miss delayed writes"
+        yield Problem(("layers", layer.name, "write_behind"), message, "remove either `write_behind` or `locking`")
 
 
 def _check_hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
@@ -47,11 +43,8 @@ def _check_hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
         hint = f"write `hosts: [{suggested_hosts}]`. Applications on other hosts can still use the folder"
         yield Problem(("layers", layer.name), message, hint)
     elif layer.hosts and len(layer.hosts) < BRICK_COUNT and len(spec.hosts) > 1:
-        yield Problem(
-            ("layers", layer.name),
-            message,
-            "give the layer three hosts, because two have no quorum when they lose contact",
-        )
+        hint = "give the layer three hosts, because two have no quorum when they lose contact"
+        yield Problem(("layers", layer.name), message, hint)
 
 
 def _check_applications(spec: Spec, layer: Layer) -> Iterator[Problem]:
@@ -82,8 +75,6 @@ def outage(context: Context, loss: Loss) -> Outage:
     surviving_hosts = loss.surviving_hosts & set(context.layer.hosts)
     if 2 * len(surviving_hosts) <= len(context.layer.hosts):
         return Outage(UNTIL_REPAIRED, "uploaded files can neither be read nor written", impact=Impact.UPLOADS)
-    return (
-        Outage(FAILOVER_S, "access to shared files pauses", impact=Impact.UPLOADS)
-        if len(surviving_hosts) < len(context.layer.hosts)
-        else NO_OUTAGE
-    )
+    if len(surviving_hosts) < len(context.layer.hosts):
+        return Outage(FAILOVER_S, "access to shared files pauses", impact=Impact.UPLOADS)
+    return NO_OUTAGE

@@ -7,7 +7,7 @@ import json
 
 from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.folders import application_uid, applications_using, mount_point, shared_folder_paths
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value_mark
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value_mark
 from holdfast.model.programs import NODE, code_digest_file
 from holdfast.model.site_state import REPORTS_FOLDER
 from holdfast.model.spec import Host, Layer, Spec
@@ -46,16 +46,12 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("socat", SERVER),
         Directory(FOLDER, mode=0o700),
         code_digest_file(MIRROR, "rsync"),
-        _file_restarting_unit(SERVER, f"{FOLDER}/ca.crt", value_mark(f"pki/ca/{PURPOSE}.crt")),
+        _config_file(SERVER, f"{FOLDER}/ca.crt", value_mark(f"pki/ca/{PURPOSE}.crt")),
         File(f"{FOLDER}/host.pem", identity, mode=0o600, unit=SERVER, effect=Effect.RESTART, sensitive=True),
         File(f"{FOLDER}/rsyncd.conf", render(__package__, "rsyncd.conf.j2", **values)),
-        _file_restarting_unit(MIRROR, f"{FOLDER}/settings.json", json.dumps(mirror_settings, indent=1) + "\n"),
-        _file_restarting_unit(
-            SERVER, f"/etc/systemd/system/{SERVER}", render(__package__, "server.service.j2", **values)
-        ),
-        _file_restarting_unit(
-            MIRROR, f"/etc/systemd/system/{MIRROR}", render(__package__, "mirror.service.j2", **values)
-        ),
+        _config_file(MIRROR, f"{FOLDER}/settings.json", json.dumps(mirror_settings, indent=1) + "\n"),
+        systemd_unit(SERVER, render(__package__, "server.service.j2", **values)),
+        systemd_unit(MIRROR, render(__package__, "mirror.service.j2", **values)),
         Unit(SERVER),
         Unit(MIRROR),
     )
@@ -85,8 +81,8 @@ def build_mirror_settings(context: Context) -> dict[str, object]:
 def forget_sites(context: Context) -> tuple[str, ...]:
     """Return the command that removes the mirror's state, after a site was removed.
 
-    If a second site is added later, its terms start at 1 again. The mirror would ignore them as long as its state
-    holds a higher term.
+    The state includes the term, a counter of the switches between sites. If a second site is added later, the term
+    starts at 1 again, and a mirror that remembered a higher term would do nothing.
     """
     return ("rm", "-f", "--", *(f"{mount_point(context.layer.name)}/.mirror.{suffix}" for suffix in ("json", "lock")))
 
@@ -95,5 +91,5 @@ def _shared_folder(context: Context) -> SharedFolderTerms:
     return context.bindings_of(SharedFolderTerms)[0].offer.terms
 
 
-def _file_restarting_unit(unit: str, path: str, content: str) -> File:
+def _config_file(unit: str, path: str, content: str) -> File:
     return File(path, content, unit=unit, effect=Effect.RESTART)

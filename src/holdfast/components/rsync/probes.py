@@ -1,7 +1,7 @@
 """The mirror's probe.
 
-It reports whether the rsync server and the mirror run, and why the last copy failed. After this site was declared
-lost and has returned, it also reports the folder with the files that the other site never received.
+It reports whether the rsync server and the mirror run, and why the last copy failed. If this site has returned after
+being declared lost, the probe also reports the folder with the files that the other site never received.
 """
 
 from holdfast.components.rsync.build import MIRROR, SERVER

@@ -1,7 +1,7 @@
 """gluster-tool: the volume of shared files on a server.
 
-gluster-tool prepare                before the engine starts: restore this server's identity, repair its state
-gluster-tool reload PID             make the running engine reread the list of servers
+gluster-tool prepare                before GlusterFS starts: restore this server's identity, repair its state
+gluster-tool reload PID             make the running glusterd reread the list of servers
 gluster-tool stop [PID]             when glusterd's unit stops: stop serving files; without PID (glusterd has
                                     exited by itself), do nothing
 gluster-tool volume [--is-made]     create the volume and set its options; runs on one server only
@@ -69,9 +69,10 @@ def main(*arguments: str) -> None:
                 prepare()
             case ("reload", pid):
                 reload(int(pid))
-            case ("stop", *main_pid):
-                if main_pid:
-                    stop_cleanly()
+            case ("stop", _pid):
+                stop_cleanly()
+            case ("stop",):
+                pass
             case ("volume",):
                 make_volume()
             case ("volume", "--is-made"):

@@ -1,7 +1,7 @@
 """Compare a brick with the others before it is served, because its disk may have been reverted to a snapshot.
 
-The engine marks the changes that a brick misses while it is offline, but not data that the brick had and then lost.
-This module has the other bricks mark such entries (files, links and directories) as if this brick had missed a
+GlusterFS marks the changes that a brick misses while it is offline, but not data that the brick had and then lost.
+This module asks the other bricks to mark such entries (files, links and directories) as if this brick had missed a
 change. Clients then read those entries only from the other bricks, and self-heal replaces the local versions.
 """
 
@@ -25,10 +25,11 @@ from .healing import HEAL_INDEX, MARK_PREFIX, PendingCounters, mark_of
 from .preserving import copy_to_quarantine
 from .staleness import choose_sources
 from .volume import brick_hosts, has_volume_id, is_serving
-from .witness import WitnessReply, WitnessRequest, ask_witness
+from .witness import WitnessReply, WitnessRequest, ask_other_servers, ask_witness
 
-# While this file exists, the brick may not start without a comparison. After an update from Holdfast 1.0.0,
-# the file is created only once another server can answer a comparison. An operator can remove it to force a start.
+# While this file exists, the brick must not start without a comparison. After an update from Holdfast 1.0.0,
+# the file is created only once another server can take part in a comparison. An operator can remove the file to
+# force a start.
 REQUIRED_MARKER = STATE_FOLDER / "comparison-required"
 # To allow for wrong clocks, the comparison includes changes made up to this long before the brick was last served.
 CLOCK_TOLERANCE_S = 24 * 3600
@@ -61,13 +62,13 @@ def admit_brick() -> None:
     Raises HostError if the comparison is required and fails, for example because no other server answers.
     """
     settings = read_settings()
-    hosts = (settings.servers.keys() & (brick_hosts() or settings.servers.keys())) - {settings.local_host}
+    # `brick_hosts` is empty if this server has lost the volume's configuration. All other servers are asked then.
+    hosts = settings.other_servers & (brick_hosts() or settings.other_servers)
     if hosts and has_volume_id() and not is_serving():
-        attempt = partial(_compare, Path(settings.brick_path).resolve(), hosts, time.monotonic() + GRACE_S)
+        attempt = partial(_compare, settings.brick_path.resolve(), hosts, time.monotonic() + GRACE_S)
+        timeout_s = TIMEOUT_S if REQUIRED_MARKER.exists() else 0
         try:
-            retry_call(
-                attempt, (HostError, *peers.PEER_ERRORS), TIMEOUT_S if REQUIRED_MARKER.exists() else 0, RETRY_S
-            )
+            retry_call(attempt, (HostError, *peers.PEER_ERRORS), timeout_s, RETRY_S)
         except (HostError, *peers.PEER_ERRORS) as error:
             if REQUIRED_MARKER.exists():
                 files.replace(HELD_BACK_FILE, str(error))
@@ -82,16 +83,12 @@ def admit_brick() -> None:
 
 def require_comparison() -> None:
     """Make the comparison mandatory for later starts, as soon as another server can answer."""
-    if not REQUIRED_MARKER.exists():
-        answers, _ = peers.query_peers(
-            read_settings().servers.keys() - {read_settings().local_host},
-            lambda host: ask_witness(host, WitnessRequest(host)),
-        )
-        if answers:
-            files.replace(REQUIRED_MARKER, "")
+    if not REQUIRED_MARKER.exists() and ask_other_servers():
+        files.replace(REQUIRED_MARKER, "")
 
 
 def _compare(brick: Path, hosts: Collection[str], grace_deadline: float) -> None:
+    """Find the stale entries of this brick, and have self-heal replace them. Raises HostError, OSError."""
     answers, errors = peers.query_peers(hosts, partial(_fetch_changes, brick))
     listings = {peer: entries for peer, entries in answers.values() if peer.brick}
     may_be_booting = time.monotonic() < grace_deadline and not any(peer.is_serving for peer in listings)
@@ -125,7 +122,7 @@ def _compare(brick: Path, hosts: Collection[str], grace_deadline: float) -> None
 
 
 def _fetch_changes(brick: Path, host: str) -> tuple[WitnessReply, dict[str, Entry]]:
-    """Return a host's reply, and its recently changed entries by gfid.
+    """Return a host's reply, and its recently changed entries by gfid (GlusterFS's file id).
 
     Files that are identical on this brick, and entries that this brick does not have, are left out.
     """
@@ -137,9 +134,8 @@ def _fetch_changes(brick: Path, host: str) -> tuple[WitnessReply, dict[str, Entr
             if entry != local_entry or entry.children is not None:
                 entries[entry.gfid] = entry
 
-    return ask_witness(
-        host, WitnessRequest(read_settings().local_host, last_served_at(brick) - CLOCK_TOLERANCE_S), collect
-    ), entries
+    request = WitnessRequest(read_settings().local_host, changed_since=last_served_at(brick) - CLOCK_TOLERANCE_S)
+    return ask_witness(host, request, collect), entries
 
 
 def _replaced_paths(brick: Path, stale_entries: Collection[StaleEntry]) -> list[Path]:
@@ -177,7 +173,7 @@ def _request_heal(brick: Path, entry: StaleEntry) -> None:
     """Clear this brick's marks against the other bricks, and add the entry to this server's self-heal index.
 
     The entry is not added to the indexes of the source bricks, because a running brick process never removes an index
-    entry that it did not create itself.
+    file that it did not create itself.
     """
     gfid = entry.local_entry.gfid
     path = locate_entry(brick, gfid)
@@ -185,11 +181,11 @@ def _request_heal(brick: Path, entry: StaleEntry) -> None:
         if name.startswith(MARK_PREFIX):
             os.setxattr(path, name, PendingCounters().pack(), follow_symlinks=False)
     # Self-heal compares all names in a directory only if the directory's mark has a nonzero data counter, either on
-    # the source brick or on this one (`afr_need_full_heal` in the engine). Self-heal may choose a source that has not
+    # the source brick or on this one (`afr_need_full_heal` in GlusterFS). Self-heal may choose a source that has not
     # marked the directory, so set the counter on this brick.
-    for local_brick in {peer.requester_brick for peer, counters in entry.sources.items() if counters.entries}:
-        os.setxattr(path, mark_of(local_brick), PendingCounters(data=1).pack(), follow_symlinks=False)
-    # Index entries must be hard links to a base file: only then do clients stop trusting the sizes and modes in a
+    for local_brick_name in {peer.requester_brick for peer, counters in entry.sources.items() if counters.entries}:
+        os.setxattr(path, mark_of(local_brick_name), PendingCounters(data=1).pack(), follow_symlinks=False)
+    # Index files must be hard links to a base file: only then do clients stop trusting the sizes and modes in a
     # directory listing. There is one base file for each gfid prefix, to stay below the file system's limit of links.
     base = brick / HEAL_INDEX / f"xattrop-{gfid[:2]}"
     base.touch(mode=0)

@@ -13,7 +13,7 @@ from pathlib import Path
 from holdfast.host.errors import HostError
 
 from .admission import admit_brick
-from .currency import require_current
+from .freshness import require_current
 from .loading import load_tree
 from .rebuilding import rebuild
 from .receiving import discard_unfinished_load

@@ -1,8 +1,8 @@
-"""Compare the bricks byte for byte while they are in use, and make the engine heal the differences.
+"""Scrub the bricks: compare them byte for byte while they are in use, and make GlusterFS heal the differences.
 
-The engine notices only operations that failed for a client. It does not notice data that a disk has lost or changed.
-Such a comparison is called a scrub. The bricks vote on each difference: the version of the majority wins, and the
-bricks with another version are the losers. For the engine's marks, see `healing.py`.
+GlusterFS notices only operations that failed for a client. It does not notice data that a disk has lost or changed.
+In a scrub, the bricks vote on each difference: the version of the majority wins, and the bricks with another version
+are the losers. For GlusterFS's marks, see `healing.py`.
 """
 
 import errno
@@ -27,15 +27,15 @@ from .facts import INTERNAL_PREFIX
 from .healing import PendingCounters, is_marked, mark_of
 from .preserving import copy_to_quarantine
 
-# Reading this attribute makes the engine heal a file at once, even in split-brain.
+# Reading this attribute makes GlusterFS heal a file at once, even in split-brain.
 HEAL_SPLIT_BRAIN = "glusterfs.heal-sbrain"
 MISSING_CONTENTS_MARK = PendingCounters(data=1).pack()
 # The pause between two comparisons of a file. It outlasts the kernel's cache of the file's attributes.
 PAUSE_S = 1.5
 # Reading a small file is mostly waiting for round trips, so several threads read files, in batches.
 READERS, BATCH_SIZE = 8, 256
-# A full scrub has fewer readers. After each file, a reader sleeps for REST_FACTOR times the time that the file took,
-# so the scrub slows down when customers keep the servers busy.
+# A full scrub has fewer readers. After each file, a reader sleeps for the reading time multiplied by REST_FACTOR,
+# so the scrub slows down when applications keep the servers busy.
 THROTTLED_READERS, REST_FACTOR = 2, 1.0
 # At most this many differences are held in memory. They are healed before the comparison continues.
 MAX_DIFFERENCES = 10_000
@@ -66,7 +66,7 @@ class Version:
 
 # PRESENT stands for an entry that is not examined further: a special file, or an entry that another brick lacks.
 MISSING, PRESENT = Version("missing"), Version("present")
-# The versions of one path, keyed by the engine's name for each brick.
+# The versions of one path, keyed by GlusterFS's name for each brick.
 Versions = Mapping[str, Version]
 
 
@@ -74,9 +74,9 @@ Versions = Mapping[str, Version]
 class Mounts:
     """The mounts that a scrub reads. None of them may follow links, because applications can create links.
 
-    - ``bricks``: a separate mount of each brick, by the engine's name for the brick.
+    - ``bricks``: a separate mount of each brick, by GlusterFS's name for the brick.
     - ``volume``: a mount of the whole volume, through a client that can heal files.
-    - ``local_brick``: the name of this server's brick, which is mounted without the engine.
+    - ``local_brick``: the name of this server's brick, which is mounted without GlusterFS.
     - ``local_brick_path``: the path of that brick on the disk.
     """
 
@@ -92,9 +92,8 @@ def scrub(mounts: Mounts, paths: Iterable[Path] | None = None) -> tuple[list[str
     Returns the paths that were healed, and those that still differ. Raises OSError if a brick becomes unreachable.
     """
     is_full = paths is None
-    differences = _compare(
-        mounts, list_children(mounts, Path()) if paths is None else paths, descend=is_full, throttle=is_full
-    )
+    start_paths = list_children(mounts, Path()) if paths is None else paths
+    differences = _compare(mounts, start_paths, descend=is_full, throttle=is_full)
     healed_paths, failed_paths = set[str](), set[str]()
     while batch := dict(islice(differences, MAX_DIFFERENCES)):
         batch_healed, batch_failed = heal_differences(mounts, batch)
@@ -106,18 +105,19 @@ def scrub(mounts: Mounts, paths: Iterable[Path] | None = None) -> tuple[list[str
 def heal_differences(mounts: Mounts, differences: dict[Path, Versions]) -> tuple[set[str], set[str]]:
     """Heal differences; return the paths that were healed, and those that still differ.
 
-    Differences that the engine had already marked, such as files that a server has missed, do not count as healed.
+    Differences that GlusterFS had already marked, such as files that a server has missed, do not count as healed.
 
     While an application writes a file, the bricks differ without any damage. A file is therefore healed only if two
     comparisons in a row find the same versions. Raises OSError when a brick becomes unreachable.
     """
     attempts, changes = Counter[Path](), Counter[Path]()
     unmarked_paths, failed_paths = set[Path](), set[Path]()
-    preserved = dict[Path, Versions]()
+    quarantined = dict[Path, Versions]()
     # The loop needs no timeout, because each file is given up after `MAX_ATTEMPTS` or `MAX_CHANGES`.
-    pauses = islice(polls(FOREVER, PAUSE_S), 1, None)
+    # `polls` yields once before its first pause, so that value is skipped.
+    elapsed_times_s = islice(polls(FOREVER, PAUSE_S), 1, None)
     while differences:
-        is_overdue = next(pauses) > HEAL_TIMEOUT_S
+        is_overdue = next(elapsed_times_s) > HEAL_TIMEOUT_S
         previous_differences, differences = differences, find_differences(mounts, differences)
         to_repair = dict[Path, Versions]()
         for path, versions in list(differences.items()):
@@ -132,21 +132,21 @@ def heal_differences(mounts: Mounts, differences: dict[Path, Versions]) -> tuple
                 attempts[path] += 1
             if path in failed_paths or changes[path] > MAX_CHANGES:
                 del differences[path]
-        repair(mounts, to_repair, preserved)
+        repair(mounts, to_repair, quarantined)
     return set(map(str, unmarked_paths - failed_paths)), set(map(str, failed_paths))
 
 
-def repair(mounts: Mounts, to_repair: Mapping[Path, Versions], preserved: dict[Path, Versions]) -> None:
+def repair(mounts: Mounts, to_repair: Mapping[Path, Versions], quarantined: dict[Path, Versions]) -> None:
     """Quarantine the outvoted versions, then replace them with the majority's version. Raises OSError.
 
-    ``preserved``: the differences whose losing versions are already in the quarantine; updated in place.
+    ``quarantined``: the differences whose losing versions are already in the quarantine; updated in place.
     """
     losers = dict[Path, list[str]]()
-    own_brick = mounts.bricks[mounts.local_brick]
+    local_mount = mounts.bricks[mounts.local_brick]
     for path, versions in to_repair.items():
         holders = [brick for brick, version in versions.items() if version != MISSING]
-        if holders == [mounts.local_brick] and handles.is_unfinished(own_brick / path):
-            handles.remove(own_brick, own_brick / path)
+        if holders == [mounts.local_brick] and handles.is_unfinished(local_mount / path):
+            handles.remove(local_mount, local_mount / path)
         elif is_marked_by_engine(mounts, path, versions):
             heal(mounts, path)
         elif losing_bricks := find_outvoted_bricks(versions):
@@ -154,18 +154,24 @@ def repair(mounts: Mounts, to_repair: Mapping[Path, Versions], preserved: dict[P
     copies = dict[str, tuple[Path, list[Path]]]()
     for path, losing_bricks in losers.items():
         for brick in losing_bricks:
-            if _has_contents(to_repair[path][brick]) and preserved.get(path) != to_repair[path]:
+            if _has_contents(to_repair[path][brick]) and quarantined.get(path) != to_repair[path]:
                 copies.setdefault(brick, (mounts.bricks[brick], []))[1].append(path)
     if copy_to_quarantine(mounts.local_brick_path, copies):
-        preserved.update({path: to_repair[path] for path in losers})
+        quarantined.update({path: to_repair[path] for path in losers})
     # Compare again, because an application may have written while the files were copied to the quarantine.
     current_differences = find_differences(mounts, losers, descend=False)
     # Paths that a loser lacks come last. If the rename of a directory was interrupted, the old name must be removed
     # before the new one is created, because a directory cannot have two names.
     for path in sorted(losers, key=lambda path: to_repair[path][losers[path][0]] == MISSING):
         versions = to_repair[path]
-        is_safe = preserved.get(path) == versions or not any(_has_contents(versions[brick]) for brick in losers[path])
-        if is_safe and current_differences.get(path) == versions and not is_marked_by_engine(mounts, path, versions):
+        is_safe_to_overwrite = quarantined.get(path) == versions or not any(
+            _has_contents(versions[brick]) for brick in losers[path]
+        )
+        if (
+            is_safe_to_overwrite
+            and current_differences.get(path) == versions
+            and not is_marked_by_engine(mounts, path, versions)
+        ):
             overwrite_losers(mounts, path, versions, losers[path])
 
 
@@ -174,7 +180,7 @@ def _has_contents(version: Version) -> bool:
 
 
 def is_marked_by_engine(mounts: Mounts, path: Path, versions: Versions) -> bool:
-    """Return whether the engine has marked a difference. Its marks take precedence over a vote. Raises OSError."""
+    """Return whether GlusterFS has marked a difference. Its marks take precedence over a vote. Raises OSError."""
     marked_path = path.parent if MISSING in versions.values() else path
     marks = set(map(mark_of, mounts.bricks))
     readable_roots = [root for brick, root in mounts.bricks.items() if versions[brick].kind != "unreadable"]
@@ -192,13 +198,13 @@ def find_outvoted_bricks(versions: Versions) -> list[str]:
     If the majority has an empty file and another brick has contents, the majority loses instead. Two disks that lose
     their caches in the same power cut can both be left with an empty file.
     """
-    ((majority_version, votes),) = Counter(versions.values()).most_common(1)
-    if majority_version.kind == "unreadable" or 2 * votes <= len(versions):
+    winning_version, votes = Counter(versions.values()).most_common(1)[0]
+    if winning_version.kind == "unreadable" or 2 * votes <= len(versions):
         return []
     nonempty_versions = [version for version in versions.values() if version.kind == "file" and version.size_bytes]
-    if majority_version.kind == "file" and not majority_version.size_bytes and nonempty_versions:
-        majority_version = nonempty_versions[0]
-    return [brick for brick, version in versions.items() if version != majority_version]
+    if winning_version.kind == "file" and not winning_version.size_bytes and nonempty_versions:
+        winning_version = nonempty_versions[0]
+    return [brick for brick, version in versions.items() if version != winning_version]
 
 
 def overwrite_losers(mounts: Mounts, path: Path, versions: Versions, losing_bricks: Collection[str]) -> None:
@@ -213,6 +219,7 @@ def overwrite_losers(mounts: Mounts, path: Path, versions: Versions, losing_bric
             elif winner == MISSING:
                 files.discard(root / path)
             elif winner.permissions and replace(versions[brick], permissions=winner.permissions) == winner:
+                # Only the permissions differ.
                 mode, user, group = winner.permissions
                 os.lchown(root / path, user, group)
                 (root / path).chmod(stat.S_IMODE(mode))
@@ -225,9 +232,9 @@ def overwrite_losers(mounts: Mounts, path: Path, versions: Versions, losing_bric
 
 
 def heal(mounts: Mounts, path: Path) -> None:
-    """Make the engine heal an entry according to its marks.
+    """Make GlusterFS heal an entry according to its marks.
 
-    If there are no marks, the engine creates the missing copies, and replaces shorter copies with the longest one.
+    If there are no marks, GlusterFS creates the missing copies, and replaces shorter copies with the longest one.
     """
     # The call fails even after a successful heal; the next comparison shows the result.
     with suppress(OSError):
@@ -265,7 +272,7 @@ def _compare(mounts: Mounts, paths: Iterable[Path], descend: bool, throttle: boo
 
 
 def list_children(mounts: Mounts, folder: Path, only_missing: bool = False) -> Iterator[Path]:
-    """Yield the paths that any brick has in a directory, except the engine's internal ones.
+    """Yield the paths that any brick has in a directory, except GlusterFS's internal ones.
 
     With ``only_missing``, yield only the paths that at least one brick lacks.
     """

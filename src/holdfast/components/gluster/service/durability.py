@@ -1,6 +1,6 @@
 """Synchronous writes: every change that a brick has acknowledged is on its disk.
 
-Applications do not call fsync on uploads, and the engine has no option to call it for them. So the brick gets the
+Applications do not call fsync on uploads, and GlusterFS has no option to call it for them. So the brick gets the
 attribute ``S`` of chattr(1). The kernel then writes every change to the disk at once, and new files and directories
 inherit the attribute.
 """
@@ -18,7 +18,7 @@ from .facts import INTERNAL_PREFIX
 # From linux/fs.h.
 GET_FLAGS, SET_FLAGS = 0x80086601, 0x40086602
 SYNC, NO_ATIME = 0x08, 0x80
-# NO_ATIME serves as a marker. It is set on the top directory last, and shows that everything below it has SYNC.
+# NO_ATIME serves as a marker. The top directory gets it once everything below has SYNC.
 COMPLETE_FLAGS = SYNC | NO_ATIME
 UNSUPPORTED_ERRNOS = (errno.ENOTTY, errno.EOPNOTSUPP)
 _OPEN_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
@@ -32,8 +32,8 @@ def make_synchronous(root: Path) -> None:
     add_flags(str(root), SYNC)
     for _, folders, names, descriptor in os.fwalk(root):
         if INTERNAL_PREFIX in folders and os.path.samestat(os.fstat(descriptor), root.stat()):
-            # This folder holds the engine's index. Changes to it reach the disk anyway, because the next synchronous
-            # write of a file commits the file system's whole journal. Waiting for them separately would cost time.
+            # This folder holds GlusterFS's index. Changes to it reach the disk anyway, because the next synchronous
+            # write of a file commits the file system's whole journal. A separate flush would only cost time.
             folders.remove(INTERNAL_PREFIX)
         for name in (*folders, *names):
             add_flags(name, SYNC, descriptor)
@@ -59,6 +59,7 @@ def file_system_type(path: Path) -> str:
     device_id = path.stat().st_dev
     mounts = (line.split() for line in Path("/proc/self/mountinfo").read_text().splitlines())
     device = f"{os.major(device_id)}:{os.minor(device_id)}"
+    # In each line, the third field is the device, and the type follows the separator "-".
     return next((fields[fields.index("-") + 1] for fields in mounts if fields[2] == device), "")
 
 

@@ -1,4 +1,4 @@
-"""Read the metadata of this server's brick directly from its disk, bypassing the engine."""
+"""Read the metadata of this server's brick directly from its disk, bypassing GlusterFS."""
 
 import errno
 import os
@@ -17,9 +17,9 @@ from .handles import gfid_of, handle_of
 from .healing import DIRTY_XATTR, MARK_PREFIX, PendingCounters
 
 ROOT_GFID = str(uuid.UUID(int=1))
-# The attribute in which the engine stores an entry's times (`posix_mdata_disk_t`). The first of these times is the
+# The attribute in which GlusterFS stores an entry's times (`posix_mdata_disk_t`). The first of these times is the
 # ctime. The client sends the same ctime to all bricks.
-TIMES_XATTR, CHANGE_TIME = "trusted.glusterfs.mdata", struct.Struct(">9xQQ")
+TIMES_XATTR, CTIME_FORMAT = "trusted.glusterfs.mdata", struct.Struct(">9xQQ")
 # For each directory, this index lists the children whose creation or removal another brick has missed.
 PENDING_NAMES_INDEX = f"{INTERNAL_PREFIX}/indices/entry-changes"
 # The brick process rewrites this file twice a minute.
@@ -32,13 +32,13 @@ MAX_DEPTH = 2048
 class Entry:
     """One brick's version of a file, link or directory.
 
-    - ``gfid``: the engine's ID for the entry, which is the same on all bricks.
-    - ``changed_ns``: the engine's ctime, which never decreases and which no application can set; 0 if unknown.
+    - ``gfid``: GlusterFS's ID for the entry, which is the same on all bricks.
+    - ``changed_ns``: GlusterFS's ctime, which never decreases and which no application can set; 0 if unknown.
     - ``metadata``: the mode, the owner and a checksum of the user attributes.
     - ``size_bytes``: the size of a regular file; None for other entries.
     - ``children``: the gfid of each child of a directory, by name; None for other entries.
-    - ``marks``: the changes to this entry that other bricks have missed, by the engine's name for each such brick.
-    - ``pending_names``: the names of the children that those missed changes concern.
+    - ``marks``: the changes to this entry that other bricks have missed, by GlusterFS's name for each such brick.
+    - ``pending_names``: the names of the children whose creation or removal another brick has missed.
     """
 
     gfid: str
@@ -52,7 +52,7 @@ class Entry:
 
 @contextmanager
 def skip_if_gone() -> Iterator[None]:
-    """Skip an entry that was deleted meanwhile, has no gfid yet, or lies deeper than the engine can reach."""
+    """Skip an entry that was deleted meanwhile, has no gfid yet, or has a path that is too long."""
     try:
         yield
     except OSError as error:
@@ -65,13 +65,14 @@ def read_entry(brick: Path, path: Path) -> Entry:
     gfid, status = gfid_of(path), path.lstat()
     names = sorted(os.listxattr(path, follow_symlinks=False))
     attributes = {name: os.getxattr(path, name, follow_symlinks=False) for name in names}
-    seconds, nanoseconds = CHANGE_TIME.unpack_from(attributes[TIMES_XATTR]) if TIMES_XATTR in attributes else (0, 0)
+    seconds, nanoseconds = CTIME_FORMAT.unpack_from(attributes[TIMES_XATTR]) if TIMES_XATTR in attributes else (0, 0)
     user_attributes = ascii([(name, attributes[name]) for name in names if name.startswith("user.")])
     marks = {
         name.removeprefix(MARK_PREFIX): PendingCounters.unpack(counters)
         for name, counters in attributes.items()
         if name.startswith(MARK_PREFIX) and name != DIRTY_XATTR and any(counters)
     }
+    pending_links = _list_folder(brick, brick / PENDING_NAMES_INDEX / gfid) if marks else ()
     return Entry(
         gfid=gfid,
         changed_ns=seconds * 10**9 + nanoseconds,
@@ -79,9 +80,7 @@ def read_entry(brick: Path, path: Path) -> Entry:
         size_bytes=status.st_size if stat.S_ISREG(status.st_mode) else None,
         children=_read_children(brick, path) if stat.S_ISDIR(status.st_mode) else None,
         marks=marks,
-        pending_names=frozenset(
-            link.name for link in (_list_folder(brick, brick / PENDING_NAMES_INDEX / gfid) if marks else ())
-        ),
+        pending_names=frozenset(link.name for link in pending_links),
     )
 
 
@@ -106,9 +105,9 @@ def last_served_at(brick: Path) -> float:
 
 
 def locate_entry(brick: Path, gfid: str) -> Path:
-    """Return the path of the entry with a gfid. Raises OSError, such as FileNotFoundError.
+    """Return the path of the entry with the given gfid. Raises OSError, such as FileNotFoundError.
 
-    For a directory this is its real path. For any other entry it is its handle (see `handles.py`).
+    The result is the real path of a directory, or the handle of any other entry (see `handles.py`).
     """
     with skip_if_gone():
         if gfid_of(handle := handle_of(brick, gfid)) == gfid:

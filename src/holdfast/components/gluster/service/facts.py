@@ -1,4 +1,4 @@
-"""The volume's configuration, and access to the engine's command line and state files."""
+"""The volume's configuration, and access to GlusterFS's command line and state files."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,9 +10,9 @@ from holdfast.model.stored_keys import stored_keys
 
 SETTINGS_FILE = Path("/etc/glusterfs/holdfast.json")
 STATE_FOLDER = Path("/var/lib/glusterd")
-# Contains the reason why the brick may not start yet.
+# Contains the reason why the brick must not start yet.
 HELD_BACK_FILE = Path("/run/gluster/held-back")
-# At the top of a brick, names with this prefix belong to the engine.
+# At the top of a brick, names with this prefix belong to GlusterFS.
 INTERNAL_PREFIX = ".glusterfs"
 # A change to the volume needs all servers. It fails with one of these errors while another change is running, while a
 # dead server has not been detected yet, and while a new server is not connected yet.
@@ -31,19 +31,24 @@ class VolumeSettings:
     - ``servers``: the UUID of each host that has a brick, by name.
     - ``brick_path``: the brick's folder on a server's own disk.
     - ``mount_point``: where applications access the volume.
-    - ``options``: the engine's options for the volume.
+    - ``options``: GlusterFS's options for the volume.
     """
 
     volume: str
     local_host: str
     servers: dict[str, str]
-    brick_path: str
+    brick_path: Path
     mount_point: str
     options: dict[str, str]
 
+    @property
+    def other_servers(self) -> set[str]:
+        """The names of the other hosts that have a brick."""
+        return self.servers.keys() - {self.local_host}
+
 
 def read_settings() -> VolumeSettings:
-    """Read the configuration that the Design has installed."""
+    """Read the settings file, which an apply may replace at any time."""
     return records.parse(VolumeSettings, SETTINGS_FILE.read_text())
 
 
@@ -58,28 +63,33 @@ def run_gluster(*arguments: str, timeout_s: float = 60.0) -> str:
     raise HostError(f"gluster {' '.join(arguments[:3])}: {(result.stderr or result.stdout).strip()}")
 
 
+def change_volume(verb: str, *arguments: str) -> None:
+    """Run ``gluster volume VERB`` on the volume. Raises HostError."""
+    run_gluster("volume", verb, read_settings().volume, *arguments)
+
+
 def read_volume_info() -> dict[str, str]:
-    """Return the engine's info file for the volume; empty if this server does not have the volume."""
-    return read_engine_file(STATE_FOLDER / "vols" / read_settings().volume / "info")
+    """Return GlusterFS's info file for the volume; empty if this server does not have the volume."""
+    return read_state_file(STATE_FOLDER / "vols" / read_settings().volume / "info")
 
 
 def brick_files() -> list[Path]:
-    """Return the engine's state file for each current brick. Each file's name begins with ``HOST:``."""
+    """Return GlusterFS's state file for each current brick. Each file's name begins with ``HOST:``."""
     folder = STATE_FOLDER / "vols" / read_settings().volume / "bricks"
-    return [folder / text for name, text in read_volume_info().items() if name.startswith("brick-")]
+    return [folder / file_name for key, file_name in read_volume_info().items() if key.startswith("brick-")]
 
 
 def brick_names() -> dict[str, str]:
-    """Return the engine's name for the brick of each host, such as ``uploads-client-0``."""
-    return {brick["hostname"]: brick["brick-id"] for brick in map(read_engine_file, brick_files()) if brick}
+    """Return GlusterFS's name for the brick of each host, such as ``uploads-client-0``."""
+    return {brick["hostname"]: brick["brick-id"] for brick in map(read_state_file, brick_files()) if brick}
 
 
 def is_replicated() -> bool:
-    """Return whether the volume has several bricks. With one, the engine rejects everything about replication."""
+    """Return whether the volume has several bricks. With one, GlusterFS rejects all replication commands."""
     return len(brick_files()) > 1
 
 
-def read_engine_file(path: Path) -> dict[str, str]:
-    """Return the names and values in one of the engine's state files; empty if the file is missing."""
+def read_state_file(path: Path) -> dict[str, str]:
+    """Return the names and values in one of GlusterFS's state files; empty if the file is missing."""
     lines = path.read_text().splitlines() if path.exists() else []
     return dict(line.partition("=")[::2] for line in lines)

@@ -22,23 +22,23 @@ EXIT_TIMEOUT_S, COMMAND_TIMEOUT_S = 30.0, 300.0
 BRICK_START_S = 10.0
 # Exists from a clean stop until the next start.
 CLEAN_STOP_MARKER = STATE_FOLDER / "stopped"
-# The daemon exits if the hook folder of one of these operations is missing and cannot be created. Its unit makes the
+# glusterd exits if the hook folder of one of these operations is missing and cannot be created. Its unit makes the
 # hooks read-only, so `prepare` creates the folders.
 HOOK_OPERATIONS = ("add-brick", "create", "delete", "gsync-create", "remove-brick", "reset", "set", "start", "stop")
 
 
 def prepare() -> None:
-    """Prepare the daemon's start: restore this server's identity, and repair its state files. Raises HostError.
+    """Prepare to start glusterd: restore this server's identity, and repair its state files. Raises HostError.
 
-    When it removes a brick, the daemon deletes the brick's state file before it updates the volume's list of bricks.
-    After a crash between these two steps it cannot start. The volume's state is then moved aside, so that the daemon
+    To remove a brick, glusterd deletes the brick's state file before it updates the volume's list of bricks.
+    After a crash between these two steps it cannot start. The volume's state is then moved aside, so that glusterd
     fetches it from the other servers.
     """
     if any(map(is_daemon, other_pids())):
-        # systemd skips ExecStop when it stops a unit that is still starting. The daemon that is left over holds the
-        # port, so a new one could not start.
+        # An old glusterd may still run, because systemd skips ExecStop when it stops a unit that is still starting.
+        # That process holds the port, so a new one could not start.
         stop()
-    # The daemon flushes only some of its state files.
+    # glusterd flushes only some of its state files.
     make_synchronous(STATE_FOLDER)
     for operation, phase in product(HOOK_OPERATIONS, ("pre", "post")):
         (STATE_FOLDER / "hooks/1" / operation / phase).mkdir(parents=True, exist_ok=True)
@@ -48,12 +48,12 @@ def prepare() -> None:
         scrubbing.request(scrubbing.UNCLEAN_STOP)
     files.remove(CLEAN_STOP_MARKER)
     if len(settings.servers) > 1 and not all(state_file.exists() for state_file in brick_files()):
-        # Stop the brick process too. After fetching the volume again, the daemon would not know that process's port.
+        # Stop the brick process too. After fetching the volume again, glusterd would not know that process's port.
         stop()
-        torn_folder = STATE_FOLDER / f"torn-{time.strftime('%Y%m%d-%H%M%S')}"
-        files.move(STATE_FOLDER / "vols" / settings.volume, torn_folder)
+        damaged_folder = STATE_FOLDER / f"torn-{time.strftime('%Y%m%d-%H%M%S')}"
+        files.move(STATE_FOLDER / "vols" / settings.volume, damaged_folder)
         print(
-            f"a crash damaged the volume's configuration: it was moved to {torn_folder}, "
+            f"a crash damaged the volume's configuration: it was moved to {damaged_folder}, "
             "and a new copy is fetched from the other servers"
         )
 
@@ -72,9 +72,9 @@ def reload(pid: int) -> None:
 
 
 def restart_crashed_brick(unit: str) -> None:
-    """Restart the brick process after a crash. The daemon starts that process only during its own start.
+    """Restart the brick process after a crash. glusterd starts that process only during its own start.
 
-    The daemon is therefore reloaded. The alternative, `gluster volume start force`, would act on all servers, and
+    glusterd is therefore reloaded. The alternative, `gluster volume start force`, would act on all servers, and
     would mistake an unmounted disk for an empty brick.
     """
     if not holds_within(lambda: not is_unserved(unit), BRICK_START_S, interval_s=BRICK_START_S):
@@ -83,7 +83,7 @@ def restart_crashed_brick(unit: str) -> None:
 
 
 def is_unserved(unit: str) -> bool:
-    """Return whether the daemon runs and this server has a brick, but no process serves the brick."""
+    """Return whether glusterd runs and this server has a brick, but no process serves the brick."""
     return not is_serving() and is_started() and has_brick() and commands.systemctl("is-active", unit).ok
 
 

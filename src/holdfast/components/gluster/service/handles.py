@@ -1,7 +1,7 @@
 """Handles: every entry of a brick has a second name below `.glusterfs`, which is derived from its ID (gfid).
 
-The engine creates the entry, its gfid and its handle one after the other. If the power fails in between, or the disk
-has no space for the handle, the engine lists an entry that it cannot open. Self-heal does not notice that.
+GlusterFS creates the entry, its gfid and its handle one after the other. If the power fails in between, or the disk
+has no space for the handle, GlusterFS lists an entry that it cannot open. Self-heal does not notice that.
 """
 
 import os
@@ -20,10 +20,10 @@ GFID_XATTR = "trusted.gfid"
 # The script `gluster-is-due` creates this file when a handle may be missing, so that `restore` is run. The file is in
 # /run because the disk may be full.
 DUE_MARKER = Path("/run/holdfast-files-upkeep.handles-due")
-# An entry also lacks its handle while the engine creates, moves or deletes it, but never for this long.
+# An entry also lacks its handle while GlusterFS creates, moves or deletes it, but never for this long.
 SETTLE_S = 1.5
 # The link count of a file that has only one name and its handle.
-NAME_AND_HANDLE = 2
+SINGLE_NAME_LINK_COUNT = 2
 
 
 def restore(brick: Path) -> list[str]:
@@ -31,20 +31,20 @@ def restore(brick: Path) -> list[str]:
 
     ``brick`` must be a mount that follows no symbolic links.
     """
-    candidates = [entry for entry in _walk_entries(brick) if _missing_handle(brick, entry)]
+    candidates = [entry for entry in _walk_entries(brick) if _find_missing_handle(brick, entry)]
     if candidates:
         time.sleep(SETTLE_S)
     restored_paths = []
     for entry in candidates:
         with suppress(FileNotFoundError, FileExistsError):
-            if handle := _missing_handle(brick, entry):
+            if handle := _find_missing_handle(brick, entry):
                 create(entry, handle, gfid_of(entry.parent))
                 restored_paths.append(str(entry.relative_to(brick)))
     return restored_paths
 
 
 def create(entry: Path, handle: Path, parent_gfid: str) -> None:
-    """Create an entry's handle as the engine does: a symbolic link for a directory, a hard link for anything else."""
+    """Create an entry's handle as GlusterFS does: a symbolic link for a directory, a hard link for anything else."""
     handle.parent.mkdir(0o700, parents=True, exist_ok=True)
     if stat.S_ISDIR(entry.lstat().st_mode):
         handle.symlink_to(f"../../{_relative_handle_path(parent_gfid)}/{entry.name}")
@@ -55,14 +55,14 @@ def create(entry: Path, handle: Path, parent_gfid: str) -> None:
 def remove(brick: Path, entry: Path) -> None:
     """Remove an entry of this server's brick recursively, including the handles. Raises OSError.
 
-    This bypasses the engine, which cannot delete an entry whose creation was interrupted before it had a gfid.
+    This bypasses GlusterFS, which cannot delete an entry whose creation was interrupted before it had a gfid.
     """
     is_folder = stat.S_ISDIR(entry.lstat().st_mode)
     if is_folder:
         for child in list(entry.iterdir()):
             remove(brick, child)
     # A file keeps its handle while it has another name.
-    if (is_folder or entry.lstat().st_nlink <= NAME_AND_HANDLE) and _has_gfid(entry):
+    if (is_folder or entry.lstat().st_nlink <= SINGLE_NAME_LINK_COUNT) and _has_gfid(entry):
         handle_of(brick, gfid_of(entry)).unlink(missing_ok=True)
     files.discard(entry)
 
@@ -98,11 +98,11 @@ def _walk_entries(brick: Path) -> Iterator[Path]:
         yield from (Path(folder, name) for name in (*folders, *names))
 
 
-def _missing_handle(brick: Path, entry: Path) -> Path | None:
+def _find_missing_handle(brick: Path, entry: Path) -> Path | None:
     try:
         handle = handle_of(brick, gfid_of(entry))
     except OSError:
-        # The entry is gone; or it has no gfid yet, and the engine adds gfid and handle at the next lookup.
+        # The entry is gone; or it has no gfid yet, and GlusterFS adds gfid and handle at the next lookup.
         return None
     return None if os.path.lexists(handle) else handle
 

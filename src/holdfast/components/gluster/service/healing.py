@@ -15,11 +15,11 @@ from holdfast.host import files
 from .facts import (
     STATE_FOLDER,
     brick_files,
+    change_volume,
     is_replicated,
-    read_engine_file,
     read_settings,
+    read_state_file,
     read_volume_info,
-    run_gluster,
 )
 
 SELF_HEAL_OPTION = "cluster.self-heal-daemon"
@@ -32,7 +32,7 @@ MARK_PREFIX, DIRTY_XATTR = "trusted.afr.", "trusted.afr.dirty"
 
 
 class PendingCounters(NamedTuple):
-    """The value of a mark: how many changes to an entry another brick has missed.
+    """The value of a mark: how many changes to a file or directory another brick has missed.
 
     ``data`` counts changes of the contents, ``metadata`` counts changes of the owner or mode, and ``entries`` counts
     changes of the names in a directory.
@@ -63,12 +63,12 @@ def pause() -> None:
     of the files that it lacks. The new brick would then stay empty (glusterfs#1240).
     """
     if is_replicated():
-        run_gluster("volume", "heal", read_settings().volume, "disable")
+        change_volume("heal", "disable")
 
 
 def resume() -> None:
     """Start the self-heal daemons. Raises HostError."""
-    run_gluster("volume", "heal", read_settings().volume, "enable")
+    change_volume("heal", "enable")
 
 
 def is_paused() -> bool:
@@ -77,47 +77,47 @@ def is_paused() -> bool:
 
 
 def pending_heals(brick: Path) -> int:
-    """Return how many entries of a brick wait to be healed; at least one while its index may be incomplete."""
+    """Return how many paths of a brick need healing; at least one if its index may be incomplete."""
     # Check `REINDEX_DUE_FILE` before counting, because `reindex` may end during the count. Names that begin with
-    # "xattrop" are not pending heals: they are the files to which the engine hard-links its index entries.
+    # "xattrop" are not pending heals: they are the files to which GlusterFS hard-links its index entries.
     minimum = int(REINDEX_DUE_FILE.exists())
     return max(minimum, sum(not entry.name.startswith("xattrop") for entry in brick.glob(f"{HEAL_INDEX}/*")))
 
 
 def reindex() -> None:
-    """Bring the index of this server's brick up to date, after the volume has got a new brick."""
-    index_marked_files(Path(read_settings().brick_path), current_marks())
-    files.flush(Path(read_settings().brick_path))
+    """Bring the index of this server's brick up to date, after a brick was added to the volume."""
+    index_marked_files(read_settings().brick_path, current_marks())
+    files.flush(read_settings().brick_path)
     files.remove(REINDEX_DUE_FILE)
 
 
 def index_marked_files(brick: Path, marks: Collection[str]) -> None:
     """Add every file that has one of these marks to the self-heal index.
 
-    When a brick is removed, the files that it lacked leave the index but keep their marks. The engine may give a
-    new brick the name of the removed one, so that the old marks apply to the new brick. The engine then assumes that
+    When a brick is removed, the files that it lacked leave the index but keep their marks. GlusterFS may give a
+    new brick the name of the removed one, so that the old marks apply to the new brick. GlusterFS then assumes that
     the marked files are already in the index (`afr_new_entry_mark_status`), so they stay empty on the new brick.
 
-    Unmarked files must not be added: the engine never removes the same index entry twice (`_index_action`), so they
+    Unmarked files must not be added: GlusterFS never removes the same index entry twice (`_index_action`), so they
     would stay in the index.
     """
     for file in brick.glob(HANDLE_GLOB):
-        entry = brick / HEAL_INDEX / file.name
-        if not entry.exists() and is_marked(file, marks):
-            entry.touch(mode=0)
+        index_entry = brick / HEAL_INDEX / file.name
+        if not index_entry.exists() and is_marked(file, marks):
+            index_entry.touch(mode=0)
             # The self-heal daemon of another server may have healed the file just now.
             if not is_marked(file, marks):
-                entry.unlink(missing_ok=True)
+                index_entry.unlink(missing_ok=True)
 
 
 def current_marks() -> set[str]:
-    """Return the names of the attributes that mark a file for the bricks that the volume has now."""
-    return {mark_of(read_engine_file(state_file)["brick-id"]) for state_file in brick_files()}
+    """Return the name of the mark attribute for each of the volume's current bricks."""
+    return {mark_of(read_state_file(state_file)["brick-id"]) for state_file in brick_files()}
 
 
-def mark_of(brick: str) -> str:
-    """Return the attribute that marks a file as outdated on a brick. ``brick``: the engine's name for it."""
-    return f"{MARK_PREFIX}{brick}"
+def mark_of(brick_name: str) -> str:
+    """Return the attribute that marks a file as outdated on the brick that GlusterFS calls ``brick_name``."""
+    return f"{MARK_PREFIX}{brick_name}"
 
 
 def is_marked(file: Path, marks: Collection[str]) -> bool:

@@ -13,7 +13,7 @@ OPERATING_VERSION = 110000
 
 
 def write_identity() -> None:
-    """Write the engine's files for this server's UUID and its peers, unless they are current. Raises HostError."""
+    """Write this server's UUID and its list of peers, unless the files are up to date. Raises HostError."""
     settings = read_settings()
     info_file, own_uuid = STATE_FOLDER / "glusterd.info", settings.servers[settings.local_host]
     if not info_file.exists() or f"UUID={own_uuid}\n" not in info_file.read_text():

@@ -1,7 +1,7 @@
-"""Bulk load: send a local directory tree to all bricks at once, bypassing the engine.
+"""Bulk load: send a local directory tree to all bricks at once, bypassing GlusterFS.
 
 Through the mount, each new file costs a dozen round trips and waits several times for three disks. In a bulk
-load, every brick stores the same tree with the same gfids, which are the engine's file IDs (see `receiving.py`). One
+load, every brick stores the same tree with the same gfids, which are GlusterFS's file IDs (see `receiving.py`). One
 rename through the mount then makes the tree visible.
 """
 
@@ -29,7 +29,7 @@ from .receiving import (
     LoadReply,
     TreeItem,
 )
-from .witness import CONNECT_TIMEOUT_S, PORT, TLS_FOLDER, WitnessRequest
+from .witness import WitnessRequest, connect_to_witness
 
 # The space that an entry needs besides its contents: an inode, the rest of its last block, and its handle's folder.
 OVERHEAD_BYTES = 8192
@@ -42,8 +42,8 @@ def load_tree(source: Path, target: Path) -> None:
     """Copy the directory ``source`` to ``target``, a new name at the top of an application's shared folder.
 
     The copy belongs to the owner of that folder. ``source`` must be writable only by root. Prints the bytes sent so
-    far about once a second. Raises HostError or OSError, for example if a brick is out of service; the target does
-    not exist then.
+    far about once a second. Raises HostError or OSError, for example if a brick is out of service; in that case
+    ``target`` is not created.
     """
     settings = read_settings()
     if target.parent.parent != Path(settings.mount_point):
@@ -51,7 +51,11 @@ def load_tree(source: Path, target: Path) -> None:
     uid, hosts = target.parent.stat().st_uid, tuple(settings.servers)
     announcement = LoadAnnouncement(hosts, measure_tree(source), uid, _primary_group(uid), time.time_ns())
     landing_folder = Path(settings.mount_point, LANDING_FOLDER)
-    with _connect(hosts) as connections:
+    with ExitStack() as stack:
+        connections = {}
+        for host in hosts:
+            with _errors_for_host(host):
+                connections[host] = stack.enter_context(connect_to_witness(host))
         for connection in connections.values():
             peers.send(connection, WitnessRequest(settings.local_host, bulk_load=announcement))
         _await_replies(connections)
@@ -71,10 +75,11 @@ def load_tree(source: Path, target: Path) -> None:
 
 
 def measure_tree(source: Path) -> int:
-    """Return the bytes that a tree needs on a brick. Raises HostError if a load could not reproduce it."""
+    """Return the bytes that a tree needs on a brick. Raises HostError if a bulk load cannot copy it exactly."""
     disk_bytes = 0
     for _, path, status in _walk(source):
         is_ordinary = stat.S_IFMT(status.st_mode) in (stat.S_IFDIR, stat.S_IFREG, stat.S_IFLNK)
+        # `st_blocks` counts units of 512 bytes.
         has_large_holes = status.st_size > 2 * status.st_blocks * 512 + CHUNK_BYTES
         has_attributes = any(name.startswith("user.") for name in os.listxattr(path, follow_symlinks=False))
         if not is_ordinary or has_large_holes or has_attributes:
@@ -85,7 +90,7 @@ def measure_tree(source: Path) -> int:
 
 def pack_tree(source: Path) -> Iterator[bytes]:
     """Yield the items of a tree and their contents in large chunks, and print the progress. Raises OSError."""
-    buffer, done_bytes, reported_at = bytearray(), 0, time.monotonic()
+    buffer, sent_bytes, reported_at = bytearray(), 0, time.monotonic()
     for depth, path, status in _walk(source):
         size_bytes = 0 if stat.S_ISDIR(status.st_mode) else status.st_size
         name = path.name if depth else TREE_NAME
@@ -93,12 +98,12 @@ def pack_tree(source: Path) -> Iterator[bytes]:
         buffer += records.to_json(item).encode() + b"\n"
         for chunk in _read_contents(path, status):
             buffer += chunk
-            done_bytes += len(chunk)
+            sent_bytes += len(chunk)
             if len(buffer) >= CHUNK_BYTES:
                 yield bytes(buffer)
                 buffer.clear()
             if time.monotonic() - reported_at > REPORT_INTERVAL_S:
-                print(done_bytes, flush=True)
+                print(sent_bytes, flush=True)
                 reported_at = time.monotonic()
     yield bytes(buffer + END_LINE)
 
@@ -117,7 +122,7 @@ def _walk(source: Path) -> Iterator[tuple[int, Path, os.stat_result]]:
 def _read_contents(path: Path, status: os.stat_result) -> Iterator[bytes]:
     """Yield an entry's contents, in at least one chunk. Raises HostError if their length has changed."""
     if not stat.S_ISREG(status.st_mode):
-        # Path.readlink() would normalise the target.
+        # Path.readlink() would normalise the path that the link contains.
         yield os.readlink(os.fsencode(path)) if stat.S_ISLNK(status.st_mode) else b""  # noqa: PTH115
         return
     with path.open("rb") as file:
@@ -135,19 +140,6 @@ def _primary_group(uid: int) -> int:
         return pwd.getpwuid(uid).pw_gid
     except KeyError:
         return NOGROUP
-
-
-@contextmanager
-def _connect(hosts: tuple[str, ...]) -> Iterator[Connections]:
-    with ExitStack() as stack:
-        connections = {}
-        for host in hosts:
-            with _errors_for_host(host):
-                connection = peers.open_tls_socket(
-                    (host, PORT), host, peers.client_tls_context(TLS_FOLDER), CONNECT_TIMEOUT_S
-                )
-                connections[host] = stack.enter_context(connection)
-        yield connections
 
 
 def _send(connections: Connections, chunk: bytes) -> None:

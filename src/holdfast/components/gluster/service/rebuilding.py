@@ -4,7 +4,7 @@ import os
 from itertools import pairwise
 from pathlib import Path
 
-from holdfast.host import commands, files, peers, quarantine
+from holdfast.host import commands, files, quarantine
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls
 
@@ -13,7 +13,7 @@ from .facts import read_settings
 from .glusterd import COMMAND_TIMEOUT_S
 from .healing import HEAL_INDEX
 from .volume import VOLUME_ID, has_volume_id, make_brick
-from .witness import WitnessReply, WitnessRequest, ask_witness
+from .witness import WitnessReply, ask_other_servers
 
 HEAL_POLL_S = 5.0
 
@@ -23,7 +23,7 @@ def rebuild(unit: str) -> None:
 
     ``unit``: the systemd unit of glusterd.
     """
-    brick = Path(read_settings().brick_path)
+    brick = read_settings().brick_path
     donor_bricks = {donor.brick for donor in _ask_donors()}
     if not donor_bricks or _is_only_source(brick, donor_bricks):
         raise HostError(f"{brick} has files that no other server has: it is not rebuilt")
@@ -49,8 +49,7 @@ def _ask_donors() -> list[WitnessReply]:
 
     Raises HostError unless all their bricks are in service.
     """
-    hosts = read_settings().servers.keys() - {read_settings().local_host}
-    replies, _ = peers.query_peers(hosts, lambda host: ask_witness(host, WitnessRequest(host)))
+    hosts, replies = read_settings().other_servers, ask_other_servers()
     if absent_hosts := [host for host in sorted(hosts) if host not in replies or not replies[host].is_serving]:
         raise HostError(f"a rebuild needs all other bricks, but the one on {absent_hosts[0]} is not in service")
     return list(replies.values())
@@ -58,6 +57,7 @@ def _ask_donors() -> list[WitnessReply]:
 
 def _is_only_source(brick: Path, donor_bricks: set[str]) -> bool:
     """Return whether the brick has a change that all donor bricks have missed."""
+    # Each entry of the index is named after a gfid, which is hexadecimal.
     for link in (brick / HEAL_INDEX).glob("[0-9a-f]*"):
         with skip_if_gone():
             if donor_bricks <= read_entry(brick, locate_entry(brick, link.name)).marks.keys():
@@ -70,7 +70,7 @@ def _quarantine_or_delete(brick: Path) -> None:
         print(f"the former brick is in {quarantine.move_in(brick, quarantine.default_path(brick))}")
     except quarantine.NoSpaceError as error:
         print(f"{error}. The former brick is deleted instead")
-        # Remove the volume's ID first. The engine then refuses to serve the brick if it is left half deleted.
+        # Remove the volume's ID first. GlusterFS then refuses to serve the brick if it is left half deleted.
         if has_volume_id():
             os.removexattr(brick, VOLUME_ID)
             files.flush(brick)

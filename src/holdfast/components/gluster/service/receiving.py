@@ -1,6 +1,6 @@
-"""A brick's side of a bulk load: it stores a directory tree as the engine would have, and flushes once.
+"""Receive a bulk load: store a directory tree on this brick in GlusterFS's format, and flush the disk once.
 
-The tree is built where neither the engine nor an application sees it. It is renamed into the volume when the sender
+The tree is built where neither GlusterFS nor an application sees it. It is renamed into the volume when the sender
 confirms that all bricks have it on their disks. See `loading.py` for the sender.
 """
 
@@ -32,8 +32,8 @@ LAYOUT_XATTR = "trusted.glusterfs.dht"
 # `posix_mdata_disk_t`: version, flags, then seconds and nanoseconds of ctime, mtime and atime.
 TIMES_FORMAT, TIMES_VERSION = struct.Struct(">BQqQqQqQ"), 1
 CHUNK_BYTES = 2**20
-# How long the connection may be silent. The longest silence occurs during a flush, which takes a limited time because
-# it writes at most the contents of the page cache.
+# How long the connection may be silent. The longest silence occurs during a flush, and a flush writes at most
+# the contents of the page cache.
 STALL_TIMEOUT_S = 300.0
 # The sender sends this empty line twice: after the last item, and again to commit the load.
 END_LINE = b"\n"
@@ -59,7 +59,7 @@ class LoadAnnouncement:
 class TreeItem:
     """A directory, file or link. Directories precede their contents, and the top one has ``depth`` 0.
 
-    ``size_bytes``: the length of a file's contents or a link's target, which follow the item's line.
+    ``size_bytes``: the length of a file's contents or a link's target. Those bytes follow the item's JSON line.
     """
 
     depth: int
@@ -79,7 +79,7 @@ class LoadReply:
 
 def receive_tree(connection: socket.socket, announcement: LoadAnnouncement) -> None:
     """Store the tree that a peer sends. A failure is sent to the peer. Raises OSError if the peer is gone."""
-    brick = Path(read_settings().brick_path).resolve()
+    brick = read_settings().brick_path.resolve()
     connection.settimeout(STALL_TIMEOUT_S)
     try:
         if not (has_brick() and is_serving() and brick_hosts() == set(announcement.hosts)):
@@ -87,7 +87,7 @@ def receive_tree(connection: socket.socket, announcement: LoadAnnouncement) -> N
         with locks.hold_lock(brick / LOCK, 0), connection.makefile("rb") as stream:
             for _ in store_tree(brick, announcement, stream, int(read_settings().options["storage.reserve"])):
                 peers.send(connection, LoadReply(""))
-            # The lock lasts until the sender has moved the tree to its place.
+            # The lock lasts until the sender has moved the tree to its final path.
             stream.read(1)
     except (HostError, OSError, ValueError) as error:
         print(f"a bulk load failed: {error}")
@@ -123,7 +123,7 @@ def store_tree(
 
 def discard_unfinished_load() -> None:
     """Free the space of a load that a power cut has interrupted. Raises OSError."""
-    brick = Path(read_settings().brick_path).resolve()
+    brick = read_settings().brick_path.resolve()
     if (brick / WORKSPACE).exists():
         with suppress(locks.LockBusyError), locks.hold_lock(brick / LOCK, 0):
             _discard(brick, brick / WORKSPACE)

@@ -25,7 +25,7 @@ from .healing import is_paused
 from .volume import brick_hosts, read_brick_reachability
 
 UNIT = "holdfast-files-scrub.service"
-# DUE_FILE exists from the request of a scrub until a scrub has ended, and contains the cause.
+# DUE_FILE is created when a scrub is requested, and removed when it ends. The file contains the cause.
 DUE_FILE, REPORT_FILE = STATE_FOLDER / "scrub-due", STATE_FOLDER / "scrub.json"
 # After an unclean stop, TORN_SINCE_FILE has the time from which changes may not have reached the disk completely.
 # DIFFERING_FILE lists the paths that still differed after the last scrub.
@@ -38,8 +38,8 @@ UNCLEAN_STOP, ROUTINE, FIRST, RETRY = "unclean stop", "routine", "first", "retry
 TORN_WITHIN_S = 600.0
 FULL_SCRUB_INTERVAL_S, RETRY_S = 7 * 24 * 3600, 3600
 MAX_LOGGED_PATHS = 20
-# Matches one translator (a module of the engine) in a client's configuration. The groups are its name and its type.
-TRANSLATOR = re.compile(r"^volume (\S+)\n\s+type (\S+)\n.*?^end-volume\n", re.MULTILINE | re.DOTALL)
+# Matches one translator (a module of GlusterFS) in a client's configuration.
+TRANSLATOR = re.compile(r"^volume (?P<name>\S+)\n\s+type (?P<type>\S+)\n.*?^end-volume\n", re.MULTILINE | re.DOTALL)
 # With these options, the scrub's client of the volume heals only on request. Background heals would go unreported.
 HEALER_OPTIONS = ("data-self-heal=on", "background-self-heal-count=0", "heal-wait-queue-length=0")
 CLIENT_ARGV = ("glusterfs", "--fopen-keep-cache=off", "--log-file=/var/log/glusterfs/scrub.log", "--log-level=ERROR")
@@ -54,8 +54,8 @@ class ScrubReport:
     - ``cause``: why it ran.
     - ``healed``, ``differing``: how many files were healed, and how many still differ.
     - ``example``: the path of one file that still differs, or "".
-    - ``full_at``: when the last scrub of all files ended. It is None in the reports of earlier versions, whose scrubs
-      always compared all files.
+    - ``full_at``: when the last scrub of all files ended. It is None in the reports of older Holdfast versions, whose
+      scrubs always compared all files.
     """
 
     ended_at: float
@@ -79,7 +79,7 @@ def request(cause: str) -> None:
     """Record that a scrub is due, and start it. Does nothing with a single brick."""
     if len(read_settings().servers) > 1:
         if cause == UNCLEAN_STOP and due_cause() != UNCLEAN_STOP:
-            records.write(TORN_SINCE_FILE, last_served_at(Path(read_settings().brick_path)) - TORN_WITHIN_S)
+            records.write(TORN_SINCE_FILE, last_served_at(read_settings().brick_path) - TORN_WITHIN_S)
             files.replace(DUE_FILE, cause)
         elif not DUE_FILE.exists():
             files.replace(DUE_FILE, cause)
@@ -101,10 +101,8 @@ def next_cause() -> str:
     settings, report = read_settings(), last_report()
     if DUE_FILE.exists():
         return due_cause()
-    if (
-        settings.local_host == min(settings.servers)
-        and time.time() - (report.last_full_at() if report else 0) > FULL_SCRUB_INTERVAL_S
-    ):
+    last_full_at = report.last_full_at() if report else 0
+    if settings.local_host == min(settings.servers) and time.time() - last_full_at > FULL_SCRUB_INTERVAL_S:
         return ROUTINE
     return RETRY if report and report.differing and time.time() - report.ended_at > RETRY_S else ""
 
@@ -126,15 +124,15 @@ def suspect_paths(mounts: comparison.Mounts, cause: str) -> Iterator[Path] | Non
 
 
 def _changed_since(mounts: comparison.Mounts, since_s: float) -> Iterator[Path]:
-    """Yield this brick's entries that changed since a Unix time, and those of their children that a brick lacks."""
-    local_brick = mounts.bricks[mounts.local_brick]
-    for name, changed_at in walk(local_brick):
+    """Yield the local paths changed since a Unix time, and any of their children that are missing on some brick."""
+    local_mount = mounts.bricks[mounts.local_brick]
+    for name, changed_at in walk(local_mount):
         if changed_at >= since_s:
-            path = Path(name).relative_to(local_brick)
+            path = Path(name).relative_to(local_mount)
             if path.parts:
                 yield path
             with skip_if_gone():
-                if stat.S_ISDIR((local_brick / path).lstat().st_mode):
+                if stat.S_ISDIR((local_mount / path).lstat().st_mode):
                     yield from comparison.list_children(mounts, path, only_missing=True)
 
 
@@ -149,9 +147,9 @@ def summarize_scrubs() -> dict[str, object]:
 
 
 def restore_handles() -> None:
-    """Give every entry of this server's brick its handle. It reads no contents, and needs no other server."""
-    with _mount_local_brick() as local_brick:
-        for path in handles.restore(local_brick)[:MAX_LOGGED_PATHS]:
+    """Create the missing handles (see `handles.py`) of this server's brick. This needs no other server."""
+    with _mount_local_brick() as local_mount:
+        for path in handles.restore(local_mount)[:MAX_LOGGED_PATHS]:
             print(f"handle restored: {path!a}")
 
 
@@ -209,10 +207,8 @@ def record_result(cause: str, healed_count: int, differing_paths: list[str], is_
     example = ascii(differing_paths[0]) if differing_paths else ""
     records.write(DIFFERING_FILE, differing_paths)
     # The first scrub runs while new bricks are still being filled, so its heals do not indicate bad disks.
-    records.write(
-        REPORT_FILE,
-        ScrubReport(now, cause if previous else FIRST, healed_count, len(differing_paths), example, full_at),
-    )
+    reported_cause = cause if previous else FIRST
+    records.write(REPORT_FILE, ScrubReport(now, reported_cause, healed_count, len(differing_paths), example, full_at))
     if cause == UNCLEAN_STOP or due_cause() != UNCLEAN_STOP:
         files.remove(DUE_FILE)
         files.remove(TORN_SINCE_FILE)
@@ -226,14 +222,13 @@ def _are_all_bricks_ready() -> bool:
 
 @contextmanager
 def _mount_all() -> Iterator[comparison.Mounts]:
-    """Mount each brick and the volume, using translators from the engine's client configuration."""
+    """Mount each brick and the volume, using translators from GlusterFS's client configuration."""
     settings = read_settings()
-    translators = list(
-        TRANSLATOR.finditer((STATE_FOLDER / "vols" / settings.volume / f"{settings.volume}.tcp-fuse.vol").read_text())
-    )
-    clients = {translator[1]: translator[0] for translator in translators if translator[2] == "protocol/client"}
-    replication = next(translator for translator in translators if translator[2] == "cluster/replicate")
-    healer_options = [f"--xlator-option={replication[1]}.{option}" for option in HEALER_OPTIONS]
+    client_config = STATE_FOLDER / "vols" / settings.volume / f"{settings.volume}.tcp-fuse.vol"
+    translators = list(TRANSLATOR.finditer(client_config.read_text()))
+    clients = {match["name"]: match[0] for match in translators if match["type"] == "protocol/client"}
+    replication = next(match for match in translators if match["type"] == "cluster/replicate")
+    healer_options = [f"--xlator-option={replication['name']}.{option}" for option in HEALER_OPTIONS]
     with ExitStack() as stack:
 
         def mount_client(configuration: str, *options: str) -> Path:
@@ -245,7 +240,7 @@ def _mount_all() -> Iterator[comparison.Mounts]:
         bricks = {name: mount_client(text) for name, text in clients.items() if name != local_name}
         bricks[local_name] = stack.enter_context(_mount_local_brick())
         volume = mount_client("".join((*clients.values(), replication[0])), *healer_options)
-        yield comparison.Mounts(bricks, volume, local_name, Path(settings.brick_path))
+        yield comparison.Mounts(bricks, volume, local_name, settings.brick_path)
 
 
 def _mount_local_brick() -> AbstractContextManager[Path]:
@@ -253,7 +248,7 @@ def _mount_local_brick() -> AbstractContextManager[Path]:
 
 
 @contextmanager
-def _mount(*command: str) -> Iterator[Path]:
+def _mount(*command: str | Path) -> Iterator[Path]:
     """Run a mount command with a new mount point as its last argument. The mount follows no links."""
     # Do not use TemporaryDirectory here. If the unmount failed, its cleanup would delete the uploads.
     mount_point = Path(tempfile.mkdtemp())

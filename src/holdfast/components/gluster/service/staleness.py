@@ -1,7 +1,7 @@
-"""Decide whether a returning brick's version of an entry must be replaced by that of the other bricks. No I/O.
+"""Decide whether the local brick, which is about to start, has an outdated version of a file, link or directory.
 
-A returning brick is one that is about to start (see `admission.py`). A peer is another server's brick. A peer is
-complete if no brick has marked it as having missed a change to the entry (see `healing.py`).
+A *peer* is another server's brick. A *mark* records that a brick has missed a change (see `healing.py`). A peer is
+*complete* if no mark says that it missed a change. This module does no I/O: `admission.py` acts on its decisions.
 """
 
 from collections.abc import Mapping
@@ -16,17 +16,19 @@ from .witness import WitnessReply
 def find_unmarked_changes(local_entry: Entry, peer_entry: Entry, local_brick: str) -> PendingCounters:
     """Return the differences between two versions of an entry that the peer has not yet marked for self-heal.
 
-    ``local_brick`` is the engine's name for the brick that has ``local_entry``.
+    ``local_brick`` is GlusterFS's name for the brick that has ``local_entry``.
     """
-    marks = peer_entry.marks.get(local_brick, PendingCounters())
-    metadata = int(local_entry.metadata != peer_entry.metadata and not marks.metadata)
+    mark = peer_entry.marks.get(local_brick, PendingCounters())
+    metadata = int(local_entry.metadata != peer_entry.metadata and not mark.metadata)
     if local_entry.children is not None and peer_entry.children is not None:
         changed_names = {name for name, _ in local_entry.children.items() ^ peer_entry.children.items()}
-        is_marked = not changed_names or (marks.entries and (marks.data or changed_names <= peer_entry.pending_names))
+        is_marked = not changed_names or (mark.entries and (mark.data or changed_names <= peer_entry.pending_names))
         # On a directory, the data counter makes self-heal check all names instead of only the pending ones.
-        return PendingCounters(metadata=metadata) if is_marked else PendingCounters(1, metadata, 1)
+        count = 0 if is_marked else 1
+        return PendingCounters(data=count, metadata=metadata, entries=count)
     is_changed = (local_entry.size_bytes, local_entry.changed_ns) != (peer_entry.size_bytes, peer_entry.changed_ns)
-    return PendingCounters(int(local_entry.size_bytes is not None and is_changed and not marks.data), metadata)
+    is_file = local_entry.size_bytes is not None
+    return PendingCounters(data=int(is_file and is_changed and not mark.data), metadata=metadata)
 
 
 def choose_sources(
@@ -47,7 +49,8 @@ def choose_sources(
         for peer, entry in peer_entries.items()
         if entry.changed_ns > local_entry.changed_ns and any(changes[peer])
     ]
-    # If the local brick has marked a newer peer and is not marked itself, self-heal uses the local, older version.
+    # Self-heal trusts marks, not times. If a newer peer is marked as incomplete and the local brick is not, the
+    # older, local version wins.
     if not complete_peers and any(
         peer.brick in local_entry.marks and peer.requester_brick not in incomplete_bricks for peer in newer_peers
     ):
@@ -67,7 +70,7 @@ def _is_outvoted(local_entry: Entry, peer_entries: Mapping[WitnessReply, Entry])
     if len(peer_entries) <= 1:
         return False
     first_entry, *other_entries = peer_entries.values()
-    if any(any(find_unmarked_changes(first_entry, entry, "")) for entry in other_entries):
+    if any(find_unmarked_changes(first_entry, entry, "") != PendingCounters() for entry in other_entries):
         return False
     # Empty files never outvote a file with contents, because two disks that lose their caches in the same power cut
     # can both be left with an empty file.

@@ -13,7 +13,7 @@ from .volume import has_brick, read_brick_reachability
 def read_status() -> dict[str, object]:
     """Return whether the folder is mounted, which bricks its client reaches, and the state of this server's brick.
 
-    The engine is not queried, because all its servers together answer only one query at a time. Also, its query for
+    GlusterFS is not queried, because all its servers together answer only one query at a time. Also, its query for
     split-brain files opens every file with a pending heal, which slows healing almost to a stop.
     """
     settings = read_settings()
@@ -22,7 +22,7 @@ def read_status() -> dict[str, object]:
     # Do not stat the folder: even that fails while too few bricks are reachable.
     if settings.mount_point not in [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]:
         return {"mounted": False}
-    reachability, brick = read_brick_reachability(), Path(settings.brick_path)
+    reachability, brick = read_brick_reachability(), settings.brick_path
     heal_count = pending_heals(brick) if settings.local_host in reachability else 0
     report: dict[str, object] = {
         "mounted": True,
@@ -42,7 +42,7 @@ def read_status() -> dict[str, object]:
 def has_free_space() -> bool:
     """Return whether this server's brick has enough free space to accept uploads."""
     settings = read_settings()
-    return used_percent(Path(settings.brick_path)) < 100 - int(settings.options["storage.reserve"])
+    return used_percent(settings.brick_path) < 100 - int(settings.options["storage.reserve"])
 
 
 def used_percent(brick: Path) -> float:

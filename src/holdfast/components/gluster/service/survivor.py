@@ -27,7 +27,7 @@ def find_last_write(brick: Path) -> float:
 
 def assess() -> None:
     """Print the time of this brick's last write. Raises HostError if there is no brick."""
-    brick = Path(read_settings().brick_path).resolve()
+    brick = read_settings().brick_path.resolve()
     if not has_brick():
         raise HostError(f"{brick} is not a copy of the shared files: is its disk mounted?")
     if written_at := find_last_write(brick):
@@ -43,11 +43,11 @@ def assess() -> None:
 
 
 def detach() -> None:
-    """Remove the volume's state, and this brick's marks of changes that the lost bricks lack. The files stay.
+    """Remove the volume's state and this brick's self-heal marks (see `healing.py`). The files stay.
 
     glusterd must be stopped.
     """
-    brick = Path(read_settings().brick_path).resolve()
+    brick = read_settings().brick_path.resolve()
     # A mark identifies an outdated brick by its number, and the new volume numbers its bricks afresh. An old mark
     # could then declare this brick outdated, and self-heal would overwrite its files with those of an empty brick.
     for path, _ in walk(brick):

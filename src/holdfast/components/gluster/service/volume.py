@@ -1,9 +1,10 @@
-"""The volume, this server's brick of it, and the folders of applications."""
+"""The volume, this server's brick, and the folders of applications."""
 
 import os
 import re
 import time
 from collections.abc import Callable, Iterable
+from itertools import chain
 from pathlib import Path
 
 from holdfast.host import commands, files
@@ -11,17 +12,25 @@ from holdfast.host.errors import HostError
 from holdfast.host.waiting import holds_within, polls, wait_until
 
 from . import durability, healing
-from .facts import PEERS_TIMEOUT_S, POLL_S, brick_files, is_replicated, read_settings, read_volume_info, run_gluster
+from .facts import (
+    PEERS_TIMEOUT_S,
+    POLL_S,
+    brick_files,
+    change_volume,
+    is_replicated,
+    read_settings,
+    read_volume_info,
+    run_gluster,
+)
 
-# The engine refuses to serve a folder without this attribute. Otherwise the empty mount point of an unmounted disk
+# GlusterFS refuses to serve a folder without this attribute. Otherwise the empty mount point of an unmounted disk
 # would look like a brick whose files were all deleted.
 VOLUME_ID = "trusted.glusterfs.volume-id"
 STATUS_STARTED = "1"
 BRICK_LINE = re.compile(r"^Brick\d+: ([^:]+):", re.MULTILINE)
-CONNECTED_LINE = re.compile(r"^connected = 1$", re.MULTILINE)
 # How long a client may take to reach the servers, and the total time until the volume must be mounted.
 CLIENT_TIMEOUT_S, MOUNT_TIMEOUT_S = 15.0, 150.0
-# The timeout of `is_mounted`. It is longer than the time for which a dead server blocks access to the folder.
+# The timeout of `is_mounted`. It is longer than the time for which a dead server blocks access to the volume.
 MOUNTPOINT_TIMEOUT_S = 10.0
 # How long to wait for all servers to finish adding a brick, and for one server to answer a query.
 SETTLE_TIMEOUT_S, INFO_TIMEOUT_S = 30.0, 5.0
@@ -45,13 +54,13 @@ def is_volume_ready() -> bool:
 def find_missing_options() -> list[tuple[str, str]]:
     """Return the options that still have to be set. Replication options need more than one brick."""
     options = read_settings().options.items() - read_volume_info().items()
-    return sorted((name, text) for name, text in options if is_replicated() or not name.startswith("cluster."))
+    return sorted((name, value) for name, value in options if is_replicated() or not name.startswith("cluster."))
 
 
 def set_options() -> None:
     """Set the missing options. Raises HostError."""
     if options := find_missing_options():
-        run_gluster("volume", "set", read_settings().volume, *(argument for option in options for argument in option))
+        change_volume("set", *chain.from_iterable(options))
 
 
 def make_volume() -> None:
@@ -65,7 +74,7 @@ def make_volume() -> None:
         create_volume()
     set_options()
     if not is_started():
-        run_gluster("volume", "start", settings.volume)
+        change_volume("start")
 
 
 def create_volume() -> None:
@@ -74,7 +83,7 @@ def create_volume() -> None:
     bricks = [f"{host}:{settings.brick_path}" for host in settings.servers]
     replicas = ("replica", str(len(bricks))) if len(bricks) > 1 else ()
     try:
-        run_gluster("volume", "create", settings.volume, *replicas, *bricks, "force")
+        change_volume("create", *replicas, *bricks, "force")
     except HostError as error:
         if "already exists" not in str(error):
             raise
@@ -87,7 +96,7 @@ def brick_hosts() -> set[str]:
 
 
 def connected_hosts() -> set[str]:
-    """Return this server and its connected peers, or an empty set if the local daemon does not answer."""
+    """Return this server and its connected peers, or an empty set if the local glusterd does not answer."""
     try:
         lines = run_gluster("pool", "list").splitlines()[1:]
     except HostError:
@@ -106,7 +115,7 @@ def has_brick() -> bool:
 
 
 def has_volume_id() -> bool:
-    """Return whether this server has a folder that the engine would serve as a brick."""
+    """Return whether this server has a folder that GlusterFS would serve as a brick."""
     try:
         return bool(os.getxattr(read_settings().brick_path, VOLUME_ID))
     except OSError:
@@ -120,9 +129,7 @@ def is_serving() -> bool:
 
 def is_brick_ready() -> bool:
     """Return whether this server has its brick, with synchronous writes and with self-heal running."""
-    return (
-        has_brick() and not durability.needs_attribute(Path(read_settings().brick_path)) and not healing.is_paused()
-    )
+    return has_brick() and not durability.needs_attribute(read_settings().brick_path) and not healing.is_paused()
 
 
 def make_brick() -> None:
@@ -133,7 +140,7 @@ def make_brick() -> None:
         # The replication options can be set once there is a second brick.
         set_options()
         print("this server gets all shared files from the others")
-    durability.make_synchronous(Path(read_settings().brick_path))
+    durability.make_synchronous(read_settings().brick_path)
     if not is_brick_ready():
         wait_for_consistent_bricks()
         healing.resume()
@@ -147,7 +154,7 @@ def add_brick() -> None:
     find nothing to copy.
     """
     settings = read_settings()
-    brick = Path(settings.brick_path)
+    brick = settings.brick_path
     if brick_hosts() == {settings.local_host}:
         raise HostError(f"{brick} was the only copy of the shared files, and it is gone: mount its disk again")
     wait_for_peers("all servers with a brick to answer", lambda: is_connected_to(brick_hosts()))
@@ -159,19 +166,11 @@ def add_brick() -> None:
         files.move(brick, former_brick)
         print(f"the former brick of the shared files is in {former_brick}; delete it when you need the space")
     healing.pause()
-    run_gluster(
-        "volume",
-        "add-brick",
-        settings.volume,
-        "replica",
-        str(len(brick_hosts()) + 1),
-        f"{settings.local_host}:{brick}",
-        "force",
-    )
+    change_volume("add-brick", "replica", str(len(brick_hosts()) + 1), f"{settings.local_host}:{brick}", "force")
 
 
 def wait_for_consistent_bricks() -> None:
-    """Wait until no daemon has a brick in memory that the volume does not have. Raises HostError.
+    """Wait until no glusterd has a brick in memory that the volume does not have. Raises HostError.
 
     Such a brick remains if adding it has failed half way. The next change of the volume would store that brick on
     some servers only. Those servers and the remaining ones would then reject each other.
@@ -185,7 +184,7 @@ def wait_for_consistent_bricks() -> None:
 
 
 def query_brick_hosts(host: str) -> set[str]:
-    """Ask the daemon on ``host`` which hosts have a brick. Returns an empty set if it does not answer.
+    """Ask glusterd on ``host`` which hosts have a brick. Returns an empty set if it does not answer.
 
     On a busy host about one query in 150 hangs after the TLS handshake, so the timeout is short.
     """
@@ -206,18 +205,10 @@ def remove_brick(host: str) -> None:
     wait_for_consistent_bricks()
     healing.pause()
     try:
-        run_gluster(
-            "volume",
-            "remove-brick",
-            settings.volume,
-            "replica",
-            str(len(remaining_hosts)),
-            f"{host}:{settings.brick_path}",
-            "force",
-        )
+        change_volume("remove-brick", "replica", str(len(remaining_hosts)), f"{host}:{settings.brick_path}", "force")
     except HostError as error:
         # This server stores the change before its peers do. If the brick is gone here, the command has failed only on
-        # a peer. A peer whose daemon crashed while applying the change receives the change again after its restart.
+        # a peer. A peer whose glusterd crashed while applying the change receives it again after its restart.
         if host in brick_hosts():
             raise
         wait_for_peers(f"a server to come back ({error})", lambda: is_connected_to(remaining_hosts))
@@ -225,32 +216,30 @@ def remove_brick(host: str) -> None:
 
 def read_brick_reachability() -> dict[str, bool]:
     """Return for each host with a brick whether the client reaches it; empty if the client cannot be queried."""
-    settings = read_settings()
+    settings, reachability = read_settings(), {}
+    # The client publishes its state in the virtual folder `.meta`, with one subfolder for each brick's connection.
+    client_state = Path(settings.mount_point, ".meta/graphs/active")
     try:
-        return {
-            (translator / "options/remote-host").read_text().strip(): bool(
-                CONNECTED_LINE.search((translator / "private").read_text())
-            )
-            for translator in sorted(
-                Path(settings.mount_point, ".meta/graphs/active").glob(f"{settings.volume}-client-*")
-            )
-        }
+        for connection in sorted(client_state.glob(f"{settings.volume}-client-*")):
+            host = (connection / "options/remote-host").read_text().strip()
+            reachability[host] = "connected = 1" in (connection / "private").read_text().splitlines()
     except OSError:
         return {}
+    return reachability
 
 
 def is_mounted() -> bool:
-    """Return whether the folder is mounted, and enough servers answer for it.
+    """Return whether the volume is mounted, and enough servers are reachable to use it.
 
     A subprocess checks this, because a client that has never reached a server blocks its callers for ever. Even
-    SIGKILL may not end that process; `commands.run` then leaves it behind.
+    SIGKILL may not end the subprocess; `commands.run` then leaves it behind.
     """
     argv = ("mountpoint", "--quiet", read_settings().mount_point)
     return commands.run(argv, MOUNTPOINT_TIMEOUT_S, stdout=commands.DEVNULL, stderr=commands.DEVNULL).ok
 
 
 def mount(unit: str) -> None:
-    """Restart the client until the folder is mounted. Raises HostError.
+    """Restart the client until the volume is mounted. Raises HostError.
 
     A restart is needed if the client fetched the volume's configuration before the options were set. Such a client
     keeps connecting without TLS, which the servers refuse.
@@ -267,7 +256,7 @@ def mount(unit: str) -> None:
 
 
 def has_folder(path: str) -> bool:
-    """Return whether a directory exists in the mounted folder.
+    """Return whether a directory exists in the mounted volume.
 
     If the client hangs, the result is False. The apply then runs `mount`, which restarts the client.
     """
@@ -278,7 +267,7 @@ def make_folder(path: str, uid: int) -> None:
     """Create the folder of an application. Only root can write to its parent, so the path cannot be a planted link.
 
     Only the owner has access, so the group, whose GID may differ between hosts, does not matter. The setgid bit is
-    not set. Programs copy a parent's mode to the folders that they create, and that would fail because the
+    not set. Programs copy a parent's mode to the folders that they create, and with setgid that would fail: the
     application's unit forbids setting this bit (RestrictSUIDSGID).
     """
     if not is_mounted():

@@ -1,12 +1,14 @@
-"""The witness service, which lets a server whose brick is about to start compare that brick with this one.
+"""The witness service. It tells another server whose brick is about to start which changes that brick has missed.
 
-It lists the recent changes on this brick, and marks the entries that the other brick lacks. It works directly on the
-disk, not through the engine: after a power cut of all servers, no brick is served yet.
+The service lists the recent changes on this server's brick, and marks the entries that the other brick lacks. It
+works directly on the disk, because no brick is served yet after a power cut of all servers.
 """
 
 import os
 import socket
+import ssl
 from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -48,7 +50,7 @@ class WitnessRequest:
 class WitnessReply:
     """The state of the answering server's brick, sent as the last line of an answer.
 
-    ``brick`` and ``requester_brick`` are the engine's names for the bricks of the answering and the requesting
+    ``brick`` and ``requester_brick`` are GlusterFS's names for the bricks of the answering and the requesting
     server. Both are "" if either server has no brick.
     """
 
@@ -67,6 +69,18 @@ class AnswerLine:
     reply: WitnessReply | None = None
 
 
+def connect_to_witness(host: str) -> AbstractContextManager[ssl.SSLSocket]:
+    """Return a context manager for a connection to the witness service of a server. Raises OSError."""
+    return peers.open_tls_socket((host, PORT), host, peers.client_tls_context(TLS_FOLDER), CONNECT_TIMEOUT_S)
+
+
+def ask_other_servers() -> dict[str, WitnessReply]:
+    """Return the state of the brick of each other server that answers."""
+    hosts = read_settings().other_servers
+    replies, _ = peers.query_peers(hosts, lambda host: ask_witness(host, WitnessRequest(host)))
+    return replies
+
+
 def ask_witness(
     host: str, request: WitnessRequest, on_entry: Callable[[Entry], None] = lambda _: None
 ) -> WitnessReply:
@@ -74,9 +88,7 @@ def ask_witness(
 
     Raises one of `peers.PEER_ERRORS`.
     """
-    with peers.open_tls_socket(
-        (host, PORT), host, peers.client_tls_context(TLS_FOLDER), CONNECT_TIMEOUT_S
-    ) as connection:
+    with connect_to_witness(host) as connection:
         peers.send(connection, request)
         lines = peers.receive(AnswerLine, connection, SILENCE_TIMEOUT_S, MAX_LINE_BYTES)
         while not (line := next(lines)).reply:
@@ -95,12 +107,13 @@ def _answer(connection: socket.socket) -> None:
     if request.bulk_load:
         receive_tree(connection, request.bulk_load)
         return
-    brick, brick_by_host = Path(read_settings().brick_path).resolve(), brick_names()
-    if not has_brick() or not {request.host, read_settings().local_host} <= brick_by_host.keys():
+    settings = read_settings()
+    brick, name_by_host = settings.brick_path.resolve(), brick_names()
+    if not has_brick() or not {request.host, settings.local_host} <= name_by_host.keys():
         peers.send(connection, AnswerLine(reply=WitnessReply("", "")))
         return
     reply = WitnessReply(
-        brick_by_host[read_settings().local_host], brick_by_host[request.host], is_serving(), pending_heals(brick)
+        name_by_host[settings.local_host], name_by_host[request.host], is_serving(), pending_heals(brick)
     )
     if request.changed_since is not None:
         for count, (path, changed_at) in enumerate(walk(brick)):
@@ -122,8 +135,8 @@ def _answer(connection: socket.socket) -> None:
 
 def _add_mark(path: Path, brick_name: str, missed_changes: PendingCounters) -> None:
     # An application may replace a directory with a link at any time. `open_path` refuses to follow such a link.
-    with files.open_path(path.parent) as folder:
-        target, counters = f"/proc/self/fd/{folder}/{path.name}", PendingCounters()
+    with files.open_path(path.parent) as folder_fd:
+        target, counters = f"/proc/self/fd/{folder_fd}/{path.name}", PendingCounters()
         with skip_if_gone():
             counters = PendingCounters.unpack(os.getxattr(target, mark_of(brick_name), follow_symlinks=False))
         if (merged := counters.merge(missed_changes)) != counters:

@@ -1,7 +1,7 @@
 """files_mirror SETTINGS: keep the shared folder open at the site in charge, and mirror it at the standby site.
 
 The standby site's folder is closed, which means that applications cannot enter it. Every host of a site reports the
-folder's state. Only the host that holds the lock in the folder closes, mirrors and opens it.
+folder's state. Only the host that holds the lock may close, mirror or open the folder.
 """
 
 import os
@@ -35,7 +35,7 @@ PAUSE_S = 5.0
 
 
 def save_state(state: FolderState) -> None:
-    """Write the state file. Raises OSError, also if the folder is no longer mounted and so has no path."""
+    """Write the state file. Raises OSError, for example if the shared folder has been unmounted."""
     records.write(Path.cwd() / STATE, state)
 
 
@@ -60,19 +60,19 @@ def take_step(
     settings: MirrorSettings,
     state: FolderState,
     term: Term,
-    passes: dict[str, PassHistory],
+    histories: dict[str, PassHistory],
 ) -> FolderState:
     """Perform a step and return the new state. Raises HostError, OSError.
 
-    ``sources`` has the reports of the hosts to copy from. ``passes`` has the history of rsync's earlier passes over
+    ``sources`` has the reports of the hosts to copy from. ``histories`` describes rsync's earlier passes over
     each application's folder, and is updated in place.
     """
     # Clearing the history forces a full pass, which examines every file through the mounts. That matters most for
     # the last pass before this site takes over.
     if step is not Step.COPY or not state.is_following:
-        passes.clear()
+        histories.clear()
 
-    def check_term_unchanged() -> None:
+    def check_same_term() -> None:
         if report_and_read_view(settings)[1].term != term:
             raise HostError("a new term began during the copy")
 
@@ -84,13 +84,14 @@ def take_step(
     if sources:
         host, source = random.choice(list(sources.items()))  # noqa: S311
         generation = latest_generation(sources.values())
+        # A site that was declared lost while in charge may have files that the other site never received.
         lost_term = term.number if term.lost and state.last_open_term and not state.copied_until else 0
         try:
             if not state.may_copy(source):
                 raise SuspectSourceError("the other site's folder was created separately and may be empty")
             if generation < state.generation:
                 raise SuspectSourceError("the other site's folder was rolled back to an earlier state")
-            mirror_folders(settings, host, check_term_unchanged, passes, lost_term, allow_empty_source=state.is_new())
+            mirror_folders(settings, host, check_same_term, histories, lost_term, allow_empty_source=state.is_new())
         except SuspectSourceError as error:
             raise HostError(
                 f"{error}: this site's files are left unchanged. "
@@ -129,13 +130,13 @@ def find_due_step(
 
 def run_steps(settings: MirrorSettings) -> None:
     """Perform steps as they become due, until one fails. Raises HostError, OSError."""
-    last_step_at, passes = -PAUSE_S, dict[str, PassHistory]()
+    last_step_at, histories = -PAUSE_S, dict[str, PassHistory]()
     while True:
         step, sources, state, term = wait_until(
             "a step", partial(find_due_step, settings, last_step_at), FOREVER, TICK_S
         )
         try:
-            state = take_step(step, sources, settings, state, term, passes)
+            state = take_step(step, sources, settings, state, term, histories)
         except (HostError, OSError):
             save_state(replace(state, is_following=False))
             raise

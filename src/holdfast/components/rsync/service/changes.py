@@ -1,11 +1,13 @@
-"""Parse the changes that a run of rsync reports, and limit another run to those paths. Pure."""
+"""Parse the changes that a run of rsync reports, and format the lists that limit another run to those paths."""
 
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 OUT_FORMAT = "--out-format=item %i %n"
-ITEM = re.compile(rb"item (.{11}) (.+?)/?\n")
+# Matches a line in `OUT_FORMAT`: an 11-character summary of the change, and the path.
+CHANGE_LINE = re.compile(rb"item (.{11}) (.+?)/?\n")
+# rsync prints an unprintable byte as a backslash, "#" and three octal digits.
 ESCAPE = re.compile(rb"\\#([0-3][0-7]{2})")
 # rsync compares every file name with every listed path. With more paths than this, a full pass is just as fast.
 MAX_PATHS = 10_000
@@ -22,7 +24,7 @@ class Changes:
 def parse_changes(lines: Iterable[bytes]) -> Changes | None:
     """Return the changes that rsync has printed in `OUT_FORMAT`; None for more than `MAX_PATHS`."""
     updated, deleted = set[bytes](), set[bytes]()
-    for item in filter(None, map(ITEM.fullmatch, lines)):
+    for item in filter(None, map(CHANGE_LINE.fullmatch, lines)):
         path = ESCAPE.sub(lambda escape: bytes([int(escape[1], 8)]), item[2])
         if item[1].startswith(b"*deleting"):
             deleted.add(path)

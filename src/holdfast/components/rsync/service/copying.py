@@ -27,7 +27,7 @@ from .changes import OUT_FORMAT, Changes, file_list, include_rules, parse_change
 # rsync writes files as a member of the group nogroup. The standby site's shared folder is closed to the
 # applications, but this group may still enter it. No application belongs to the group.
 GROUP = 65534
-# Files that the mirror deletes or overwrites are kept in this folder for `RETENTION_S`, in a subfolder for each hour.
+# This folder keeps deleted and overwritten files for `RETENTION_S`, in a subfolder for each hour.
 REPLACED_FOLDER, RETENTION_S = Path(".replaced"), 7 * 86400
 # The prefix of the subfolders with files that this site had when it was declared lost. They never expire.
 LOST_PREFIX = "lost-"
@@ -135,8 +135,8 @@ class Transfer:
     def write(self, *options: str, tolerated: Collection[int] = ()) -> RsyncResult:
         """Run rsync between the mounted folders. For ``tolerated`` and the exceptions, see `_run`."""
         # Compare times to the nanosecond, because a file may change twice in one second and keep its size.
-        argv = (*self.command, *self.backup_options, "--modify-window=-1", *options, self.source, self.target)
-        return _run(argv, self.environment, self.on_tick, tolerated)
+        arguments = (*self.backup_options, "--modify-window=-1", *options, self.source, self.target)
+        return _run(self, arguments, tolerated)
 
     def refuse_empty_source(self) -> None:
         """Raise SuspectSourceError if the source is empty while this folder has many files."""
@@ -146,23 +146,23 @@ class Transfer:
 
 def mirror_folders(
     settings: MirrorSettings,
-    source: str,
+    source_host: str,
     on_tick: Callable[[], object],
-    passes: dict[str, PassHistory],
+    histories: dict[str, PassHistory],
     lost_term: int = 0,
     allow_empty_source: bool = False,
 ) -> None:
-    """Mirror every folder from ``source``, a host of the other site. Raises HostError, OSError.
+    """Mirror every folder from ``source_host`` at the other site. Raises HostError, OSError.
 
     - ``on_tick``: called every `TICK_S`. It aborts the copy by raising.
-    - ``passes``: each folder's history, updated in place. A folder without an entry gets a full pass.
+    - ``histories``: each folder's history, updated in place. A folder without an entry gets a full pass.
     - ``lost_term``: the term in which this site was declared lost, if it may have files that the other site never
       received. Those files are kept until an operator deletes them.
     - ``allow_empty_source``: accept a source without any file, instead of raising SuspectSourceError.
     """
     connect_command = (
-        f"socat - OPENSSL:{settings.remote_hosts[source]}:{settings.port},"
-        f"connect-timeout=3,commonname={source},{settings.tls_options}"
+        f"socat - OPENSSL:{settings.remote_hosts[source_host]}:{settings.port},"
+        f"connect-timeout=3,commonname={source_host},{settings.tls_options}"
     )
     _prune_replaced(on_tick)
     # After this site was declared lost, each attempt to copy saves the replaced files in a subfolder of its own, so
@@ -181,24 +181,22 @@ def mirror_folders(
             # could redirect root's writes with a symlink.
             f"--copy-as={owner}:{GROUP}",
         )
+        backup_folder = _make_backup_folder(backup_root / name, owner)
         transfer = Transfer(
             name=name,
             command=command,
-            backup_options=(
-                "--backup",
-                f"--backup-dir={settings.root}/{_make_backup_folder(backup_root / name, owner)}",
-            ),
-            source=f"rsync://{source}/{name}/",
+            backup_options=("--backup", f"--backup-dir={settings.root}/{backup_folder}"),
+            source=f"rsync://{source_host}/{name}/",
             target=f"{settings.root}/{name}/",
-            local_source=f"rsync://{source}/+{name}/",
+            local_source=f"rsync://{source_host}/+{name}/",
             local_target=f"{settings.local_copy}/{name}/",
             environment=os.environ | {"RSYNC_CONNECT_PROG": connect_command},
             on_tick=on_tick,
             allow_empty_source=allow_empty_source,
         )
         try:
-            if history := copy_folder(transfer, passes.pop(name, None)):
-                passes[name] = history
+            if history := copy_folder(transfer, histories.pop(name, None)):
+                histories[name] = history
         except (IncompleteError, SuspectSourceError) as error:
             # A failure in one application's folder must not stop the others.
             errors.append(error)
@@ -221,22 +219,20 @@ def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory 
             return replace(history, updated_paths=copied_changes.updated) if copied_changes else None
     started_s = time.monotonic()
     updated_paths = _copy_all(transfer)
-    return (
-        None if updated_paths is None else PassHistory(time.monotonic(), time.monotonic() - started_s, updated_paths)
-    )
+    ended_s = time.monotonic()
+    return None if updated_paths is None else PassHistory(ended_s, ended_s - started_s, updated_paths)
 
 
 def _copy_all(transfer: Transfer) -> frozenset[bytes] | None:
     """Make a full pass through the mounts; return the updated paths, or None if there are too many."""
-    # Nothing may be deleted before checking that the source is not empty. Most passes have nothing to delete, so the
-    # first run is made without that check and without deletions. The check and a second run follow if rsync reports
-    # skipped deletions. They also follow any other tolerated exit code, even `VANISHED`, which can hide that report.
-    runs = [transfer.write(*FULL_PASS_OPTIONS, "--max-delete=0", tolerated=PARTIAL_FAILURE_CODES)]
-    if runs[0].exit_code:
-        transfer.refuse_empty_source()
-        runs.append(transfer.write(*FULL_PASS_OPTIONS))
-    updated_sets = [run.changes.updated for run in runs if run.changes]
-    return frozenset[bytes]().union(*updated_sets) if len(updated_sets) == len(runs) else None
+    # Nothing may be deleted if the source is empty. Most passes have nothing to delete, so the first run deletes
+    # nothing and needs no check. Any exit code other than 0 may mean that deletions were skipped.
+    first = transfer.write(*FULL_PASS_OPTIONS, "--max-delete=0", tolerated=PARTIAL_FAILURE_CODES)
+    if not first.exit_code:
+        return first.changes.updated if first.changes else None
+    transfer.refuse_empty_source()
+    second = transfer.write(*FULL_PASS_OPTIONS)
+    return first.changes.updated | second.changes.updated if first.changes and second.changes else None
 
 
 def _find_changes(transfer: Transfer) -> Changes | None:
@@ -244,9 +240,8 @@ def _find_changes(transfer: Transfer) -> Changes | None:
     # Tolerate small differences in modification times. A file in a local copy has the time at which it was written to
     # that disk, which differs slightly from its time in the mounted folder.
     options = ("--dry-run", *FULL_PASS_OPTIONS, "--modify-window=1", "--omit-dir-times", "--omit-link-times")
-    argv = (*transfer.command, *options, transfer.local_source, transfer.local_target)
     try:
-        return _run(argv, transfer.environment, transfer.on_tick).changes
+        return _run(transfer, (*options, transfer.local_source, transfer.local_target)).changes
     except RsyncError:
         return None
 
@@ -254,8 +249,8 @@ def _find_changes(transfer: Transfer) -> Changes | None:
 def _copy_only(transfer: Transfer, changes: Changes) -> Changes | None:
     """Update only these paths through the mounts; return the changes, or None if there are too many."""
     with NamedTemporaryFile() as rules, NamedTemporaryFile() as names:
-        for file, content in ((rules, include_rules(changes.deleted)), (names, file_list(changes.updated))):
-            Path(file.name).write_bytes(content)
+        Path(rules.name).write_bytes(include_rules(changes.deleted))
+        Path(names.name).write_bytes(file_list(changes.updated))
         if changes.deleted:
             transfer.refuse_empty_source()
             transfer.write(*FULL_PASS_OPTIONS, "--from0", f"--include-from={rules.name}", "--exclude=*")
@@ -281,21 +276,17 @@ def _is_empty(url: str, environment: Mapping[str, str]) -> bool:
     return True
 
 
-def _run(
-    argv: tuple[str, ...],
-    environment: Mapping[str, str],
-    on_tick: Callable[[], object],
-    tolerated: Collection[int] = (),
-) -> RsyncResult:
+def _run(transfer: Transfer, arguments: tuple[str, ...], tolerated: Collection[int] = ()) -> RsyncResult:
     """Run rsync. Raises RsyncError unless the exit code is 0, `VANISHED` or in ``tolerated``."""
+    argv = (*transfer.command, *arguments, OUT_FORMAT)
     # No timeout: the first copy of a large folder is slow, and rsync's own --timeout ends a stalled one.
     with (
-        TemporaryFile(dir="/var/tmp") as items,
-        commands.spawn((*argv, OUT_FORMAT), FOREVER, env=environment, stdout=items, process_group=0) as process,
+        TemporaryFile(dir="/var/tmp") as stdout_file,
+        commands.spawn(argv, FOREVER, env=transfer.environment, stdout=stdout_file, process_group=0) as process,
     ):
         try:
             while process.returncode is None:
-                on_tick()
+                transfer.on_tick()
                 with suppress(TimeoutExpired):
                     _, stderr = process.communicate(timeout=TICK_S)
         except BaseException:
@@ -308,8 +299,8 @@ def _run(
             if process.returncode in PARTIAL_FAILURE_CODES:
                 raise IncompleteError(message)
             raise RsyncError(message)
-        items.seek(0)
-        return RsyncResult(process.returncode, parse_changes(items))
+        stdout_file.seek(0)
+        return RsyncResult(process.returncode, parse_changes(stdout_file))
 
 
 def _make_backup_folder(folder: Path, owner: int) -> Path:
@@ -326,16 +317,16 @@ def _prune_replaced(on_tick: Callable[[], object]) -> None:
     for folder in REPLACED_FOLDER.glob("[0-9]*"):
         if folder.name < _format_hour(time.time() - RETENTION_S):
             shutil.rmtree(folder)
-    # Trim only once an hour, because trimming examines every file there.
+    # Check the size only once an hour, because that examines every replaced file.
     if not (REPLACED_FOLDER / _format_hour(time.time())).exists():
-        _trim_replaced(on_tick)
+        _limit_replaced_size(on_tick)
     for folder in (*REPLACED_FOLDER.glob(f"{LOST_PREFIX}*/*/*"), *REPLACED_FOLDER.glob(f"{LOST_PREFIX}*/*")):
         # Removes only the empty folders of attempts that saved no files.
         with suppress(OSError):
             folder.rmdir()
 
 
-def _trim_replaced(on_tick: Callable[[], object]) -> None:
+def _limit_replaced_size(on_tick: Callable[[], object]) -> None:
     """Delete the oldest hourly folders until the rest take no more of the disk than `quarantine.limit_bytes`."""
     sizes = {}
     for folder in sorted(REPLACED_FOLDER.glob("[0-9]*")):

@@ -8,10 +8,11 @@ from holdfast.host.collectors import Data, read_host_state, read_mtimes
 
 
 def collect(units: Sequence[str], failure_file: str, lost_pattern: str) -> Data:
-    """Return the states of ``units``, the text of ``failure_file`` as "failure", and a folder or "" as "lost".
+    """Return the states of ``units``, and two more values.
 
-    That folder is the first one that matches ``lost_pattern`` and has files. The mirror sets files aside in such
-    folders after this site was declared lost.
+    - "failure": the text of ``failure_file``.
+    - "lost": the first folder that matches ``lost_pattern`` and has files, or "". The mirror sets files aside in such
+      folders after this site was declared lost.
     """
     lost_folder = ""
     # The shared folder's own probe reports a broken mount.

@@ -1,7 +1,7 @@
-"""Decide what a site does next with its shared folder: wait, close it, copy the other site's, or open it. Pure.
+"""Decide what a site does next with its shared folder: wait, close it, copy the other site's, or open it.
 
 Applications can enter an open folder, but not a closed one. A folder is open at the site in charge, and closed at the
-standby site.
+standby site. A *term* is a numbered period in which one site is in charge. This module does no I/O.
 """
 
 from collections.abc import Iterable, Mapping
@@ -27,7 +27,7 @@ class FolderState:
     - ``copied_until``: when the last complete copy began (Unix time).
     - ``last_open_term``: the last term in which this site was in charge.
     - ``origin``: a random id that a newly created folder gets. A site that copies a folder adopts its origin.
-    - ``generation``: a version number, which a site that copies a folder adopts too. The site in charge increments it
+    - ``generation``: a version number, which is adopted in the same way. The site in charge increments it
       only after the other site has adopted it. So a source with a lower generation than its copy must have been
       rolled back.
     """
@@ -82,7 +82,7 @@ def latest_generation(reports: Iterable[Report]) -> Generation:
 
 
 def origin_of(report: Report) -> str:
-    """Return the `FolderState.origin` in a report; "" if the folder dates from a version without that field."""
+    """Return the `FolderState.origin` in a report; "" if the folder was created before that field existed."""
     return str(report.details.get("origin", ""))
 
 
@@ -91,7 +91,7 @@ def next_step(
 ) -> tuple[Step, tuple[str, ...]]:
     """Return the next step, and the hosts that it may copy from. ``remote_reports`` is keyed by host.
 
-    A copy also deletes files, so its source must be the newer side: a folder that was opened in this term, or one
+    Copying also deletes files, so its source must be the newer side: a folder that was opened in this term, or one
     that was closed in order to hand over.
     """
     is_in_charge = term.site == site
@@ -100,7 +100,8 @@ def next_step(
     if not is_in_charge and (state.is_open or state.term < term.number):
         return Step.CLOSE, ()
     if is_in_charge and (state.is_open or term.lost):
-        return Step.WAIT if state.is_open and state.term == term.number else Step.OPEN, ()
+        is_up_to_date = state.is_open and state.term == term.number
+        return (Step.WAIT if is_up_to_date else Step.OPEN), ()
     current_reports = {host: report for host, report in remote_reports.items() if report.term == term.number}
     sources = tuple(
         host for host, report in current_reports.items() if (report.fenced if is_in_charge else report.accepts_writes)
@@ -111,8 +112,6 @@ def next_step(
         return Step.COPY, sources
     # This site is taking over. The position in the other site's report is that site's ``last_open_term``. If a switch
     # was reverted halfway, the other folder has not been open since this one was closed, so no copy is needed.
-    return (
-        (Step.COPY_AND_OPEN, sources)
-        if current_reports[sources[0]].position > [state.last_open_term]
-        else (Step.OPEN, ())
-    )
+    if current_reports[sources[0]].position > [state.last_open_term]:
+        return Step.COPY_AND_OPEN, sources
+    return Step.OPEN, ()

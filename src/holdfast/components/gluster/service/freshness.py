@@ -1,7 +1,6 @@
 """Check whether this server's brick is current, so that it can be read instead of the much slower mounted folder."""
 
 from collections.abc import Collection
-from pathlib import Path
 
 from holdfast.host import peers
 from holdfast.host.errors import HostError
@@ -15,13 +14,13 @@ from .witness import WitnessReply, WitnessRequest, ask_witness
 
 def require_current() -> None:
     """Raise HostError unless this server's brick has every change that was acknowledged so far. May raise OSError."""
-    own_host, hosts = read_settings().local_host, brick_hosts()
-    if own_host not in hosts or not is_serving():
+    local_host, hosts = read_settings().local_host, brick_hosts()
+    if local_host not in hosts or not is_serving():
         raise HostError("this server's brick is not in service")
-    if pending_heals(Path(read_settings().brick_path)) or scrubbing.due_cause() == scrubbing.UNCLEAN_STOP:
+    if pending_heals(read_settings().brick_path) or scrubbing.due_cause() == scrubbing.UNCLEAN_STOP:
         raise HostError("this server's brick waits for a heal or a scrub")
-    replies, _ = peers.query_peers(hosts - {own_host}, lambda host: ask_witness(host, WitnessRequest(own_host)))
-    if hosts != {own_host} and not is_confirmed(replies.values()):
+    replies, _ = peers.query_peers(hosts - {local_host}, lambda host: ask_witness(host, WitnessRequest(local_host)))
+    if hosts != {local_host} and not is_confirmed(replies.values()):
         raise HostError("the other servers do not confirm that this server's brick is current")
 
 
