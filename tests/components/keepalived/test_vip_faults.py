@@ -96,14 +96,14 @@ class Host:
             self.asked_s = now_s
             self.ask()
         self.look_s = now_s + min(
-            ADVERT_POLL_S if self.peers.situation is Situation.HEARS else HOLDER_QUERY_S,
+            ADVERT_POLL_S if self.peers.situation is Situation.GETS_ADVERTS else HOLDER_QUERY_S,
             self.peers.query_interval_s(now_s),
         )
 
     def ask(self) -> None:
         for other in self.peers.peer_names:
             self.world.send(self.name, other, "ask", partial(self.world.hosts[other].answer, self))
-        silent = self.peers.situation is Situation.SILENT
+        silent = self.peers.situation is Situation.MISSES_ADVERTS
         for name, (_, target) in self.gateway.pings_to_send(GATEWAY, self.taken_s is not None, silent).items():
             self.gateway.pings_sent[name] += 1
             arrive = partial(self.world.answer, name) if target == GATEWAY else partial(self.world.visit, self)

@@ -65,7 +65,7 @@ def test_who_reaches_nobody_believes_the_gateway(known: int) -> None:
         return reason_to_yield(B, EdgeView(held_s, False, {}, known, witness))
 
     for held_s in (None, 50.0):
-        assert why(GatewayVerdict.WELL, held_s) == "", "the others are dead: this one serves at once"
+        assert why(GatewayVerdict.REACHABLE, held_s) == "", "the others are dead: this one serves at once"
         assert "neither another edge host nor the gateway" in why(GatewayVerdict.SILENT, held_s)
         assert "routes the address elsewhere" in why(GatewayVerdict.ELSEWHERE, held_s)
 
@@ -179,9 +179,9 @@ class Alone:
 
 
 def test_the_gateway_leads_to_the_last_living_holder() -> None:
-    assert Alone(50.0).ping(20.0, OWN, VIP) is GatewayVerdict.WELL
-    assert Alone(50.0).ping(5.0, OWN, VIP, one_in=2) is GatewayVerdict.WELL, "half of all packets are lost"
-    assert Alone(None).ping(0.06, OWN) is GatewayVerdict.WELL, "a standby takes over without delay"
+    assert Alone(50.0).ping(20.0, OWN, VIP) is GatewayVerdict.REACHABLE
+    assert Alone(50.0).ping(5.0, OWN, VIP, one_in=2) is GatewayVerdict.REACHABLE, "half of all packets are lost"
+    assert Alone(None).ping(0.06, OWN) is GatewayVerdict.REACHABLE, "a standby takes over without delay"
 
 
 def test_the_gateway_leads_to_another_holder_as_soon_as_there_is_one() -> None:
@@ -192,13 +192,13 @@ def test_the_gateway_leads_to_another_holder_as_soon_as_there_is_one() -> None:
         "what was given up is not taken back at once"
     )
     host.gateway.reset(host.now_s)
-    assert host.ping(0.2, OWN) is GatewayVerdict.WELL
+    assert host.ping(0.2, OWN) is GatewayVerdict.REACHABLE
 
 
 def test_who_is_alone_for_longer_keeps_the_address_whatever_the_gateway_does() -> None:
     host = Alone(50.0)
     host.ping(TAKEOVER_S + 0.1, OWN, VIP)
-    assert host.ping(5.0, OWN) is GatewayVerdict.WELL
+    assert host.ping(5.0, OWN) is GatewayVerdict.REACHABLE
     assert host.ping(5.0) is GatewayVerdict.UNKNOWN, "it restarts"
 
 
@@ -231,6 +231,7 @@ def test_an_answer_is_read_as_it_was_written() -> None:
     )
 
 
+@pytest.mark.slow
 def test_hosts_ask_one_another_by_datagrams() -> None:
     """The first of three holds the address, the second hears nobody, and the service of the third is away."""
     hosts = {A: "127.0.0.1", B: "127.0.0.2", C: "127.0.0.3"}

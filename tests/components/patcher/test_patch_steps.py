@@ -62,7 +62,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
         (files, "SYSTEM_FOLDERS", ()),
         (commands, "run", made.run),
         (queries, "collect_readings", lambda _, **_how: {"postgres": Reading(State.OK, made.role)}),
-        (apt, "_run_until_silent", lambda argv, _: made.run(("INSTALL", *argv), 0).stdout_or_raise()),
+        (apt, "_run_apt", lambda argv, _: made.run(("INSTALL", *argv), 0).stdout_or_raise()),
         (restarts, "reboot_reason", str),
         (restarts, "restart_outdated", str),
         (patch_steps, "_sshd_objections", lambda _: []),
@@ -112,7 +112,7 @@ def test_after_a_failure_nothing_is_stopped_and_others_keep_off(host: Host, fail
 
 def test_another_host_gets_the_same_answers(host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(queries, "TLS", certified(tmp_path))
-    server = peers.TlsServer(tmp_path, lambda link: queries._forward_question(host.facts, link), 30)
+    server = peers.TlsServer(tmp_path, lambda link: queries._forward_query(host.facts, link), 30)
     monkeypatch.setattr(queries, "ANSWERS_SOCKET", str(tmp_path / "s"))
     local = socket.create_server(queries.ANSWERS_SOCKET, family=socket.AF_UNIX)
     with local, socket.create_server(("127.0.0.1", 0)) as listener:

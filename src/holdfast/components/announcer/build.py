@@ -38,7 +38,7 @@ def build(context: Context) -> tuple[Part, ...]:
     elif announce.provider:
         packages.append("ca-certificates")
     path_unit = render(__package__, "announce.path.j2", files=(HOLDER_FILE, IN_CHARGE), trigger=TRIGGER_UNIT)
-    trigger = render(__package__, "trigger.service.j2", service=f"{ANNOUNCE_UNIT}.service")
+    trigger_unit = render(__package__, "trigger.service.j2", service=f"{ANNOUNCE_UNIT}.service")
     return (
         *map(Package, dict.fromkeys(packages)),
         *((Secret(SECRET, file=announce.key),) if announce.key else ()),
@@ -47,7 +47,7 @@ def build(context: Context) -> tuple[Part, ...]:
         _config_file(SETTINGS_FILE, escape_marks(json.dumps(make_settings(context, announce), indent=2) + "\n")),
         _service_file(ANNOUNCE_UNIT, "announce"),
         _service_file(DRY_RUN_UNIT, "dry-run"),
-        File(f"/etc/systemd/system/{TRIGGER_UNIT}", trigger),
+        File(f"/etc/systemd/system/{TRIGGER_UNIT}", trigger_unit),
         *running_unit(f"{ANNOUNCE_UNIT}.path", path_unit),
         *running_unit(
             f"{ANNOUNCE_UNIT}.timer", render(__package__, "announce.timer.j2", every=check_interval(announce))
@@ -57,7 +57,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def check_interval(announce: Announce) -> str:
-    """Return how often the host that holds the floating address verifies that traffic still comes to it.
+    """Return the time between checks that traffic is still directed to the host with the floating address.
 
     The user's own commands run less often than calls to a built-in provider, because the API behind those commands
     may allow only a few requests an hour.
@@ -72,12 +72,12 @@ def make_settings(context: Context, announce: Announce) -> dict[str, object]:
     vip, other_site = context.spec.edge.vip, context.spec.other_site
     # Normally only the site in charge announces. But if each site has its own floating address at a provider, each
     # site announces its address, even while it is the standby.
-    follows_term = other_site and not (announce.provider and other_site.edge.vip != vip)
+    only_in_charge = other_site and not (announce.provider and other_site.edge.vip != vip)
     return {
         "state": STATE_DIR,
         "key": KEY_FILE,
         "site": context.host.site,
-        "in_charge": IN_CHARGE if follows_term else "",
+        "in_charge": IN_CHARGE if only_in_charge else "",
         "holder": HOLDER_FILE if not announce.dns and len(context.peers) > 1 else "",
         "alone": ALONE_FILE,
         "host": context.host.name,
@@ -94,7 +94,7 @@ def make_settings(context: Context, announce: Announce) -> dict[str, object]:
 
 
 def _config_file(path: str, content: str, sensitive: bool = False) -> File:
-    """Return a file whose change restarts the timer of the dry run, and so triggers a dry run."""
+    """Return a configuration file. Changing it restarts the dry-run timer, which triggers a dry run."""
     return File(path, content, mode=0o600, unit=f"{DRY_RUN_UNIT}.timer", effect=Effect.RESTART, sensitive=sensitive)
 
 

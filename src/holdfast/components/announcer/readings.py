@@ -7,7 +7,7 @@ _REMEDY = "check `announce` in the cluster file, and the file that its `key` nam
 
 
 def read_announcer_status(answer: Answer) -> Reading:
-    """Read the probe's answer.
+    """Return the announcer's health. The keys of ``answer`` are listed below.
 
     - ``units``: the states of the timers and the path unit that start the announcer.
     - ``announce``, ``dry-run``: the last error of that subcommand; "" if there is none, None if it has not run yet.
@@ -21,6 +21,6 @@ def read_announcer_status(answer: Answer) -> Reading:
     if answer["dry-run"] is None:
         return Reading(State.STARTING, reason="its first dry run has not finished")
     if failure := answer["dry-run"]:
-        text = f"the dry run failed, so traffic would not follow a failover: {failure}"
-        return Reading(State.OK, warnings={Code.ANNOUNCE_DRY_RUN_FAILED: text}, remedy=_REMEDY)
+        warning = f"the dry run failed, so traffic would not follow a failover: {failure}"
+        return Reading(State.OK, warnings={Code.ANNOUNCE_DRY_RUN_FAILED: warning}, remedy=_REMEDY)
     return Reading(State.OK)

@@ -1,6 +1,7 @@
 """The parts that obtain and renew the cluster's public certificate on an edge host, unattended."""
 
 import json
+import shlex
 from collections.abc import Iterator
 
 from holdfast.model.acme import AcmeDns
@@ -19,15 +20,14 @@ from holdfast.model.parts import (
     value_mark,
 )
 from holdfast.model.programs import LIBRARY, launcher_file
-from holdfast.model.quoting import quote_shell
 from holdfast.model.spec import EdgeOptions, Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import EdgeTerms, PublicCertificateTerms
 
 # The folder of the certificate that visitors see. Until a public certificate is issued, `CERTIFICATE` and `KEY` are
 # links to the certificate and key from the cluster's own CA.
-FOLDER = "/etc/holdfast/public"
-CERTIFICATE, KEY = f"{FOLDER}/edge.crt", f"{FOLDER}/edge.key"
+CERTIFICATE_FOLDER = "/etc/holdfast/public"
+CERTIFICATE, KEY = f"{CERTIFICATE_FOLDER}/edge.crt", f"{CERTIFICATE_FOLDER}/edge.key"
 STATE_DIR = "/var/lib/dehydrated"
 CHALLENGES_DIR, FAILURE_FILE = f"{STATE_DIR}/challenges", f"{STATE_DIR}/failure"
 CONFIG = "/etc/dehydrated/holdfast.sh"
@@ -36,8 +36,8 @@ SETTINGS, DNS_KEY = f"{ACME_FOLDER}/settings.json", f"{ACME_FOLDER}/dns.key"
 NAME = "edge-acme"
 PROGRAM, HOOK = f"{LIBRARY}/{NAME}", f"{LIBRARY}/{NAME}-hook"
 SERVICE, TIMER = f"{NAME}.service", f"{NAME}.timer"
-PURPOSE, PORT = "acme", 7904
-SECRET = "edge/acme-dns"  # noqa: S105
+TLS_IDENTITY, PORT = "acme", 7904
+DNS_KEY_SECRET = "edge/acme-dns"  # noqa: S105
 
 
 def place(_spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -50,7 +50,7 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     terms = PublicCertificateTerms(certificate=CERTIFICATE, key=KEY, challenges=CHALLENGES_DIR)
     entry = Need("entry", scope="here", starts_first=False, connects=False)
     peer = Peer(PORT, "the public certificate", between_sites=True)
-    return Declaration((Offer(terms, PORT),), (entry,), (peer,), identities=(PURPOSE,))
+    return Declaration((Offer(terms, PORT),), (entry,), (peer,), identities=(TLS_IDENTITY,))
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -63,7 +63,7 @@ def build(context: Context) -> tuple[Part, ...]:
     exists_check = ("test", "-e", CERTIFICATE, "-o", "-L", CERTIFICATE)
     return (
         *map(Package, ("dehydrated", "openssl", "python3")),
-        *map(Directory, ("/etc/dehydrated", STATE_DIR, CHALLENGES_DIR, FOLDER)),
+        *map(Directory, ("/etc/dehydrated", STATE_DIR, CHALLENGES_DIR, CERTIFICATE_FOLDER)),
         Directory(ACME_FOLDER, mode=0o700),
         *_identity_parts(context.host),
         launcher_file(PROGRAM, "dehydrated", SETTINGS),
@@ -102,25 +102,23 @@ def make_settings(context: Context) -> dict[str, object]:
 
 
 def _render_config(options: EdgeOptions) -> str:
-    variables = {
-        "mail": escape_marks(quote_shell(options.acme)),
-        "server": escape_marks(quote_shell(options.acme_server or "letsencrypt")),
-    }
-    hook = HOOK if options.acme_dns else ""
-    return render(__package__, "config.sh.j2", state=STATE_DIR, challenges=CHALLENGES_DIR, hook=hook, **variables)
+    mail = escape_marks(shlex.quote(options.acme))
+    server = escape_marks(shlex.quote(options.acme_server or "letsencrypt"))
+    paths = {"state": STATE_DIR, "challenges": CHALLENGES_DIR, "hook": HOOK if options.acme_dns else ""}
+    return render(__package__, "config.sh.j2", mail=mail, server=server, **paths)
 
 
 def _identity_parts(host: Host) -> Iterator[Part]:
-    yield File(f"{ACME_FOLDER}/ca.crt", value_mark(f"pki/ca/{PURPOSE}.crt"))
-    yield File(f"{ACME_FOLDER}/host.crt", value_mark(f"pki/{PURPOSE}/{host.name}.crt"))
-    yield File.private(f"{ACME_FOLDER}/host.key", value_mark(f"pki/{PURPOSE}/{host.name}.key"), "root")
+    yield File(f"{ACME_FOLDER}/ca.crt", value_mark(f"pki/ca/{TLS_IDENTITY}.crt"))
+    yield File(f"{ACME_FOLDER}/host.crt", value_mark(f"pki/{TLS_IDENTITY}/{host.name}.crt"))
+    yield File.private(f"{ACME_FOLDER}/host.key", value_mark(f"pki/{TLS_IDENTITY}/{host.name}.key"), "root")
 
 
 def _dns_parts(dns: AcmeDns) -> Iterator[Part]:
     yield from map(Package, dict.fromkeys(("bind9-dnsutils", *dns.packages)))
     if dns.key:
-        yield Secret(SECRET, file=dns.key)
-    yield _renewal_trigger_file(DNS_KEY, value_mark(SECRET) if dns.key else "", sensitive=True)
+        yield Secret(DNS_KEY_SECRET, file=dns.key)
+    yield _renewal_trigger_file(DNS_KEY, value_mark(DNS_KEY_SECRET) if dns.key else "", sensitive=True)
     yield launcher_file(HOOK, "dehydrated", SETTINGS, "hook")
 
 
@@ -131,7 +129,7 @@ def _renewal_trigger_file(path: str, content: str, sensitive: bool = False) -> F
 
 def _unit_parts(host: Host) -> Iterator[Part]:
     for unit, template in ((SERVICE, "acme.service.j2"), (f"{NAME}-peers@.service", "peers@.service.j2")):
-        text = render(__package__, template, program=PROGRAM, writable=(STATE_DIR, FOLDER))
+        text = render(__package__, template, program=PROGRAM, writable=(STATE_DIR, CERTIFICATE_FOLDER))
         yield File(f"/etc/systemd/system/{unit}", text)
     socket = render(__package__, "peers.socket.j2", address=host.address, port=PORT)
     yield from running_unit(f"{NAME}-peers.socket", socket)

@@ -1,6 +1,7 @@
 """The mail relay of one host: its socket, its queue runner, and a sendmail that needs no privileges."""
 
 from collections.abc import Iterator
+from functools import partial
 
 from holdfast.model.component import Context, Declaration, Offer
 from holdfast.model.mail import IMPLICIT_TLS_PORT, SMTP_PORT, MailService, MailTerms
@@ -29,18 +30,20 @@ ADMISSION_SCRIPT, SENDMAIL = f"{LIBRARY}/mail-admit", f"{LIBRARY}/sendmail"
 # The paths at which programs expect sendmail.
 SENDMAIL_PATHS = ("/usr/sbin/sendmail", "/usr/lib/sendmail")
 
+# Renders a template with the values that are the same in every cluster.
+_render = partial(
+    render, __package__, user=USER, binary=BINARY, spool=SPOOL, relay=RELAY, program=PROGRAM, port=SMTP_PORT
+)
+
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Return the hosts of staging copies of applications, and of applications whose mail is sent or *caught*.
+    """Return the hosts that need a relay: those with a staging copy, or with an application that uses mail.
 
-    Caught mail is never delivered. It stays in a queue, where the operator can read it.
+    An application's mail is either sent or *caught*. Caught mail stays in a queue, where the operator can read it.
     """
-    staging_hosts = {
-        staging.host for name, staging in spec.stagings.items() if staging.host in spec.layers[name].hosts
-    }
-    return tuple(
-        staging_hosts | {host for layer in spec.layers.values() if mail_mode_of(spec, layer) for host in layer.hosts}
-    )
+    hosts = {host for layer in spec.layers.values() if mail_mode_of(spec, layer) for host in layer.hosts}
+    hosts |= {staging.host for name, staging in spec.stagings.items() if staging.host in spec.layers[name].hosts}
+    return tuple(hosts)
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
@@ -51,14 +54,6 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     service, relay = context.spec.mail, f"{RELAY}.service"
-    variables = {
-        "user": USER,
-        "binary": BINARY,
-        "spool": SPOOL,
-        "relay": RELAY,
-        "program": PROGRAM,
-        "port": SMTP_PORT,
-    }
     return (
         Package("exim4-daemon-light", relay),
         *map(Package, ("ca-certificates", "iproute2", "msmtp", "python3")),
@@ -68,16 +63,16 @@ def build(context: Context) -> tuple[Part, ...]:
         File(f"{FOLDER}/exim4.conf", _render_configuration(context), unit=relay, effect=Effect.RESTART),
         # Exim runs this script for each mail, so adding or removing an application needs no restart.
         File(ADMISSION_SCRIPT, _render_admission_script(context), mode=0o755),
-        File(SENDMAIL, render(__package__, "sendmail.sh.j2", port=SMTP_PORT), mode=0o755),
+        File(SENDMAIL, _render("sendmail.sh.j2"), mode=0o755),
         *(Link(path, SENDMAIL) for path in SENDMAIL_PATHS),
         launcher_file(PROGRAM, "exim queues"),
         Unit("exim4.service", running=False),
         Unit("exim4-base.timer", running=False),
-        *running_unit(f"{RELAY}.socket", render(__package__, "relay.socket.j2", **variables)),
-        systemd_unit(relay, render(__package__, "relay.service.j2", **variables)),
+        *running_unit(f"{RELAY}.socket", _render("relay.socket.j2")),
+        systemd_unit(relay, _render("relay.service.j2")),
         Unit(relay, verify=(BINARY, "-bV")),
-        File(f"/etc/systemd/system/{QUEUE_RUNNER}.service", render(__package__, "runner.service.j2", **variables)),
-        *running_unit(f"{QUEUE_RUNNER}.timer", render(__package__, "runner.timer.j2")),
+        File(f"/etc/systemd/system/{QUEUE_RUNNER}.service", _render("runner.service.j2")),
+        *running_unit(f"{QUEUE_RUNNER}.timer", _render("runner.timer.j2")),
     )
 
 
@@ -101,8 +96,7 @@ def _account_parts(service: MailService) -> Iterator[Part]:
 
 def _render_configuration(context: Context) -> str:
     service = context.spec.mail
-    text = render(
-        __package__,
+    text = _render(
         "exim4.conf.j2",
         host=context.host,
         service=service,
@@ -115,7 +109,7 @@ def _render_configuration(context: Context) -> str:
 
 
 def _render_sender_table(spec: Spec) -> str:
-    """Return the table of the domains that the From header may have, by queue. Exim reads it for each delivery."""
+    """Return the table of each queue's allowed From domains. Exim reads it for each delivery."""
     rows = {layer.name: sender_domains(spec, layer) for layer in spec.of_kind("app")}
     rows[HOST_ITSELF] = spec.mail.domains if spec.mail else ()
     return MANAGED_HEADER + "".join(
@@ -125,17 +119,9 @@ def _render_sender_table(spec: Spec) -> str:
 
 def _render_admission_script(context: Context) -> str:
     """Return the script that identifies the application behind a connection."""
-    users = (reach.untrusted for reach in context.egress.allowed if MailTerms.kind in reach.untrusted.allowed_kinds)
+    users = (rule.untrusted for rule in context.egress.allowed if MailTerms.kind in rule.untrusted.allowed_kinds)
     modes = {name: mail_mode_of(context.spec, layer) for name, layer in context.spec.layers.items()}
     # A staging copy is not a layer in the cluster file; its mail is caught.
     senders = [(user, modes.get(user.layer, "catch")) for user in users]
-    return render(
-        __package__,
-        "admit.sh.j2",
-        senders=senders,
-        host_itself=HOST_ITSELF if context.spec.mail else "",
-        port=SMTP_PORT,
-        spool=SPOOL,
-        max_mails=MAX_MAILS,
-        max_mib=MAX_MIB,
-    )
+    host_itself = HOST_ITSELF if context.spec.mail else ""
+    return _render("admit.sh.j2", senders=senders, host_itself=host_itself, max_mails=MAX_MAILS, max_mib=MAX_MIB)

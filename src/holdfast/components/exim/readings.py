@@ -31,7 +31,7 @@ def read_relay(output: Output) -> Reading:
 def _warning(group: dict[str, Any]) -> CodedWarning:
     """Return the warning about a group of mails that have the same application and state.
 
-    The group's "age_s" and "reason" are those of its oldest mail.
+    The group's "age_s" and "reason" are those of its oldest mail. The text is "" for mail that is not stuck yet.
     """
     noun = "mail" if group["count"] == 1 else "mails"
     mails = f"{group['count']} {noun} of {group['application']}"

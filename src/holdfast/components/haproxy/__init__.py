@@ -1,4 +1,4 @@
-"""HAProxy: routes visitors to a healthy application server, and applications to the leader of their data."""
+"""HAProxy: routes visitors to a healthy application server, and applications to the leader of a database or cache."""
 
 from holdfast.components.haproxy.build import build, check, declare, place
 from holdfast.components.haproxy.faults import MILESTONES

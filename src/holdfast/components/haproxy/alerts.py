@@ -3,18 +3,18 @@
 from holdfast.model.alert import Alert
 from holdfast.model.monitoring import Chart
 
-_LEADER = 'proxy=~"sql_leader.*"'
+_LEADER_SELECTOR = 'proxy=~"sql_leader.*"'
 # The downtime that a router fails to count in each outage. Its checks need 1.25 s to notice a failure, and its
-# counter has whole seconds, which loses another 0.5 s on average.
+# counter is truncated to whole seconds, which loses another 0.5 s on average.
 _UNCOUNTED_S = 1.75
-_DOWNTIME = f"increase(haproxy_backend_downtime_seconds_total{{{_LEADER}}}[2m])"
-_DOWN_COUNT = f"increase(haproxy_backend_check_up_down_total{{{_LEADER}}}[2m])"
-# Other components use this recording rule to report how long customers could not write.
+_DOWNTIME = f"increase(haproxy_backend_downtime_seconds_total{{{_LEADER_SELECTOR}}}[2m])"
+_DOWN_COUNT = f"increase(haproxy_backend_check_up_down_total{{{_LEADER_SELECTOR}}}[2m])"
+# Other components use this recording rule to report how long applications could not write.
 RECORDS = {"holdfast_interruption_seconds": f"max({_DOWNTIME} + {_UNCOUNTED_S} * ({_DOWN_COUNT} > bool 0))"}
 ALERTS = (
     Alert(
         "DatabaseUnreachable",
-        f"haproxy_backend_active_servers{{{_LEADER}}} == 0",
+        f"haproxy_backend_active_servers{{{_LEADER_SELECTOR}}} == 0",
         "applications on {{ $labels.host }} cannot reach a database that accepts writes",
         "holdfast status shows whether the database is down, or only unreachable from that host",
         for_s=30,
@@ -25,6 +25,6 @@ CHARTS = (
     Chart(
         title="Connections to the database",
         unit="open",
-        expression=f"sum by (host) (haproxy_backend_current_sessions{{{_LEADER}}})",
+        expression=f"sum by (host) (haproxy_backend_current_sessions{{{_LEADER_SELECTOR}}})",
     ),
 )

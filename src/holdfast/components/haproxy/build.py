@@ -1,7 +1,8 @@
-"""The local router: its hosts, offers, configuration and unit."""
+"""The router (HAProxy) of one host: where it runs, what it offers, its configuration and its unit."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import combinations
 
 from holdfast.components.haproxy import relays, web
 from holdfast.components.haproxy.alerts import ALERTS, CHARTS, RECORDS
@@ -9,19 +10,19 @@ from holdfast.model.component import Binding, Context, Declaration, Need, Offer
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Step, Unit, User, systemd_drop_in, value_mark
 from holdfast.model.spec import Host, Layer, Problem, ShardedOptions, Spec
-from holdfast.model.sql import HttpCheck, SqlTerms
+from holdfast.model.sql import SqlTerms
 from holdfast.model.templates import render
-from holdfast.model.terms import CacheTerms, LocalCacheTerms, LocalSqlTerms, Terms
+from holdfast.model.terms import CacheTerms, HttpTerms, LocalCacheTerms, LocalSqlTerms, Terms
 
 LEADER_PORT, REPLICA_PORT, CACHE_PORT, METRICS_PORT = 5000, 5001, 5002, 8405
 # The default database and the default cache are the layers that are named after their kind. They get the ports above.
-# A database with a custom name gets one of these pairs of ports, derived from the name.
-FIRST_DATABASE_PORT, PORT_PAIRS = 7000, 200
-# A relay adds TLS for applications that lack it (see `relays.py`). RELAY_PORT leads through the relay to the leader
-# of the default database. The ports for the relays of databases with custom names begin at FIRST_RELAY_PORT.
+# A database with a custom name gets a pair of ports from the following range, derived from the name.
+FIRST_DATABASE_PORT, PORT_PAIR_COUNT = 7000, 200
+# A relay adds TLS for applications that lack it (see `relays.py`). The default database's relay listens on
+# RELAY_PORT. The relays of other databases get ports from FIRST_RELAY_PORT upwards.
 RELAY_PORT, FIRST_RELAY_PORT = 5003, 27000
 # A cache with a custom name gets one port from this range, derived from the name.
-FIRST_CACHE_PORT, CACHE_PORTS = 20000, 6000
+FIRST_CACHE_PORT, CACHE_PORT_COUNT = 20000, 6000
 # The limit on visitors' connections, which leaves capacity for database and cache sessions.
 WEB_CONNECTIONS = 16384
 UNIT = "haproxy.service"
@@ -46,15 +47,6 @@ MIN_SESSIONS = 10
 
 
 @dataclass(frozen=True, slots=True)
-class Server:
-    """One server of a backend, for the template."""
-
-    name: str
-    address: str
-    port: int
-
-
-@dataclass(frozen=True, slots=True)
 class Cache:
     """A cache, for the template.
 
@@ -64,7 +56,7 @@ class Cache:
 
     suffix: str
     port: int
-    servers: list[Server]
+    servers: list[Binding[CacheTerms]]
     checks: list[tuple[str, str]]
 
 
@@ -73,8 +65,7 @@ class Database:
     """A database, for the template.
 
     - ``suffix``: the suffix of its backends' names, or "" for the default database.
-    - ``leader``, ``replica``: the checks that tell whether a server has that role.
-    - ``all_write``: whether every server takes writes. The servers are then tried in the order of the list.
+    - ``servers``: this site's servers. If all of them take writes, they are tried in this order.
     - ``remote_servers``: the other site's servers, which are used only while one of them is the leader.
     - ``max_sessions``: how many sessions this host may open on each server.
     """
@@ -82,16 +73,14 @@ class Database:
     suffix: str
     leader_port: int
     replica_port: int
-    servers: list[Server]
-    leader: HttpCheck
-    replica: HttpCheck
-    all_write: bool
-    remote_servers: list[Server]
+    terms: SqlTerms
+    servers: list[Binding[SqlTerms]]
+    remote_servers: list[Binding[SqlTerms]]
     max_sessions: int
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Return the edge hosts. If there is a database, a cache or an edge, also return the application hosts."""
+    """Return the edge hosts. If there is a database, a cache or an edge layer, also return the application hosts."""
     app_hosts = spec.hosts_of("app") if spec.of_kind("database") or _caches(spec) else ()
     return tuple(sorted({*app_hosts, *web.place(spec)}))
 
@@ -100,36 +89,30 @@ def ports_of(layer: Layer) -> tuple[int, int]:
     """Return the local ports for the leader of a database, and for its replicas."""
     if layer.name == layer.kind:
         return LEADER_PORT, REPLICA_PORT
-    leader_port = FIRST_DATABASE_PORT + 2 * layer.name_hash(PORT_PAIRS)
+    leader_port = FIRST_DATABASE_PORT + 2 * layer.name_hash(PORT_PAIR_COUNT)
     return leader_port, leader_port + 1
 
 
 def relay_ports_of(layer: Layer) -> tuple[int, int]:
     """Return the local leader and replica ports for clients without TLS."""
-    leader_port = RELAY_PORT if layer.name == layer.kind else FIRST_RELAY_PORT + 2 * layer.name_hash(PORT_PAIRS)
+    leader_port = RELAY_PORT if layer.name == layer.kind else FIRST_RELAY_PORT + 2 * layer.name_hash(PORT_PAIR_COUNT)
     return leader_port, leader_port + 1
 
 
 def cache_port_of(layer: Layer) -> int:
     """Return the local port for the primary of a cache."""
-    return CACHE_PORT if layer.name == layer.kind else FIRST_CACHE_PORT + layer.name_hash(CACHE_PORTS)
+    return CACHE_PORT if layer.name == layer.kind else FIRST_CACHE_PORT + layer.name_hash(CACHE_PORT_COUNT)
 
 
-def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
+def check(spec: Spec, _layer: Layer) -> Iterator[Problem]:
     """Reject databases and caches whose names result in the same ports."""
     ports = [(layer, ports_of(layer)[0]) for layer in spec.of_kind("database")]
     ports += [(layer, cache_port_of(layer)) for layer in _caches(spec)]
-    return tuple(
-        Problem(
-            ("layers", layer.owner or layer.name),
-            f"layers {other.name} and {layer.name} would have the same ports, which are derived from their names",
-            "give the new layer another name",
-            on_key=True,
-        )
-        for index, (layer, port) in enumerate(ports)
-        for other, other_port in ports[:index]
-        if port == other_port
-    )
+    for (first, first_port), (second, second_port) in combinations(ports, 2):
+        if first_port == second_port:
+            subject, path = f"layers {first.name} and {second.name}", ("layers", second.owner or second.name)
+            message = f"{subject} would have the same ports, which are derived from their names"
+            yield Problem(path, message, "give the new layer another name", on_key=True)
 
 
 def _used_databases(spec: Spec, host: str) -> tuple[Layer, ...]:
@@ -138,7 +121,7 @@ def _used_databases(spec: Spec, host: str) -> tuple[Layer, ...]:
 
 
 def _caches(spec: Spec, host: str = "") -> tuple[Layer, ...]:
-    """Return the caches that have a leader; with ``host``, only those that the host's applications use."""
+    """Return the caches that are not sharded; with ``host``, only those that the host's applications use."""
     if host and host not in spec.hosts_of("app"):
         return ()
     caches = (layer for layer in spec.of_kind("cache") if not isinstance(layer.options, ShardedOptions))
@@ -189,10 +172,10 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(TLS_DIR, mode=0o700),
         _tls_file("ca.crt", value_mark("pki/ca.crt")),
         *(_metrics_tls_files(context.host.name) if context.spec.of_kind("metrics") else ()),
-        File(SESSIONS_PROGRAM, _render_sessions_lua(context.spec), unit=UNIT, effect=Effect.RELOAD),
+        File(SESSIONS_PROGRAM, _render_sessions_lua(context), unit=UNIT, effect=Effect.RELOAD),
         *((_servers_lua_file(context),) if context.spec.of_kind("edge") else ()),
         *(_drain_parts() if is_edge else ()),
-        File(CONFIG, _configuration(context), mode=0o600, unit=UNIT, effect=Effect.RELOAD, sensitive=True),
+        File(CONFIG, _render_configuration(context), mode=0o600, unit=UNIT, effect=Effect.RELOAD, sensitive=True),
         systemd_drop_in(UNIT, drop_in),
         Unit(UNIT, verify=("haproxy", "-c", "-q", "-f", CONFIG)),
         *_relay_parts(context),
@@ -207,21 +190,6 @@ def _relay_parts(context: Context) -> Iterator[Part]:
     for layer in layers:
         routes = dict(zip(relay_ports_of(layer), ports_of(layer), strict=True))
         yield from relays.relay_parts(layer, subcommands[layer.name], routes)
-
-
-def _servers_lua_file(context: Context) -> File:
-    spec = context.spec
-    edges = [spec.host(name).address for name in spec.hosts_of("edge")]
-    is_edge = web.is_edge(spec, context.host)
-    text = render(
-        __package__,
-        "servers.lua.j2",
-        marks=web.CHROOT_DRAINED_DIR,
-        edge=is_edge,
-        edges=edges,
-        health_port=web.HEALTH_PORT,
-    )
-    return File(SERVERS_PROGRAM, text, unit=UNIT, effect=Effect.RELOAD)
 
 
 def _drain_parts() -> tuple[Part, ...]:
@@ -247,63 +215,68 @@ def _metrics_tls_files(host: str) -> tuple[File, ...]:
     return _tls_file("host.pem", pem, is_secret=True), _tls_file("clients.crt", value_mark("pki/ca/metrics.crt"))
 
 
-def _render_sessions_lua(spec: Spec) -> str:
-    connect_ms = CROSS_SITE_CONNECT_MS if spec.sites else CONNECT_TIMEOUT_MS
-    # Two waits of sessions.lua slightly exceed the connect timeout:
-    # - "connect_ms" after a server went down, no connection attempt to it is in progress any more. The program then
-    #   closes that server's sessions.
-    # - The checks of the servers that are not the leader are normally paused. The program resumes them for
-    #   "glance_ms" at a time, which is long enough to check each server once.
-    timings = {"wait_ms": LEADER_WAIT_MS, "connect_ms": connect_ms + 50, "glance_ms": connect_ms + 10}
-    return render(__package__, "sessions.lua.j2", check_s=CHECK_TIMEOUT_S, **timings)
+def _render_sessions_lua(context: Context) -> str:
+    connect_ms = CROSS_SITE_CONNECT_MS if context.spec.sites else CONNECT_TIMEOUT_MS
+    # When a server goes down, its sessions are closed only after all attempts to connect to it have timed out.
+    close_delay_ms = connect_ms + 50
+    # The checks of servers other than the leader are normally paused. They resume for just long enough to run once.
+    check_window_ms = connect_ms + 10
+    return _render(context, "sessions.lua.j2", close_delay_ms=close_delay_ms, check_window_ms=check_window_ms)
 
 
-def _configuration(context: Context) -> str:
+def _render(context: Context, template: str, **values: object) -> str:
+    """Render a template with ``values``, and with the values that several templates have in common."""
+    is_edge = web.is_edge(context.spec, context.host)
     return render(
         __package__,
+        template,
+        is_edge=is_edge,
+        web_connections=WEB_CONNECTIONS if is_edge else 0,
+        health_port=web.HEALTH_PORT,
+        sockets=web.SOCKETS,
+        check_s=CHECK_TIMEOUT_S,
+        wait_ms=LEADER_WAIT_MS,
+        quoted=_quote_for_haproxy,
+        **values,
+    )
+
+
+def _servers_lua_file(context: Context) -> File:
+    edges = [context.spec.host(name).address for name in context.spec.hosts_of("edge")]
+    text = _render(context, "servers.lua.j2", drained_dir=web.CHROOT_DRAINED_DIR, edges=edges)
+    return File(SERVERS_PROGRAM, text, unit=UNIT, effect=Effect.RELOAD)
+
+
+def _render_configuration(context: Context) -> str:
+    return _render(
+        context,
         "haproxy.cfg.j2",
         tls=TLS_DIR,
         sessions_program=SESSIONS_PROGRAM,
+        servers_program=SERVERS_PROGRAM,
         connect_ms=CONNECT_TIMEOUT_MS,
-        far_connect_ms=CROSS_SITE_CONNECT_MS,
-        check_s=CHECK_TIMEOUT_S,
-        wait_ms=LEADER_WAIT_MS,
+        cross_site_connect_ms=CROSS_SITE_CONNECT_MS,
         statistics=STATISTICS_SOCKET,
         metrics=f"{context.host.address}:{METRICS_PORT}" if context.spec.of_kind("metrics") else "",
         databases=list(routed_databases(context)),
-        quoted=_quote_for_haproxy,
         caches=[_cache(context, layer) for layer in _caches(context.spec, context.host.name)],
-        servers_program=SERVERS_PROGRAM,
-        spellings=web.HEADER_SPELLINGS,
-        web_connections=WEB_CONNECTIONS if web.is_edge(context.spec, context.host) else 0,
-        web=_web_configuration(context) if context.spec.of_kind("edge") else "",
+        header_spellings=web.HEADER_SPELLINGS,
+        web=_render_web_configuration(context) if context.spec.of_kind("edge") else "",
     )
 
 
-def _web_configuration(context: Context) -> str:
-    applications = web.applications(context)
-    servers = (server for application in applications for server in application.servers)
-    return render(
-        __package__,
-        "web.cfg.j2",
-        quoted=_quote_for_haproxy,
-        address=context.host.address,
-        health_port=web.HEALTH_PORT,
-        web_port=web.WEB_PORT,
-        web_connections=WEB_CONNECTIONS,
-        sockets=web.SOCKETS,
-        edge=web.is_edge(context.spec, context.host),
-        applications=applications,
-        hosts=dict(sorted((server.host, server.address) for server in servers)),
-    )
+def _render_web_configuration(context: Context) -> str:
+    hosts = dict(sorted((server.host.name, server.host.address) for server in context.bindings_of(HttpTerms)))
+    address, apps = context.host.address, web.applications(context)
+    return _render(context, "web.cfg.j2", address=address, web_port=web.WEB_PORT, applications=apps, hosts=hosts)
 
 
 def _cache(context: Context, layer: Layer) -> Cache:
-    bindings = tuple(binding for binding in context.bindings_of(CacheTerms) if binding.need.layer == layer.name)
+    bindings = [binding for binding in context.bindings_of(CacheTerms) if binding.need.layer == layer.name]
     exchanges = bindings[0].offer.terms.checks if bindings else ()
     checks = [(_quote_for_haproxy(f"{request}\r\n"), _quote_for_haproxy(response)) for request, response in exchanges]
     suffix = "" if layer.name == layer.kind else f"-{layer.name}"
-    return Cache(suffix, cache_port_of(layer), _servers(bindings), checks)
+    return Cache(suffix, cache_port_of(layer), bindings, checks)
 
 
 def routed_databases(context: Context) -> Iterator[Database]:
@@ -313,29 +286,17 @@ def routed_databases(context: Context) -> Iterator[Database]:
             terms = bindings[0].offer.terms
             suffix = "" if layer.name == layer.kind else f"-{layer.name}"
             if terms.all_write:
+                # Prefer the server on this host.
                 bindings.sort(key=lambda binding: binding.host != context.host)
-            servers = _servers(binding for binding in bindings if binding.host.site == context.host.site)
-            remote_servers = _servers(binding for binding in bindings if binding.host.site != context.host.site)
+            servers = [binding for binding in bindings if binding.host.site == context.host.site]
+            remote_servers = [binding for binding in bindings if binding.host.site != context.host.site]
             session_limit = sessions_per_host(terms.max_sessions, len(context.spec.hosts_of("app")))
-            yield Database(
-                suffix,
-                *ports_of(layer),
-                servers,
-                terms.leader,
-                terms.replica,
-                terms.all_write,
-                remote_servers,
-                session_limit,
-            )
+            yield Database(suffix, *ports_of(layer), terms, servers, remote_servers, session_limit)
 
 
 def sessions_per_host(max_sessions: int, host_count: int) -> int:
     """Return the session limit of each host, so that together they stay within a database server's limit."""
     return max(MIN_SESSIONS, (max_sessions - RESERVED_SESSIONS) // host_count)
-
-
-def _servers(bindings: Iterable[Binding[Terms]]) -> list[Server]:
-    return [Server(binding.host.name, binding.host.address, binding.offer.port) for binding in bindings]
 
 
 def _quote_for_haproxy(text: str) -> str:

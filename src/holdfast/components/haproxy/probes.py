@@ -15,21 +15,14 @@ def probes(context: Context) -> tuple[Probe, ...]:
 
     The statistics are read over a socket that only root may open.
     """
-    drained_probe = Probe("drained", host_state(listings={"drained": f"{DRAINED_DIR}/*"}), read_drained)
-    multi_writer_backends = [
-        f"sql_leader{database.suffix}" for database in routed_databases(context) if database.all_write
-    ]
-    statistics_probe = Probe(
-        "haproxy",
-        http_request("http://localhost/;csv", address=STATISTICS_SOCKET),
-        partial(read_haproxy, multi_writer_backends=multi_writer_backends),
-        (UNIT,),
-        LOCAL_REQUEST_TIMEOUT_S,
-    )
-    router_probes = (statistics_probe, drained_probe) if is_edge(context.spec, context.host) else (statistics_probe,)
+    databases = routed_databases(context)
+    backends = [f"sql_leader{database.suffix}" for database in databases if database.terms.all_write]
+    request = http_request("http://localhost/;csv", address=STATISTICS_SOCKET)
+    read_statistics = partial(read_haproxy, multi_writer_backends=backends)
+    all_probes = [Probe("haproxy", request, read_statistics, (UNIT,), LOCAL_REQUEST_TIMEOUT_S)]
+    if is_edge(context.spec, context.host):
+        all_probes.append(Probe("drained", host_state(listings={"drained": f"{DRAINED_DIR}/*"}), read_drained))
     if units := tuple(map(relay_unit, relayed_databases(context.spec, context.host.name))):
-        return (
-            *router_probes,
-            Probe("relays", command("systemctl", "is-active", *units), partial(read_relays, units=units), units),
-        )
-    return router_probes
+        is_active_command = command("systemctl", "is-active", *units)
+        all_probes.append(Probe("relays", is_active_command, partial(read_relays, units=units), units))
+    return tuple(all_probes)

@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 
 from holdfast.model.probes import Answer, Output, Reading, State
 
-# The backends of a layer with a custom name have that name appended after a hyphen.
+# Keyed by the kind of backend. If a layer has a custom name, its backends are called KIND-NAME.
 _DISPLAY_NAMES = {"sql_leader": "leader", "sql_replicas": "replicas", "cache_primary": "cache"}
 
 
@@ -16,6 +16,7 @@ def read_haproxy(answer: Answer, multi_writer_backends: Collection[str] = ()) ->
     """
     if not answer.get("body", "").startswith("# pxname"):
         return Reading(State.DOWN, reason=f"does not answer: {answer.get('error', 'no statistics')}")
+    # In HAProxy's statistics, "pxname" names the backend, "svname" the server, and "bck" flags a backup server.
     rows = list(csv.DictReader(answer["body"].removeprefix("# ").splitlines()))
     backends = _parse_backends(rows)
     up_servers = {
@@ -27,7 +28,7 @@ def read_haproxy(answer: Answer, multi_writer_backends: Collection[str] = ()) ->
         if problem := _describe_problem(backend, servers_in_use, len(backends[backend])):
             problems.append(problem)
     facts = {_display_name(backend): ", ".join(servers) for backend, servers in up_servers.items()}
-    # An unavailable application server is only a fact here. The application's own probe reports it as a problem.
+    # An unavailable application server does not degrade the router. The application's own probe reports it.
     if unavailable_servers := _unavailable_web_servers(rows):
         facts["out of use"] = unavailable_servers
     return Reading(State.DEGRADED if problems else State.OK, reason="; ".join(problems), facts=facts)
@@ -79,10 +80,8 @@ def read_relays(output: Output, units: Sequence[str]) -> Reading:
     if len(states := output.stdout.split()) != len(units):
         return Reading(State.UNKNOWN, reason=output.no_answer_message)
     if inactive_units := [unit for unit, state in zip(units, states, strict=True) if state != "active"]:
-        return Reading(
-            State.DEGRADED,
-            reason=f"{inactive_units[0]} does not run: applications without TLS cannot reach their database",
-        )
+        reason = f"{inactive_units[0]} does not run: applications without TLS cannot reach their database"
+        return Reading(State.DEGRADED, reason=reason)
     return Reading(State.OK)
 
 

@@ -27,10 +27,7 @@ def relay_unit(layer: Layer) -> str:
 def relay_parts(layer: Layer, subcommand: str, routes: dict[int, int]) -> tuple[Part, ...]:
     """Return the parts of a database's relay. ``routes`` maps each listening port to its target port."""
     launcher, unit = launcher_file(f"{LIBRARY}/{USER}-{layer.name}", subcommand), relay_unit(layer)
-    command = (
-        launcher.path,
-        CA_FILE,
-        *(f"{listen_port}:{target_port}" for listen_port, target_port in routes.items()),
-    )
+    port_pairs = [f"{listen_port}:{target_port}" for listen_port, target_port in routes.items()]
+    command = (launcher.path, CA_FILE, *port_pairs)
     service = render(__package__, "relay.service.j2", layer=layer.name, user=USER, command=command)
     return launcher, code_digest_file(unit, subcommand), *running_unit(unit, service)

@@ -1,10 +1,8 @@
 """Load balancing: the application servers that an edge host chooses from, and the health that each host reports."""
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 
 from holdfast.model.component import Binding, Context, Declaration, Drain, Need, Offer, Peer
-from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.parts import escape_marks
 from holdfast.model.spec import Host, Spec
@@ -12,11 +10,11 @@ from holdfast.model.terms import BalancerTerms, HttpTerms
 
 # The port on which a host reports the health of its applications.
 HEALTH_PORT = 7902
-# The port on which the balancer accepts requests from the edges of other hosts.
+# The port on which the balancer accepts requests from other edge hosts.
 WEB_PORT = 7906
 USER = "haproxy"
-# The path prefix of the Unix sockets through which this host's edge sends requests. On one socket, the balancer
-# chooses any server. Each application host has a further socket, on which that host's server is preferred.
+# The path prefix of the Unix sockets through which the local edge proxy sends requests. On one socket, the balancer
+# chooses any server. There is also one socket per application host, which prefers the server on that host.
 SOCKETS = "/run/haproxy/web"
 DRAIN_PROGRAM = "/usr/local/lib/holdfast/edge-drain"
 LEAVE_PROGRAM = "/usr/local/lib/holdfast/edge-leave"
@@ -25,7 +23,7 @@ RUN_DIR = "/run/holdfast-edge"
 CHROOT_RUN_DIR, CHROOT_DRAINED_DIR = "/var/lib/haproxy/edge", "/edge/drained"
 # Marker files: a server gets no new requests while a file with its name exists here.
 DRAINED_DIR = f"{RUN_DIR}/drained"
-# This marker exists while servers are changed one by one. It tells the edge that two releases may be in use.
+# This marker exists while servers are changed one by one. It tells the edge proxy that two releases may be in use.
 CHANGING_FLAG = f"{RUN_DIR}/changing"
 # Sends a command to the balancer. A failure is ignored, because a balancer that does not run gets no requests.
 _ADMIN_SCRIPT = 'echo "$0" | socat - UNIX-CONNECT:/run/haproxy/admin.sock || true'
@@ -39,28 +37,19 @@ HEADER_SPELLINGS = (
 
 
 @dataclass(frozen=True, slots=True)
-class WebServer:
-    """One server of an application. ``name`` is its key in the result of `servers_by_name`."""
-
-    name: str
-    host: str
-    address: str
-    port: int
-
-
-@dataclass(frozen=True, slots=True)
 class Application:
     """An application, for the template.
 
     - ``health``, ``health_host``: the path and the Host header of its health check.
+    - ``servers``: its servers, by the names that `servers_by_name` gives them.
     - ``local_server``: its server on this host, or None.
     """
 
     name: str
     health: str
     health_host: str
-    servers: tuple[WebServer, ...]
-    local_server: WebServer | None
+    servers: dict[str, Binding[HttpTerms]]
+    local_server: Binding[HttpTerms] | None
 
 
 def place(spec: Spec) -> tuple[str, ...]:
@@ -74,7 +63,7 @@ def is_edge(spec: Spec, host: Host) -> bool:
 
 
 def declare(spec: Spec, host: Host) -> Declaration:
-    """Declare the needs for application servers.
+    """Declare which application servers this host needs.
 
     An edge host needs all of them. Any other host needs only its own, to check their health.
     """
@@ -84,45 +73,31 @@ def declare(spec: Spec, host: Host) -> Declaration:
     if not is_edge(spec, host):
         return Declaration(needs=(Need("http", scope="here", starts_first=False),), peers=peers)
     # The balancer starts before the applications. Until the first one runs, visitors get a 502.
-    return Declaration(
-        (Offer(BalancerTerms(SOCKETS, CHANGING_FLAG), WEB_PORT, unauthenticated=True),),
-        (Need("http", starts_first=False),),
-        peers,
-    )
+    offer = Offer(BalancerTerms(SOCKETS, CHANGING_FLAG), WEB_PORT, unauthenticated=True)
+    return Declaration(offers=(offer,), needs=(Need("http", starts_first=False),), peers=peers)
 
 
 def servers_by_name(context: Context) -> dict[str, Binding[HttpTerms]]:
     """Return every application server by its name: ``HOST``, or ``APP.HOST`` if there are several applications."""
     bindings = context.bindings_of(HttpTerms)
-    has_several = len({binding.server.component for binding in bindings}) > 1
+    has_several_apps = len({binding.server.component for binding in bindings}) > 1
     return {
-        f"{binding.server.component}.{binding.host.name}" if has_several else binding.host.name: binding
+        f"{binding.server.component}.{binding.host.name}" if has_several_apps else binding.host.name: binding
         for binding in bindings
     }
 
 
-def applications(context: Context) -> tuple[Application, ...]:
+def applications(context: Context) -> list[Application]:
     """Return the applications that this host balances or checks, sorted by name."""
-    bindings_by_application = group_by_key(
-        (binding.server.component, (name, binding)) for name, binding in servers_by_name(context).items()
-    )
-    return tuple(_application(context, bindings_by_application[name]) for name in sorted(bindings_by_application))
+    names = {binding.server.component for binding in context.bindings_of(HttpTerms)}
+    return [_application(context, name) for name in sorted(names)]
 
 
-def _application(context: Context, bindings: Sequence[tuple[str, Binding[HttpTerms]]]) -> Application:
-    web_servers = tuple(
-        WebServer(name, binding.host.name, binding.host.address, binding.offer.port) for name, binding in bindings
-    )
-    local_server = next((server for server in web_servers if server.host == context.host.name), None)
-    checked_binding = next((binding for _, binding in bindings if binding.host == context.host), bindings[0][1])
-    terms = checked_binding.offer.terms
-    return Application(
-        checked_binding.server.component,
-        escape_marks(terms.health),
-        escape_marks(terms.health_host),
-        web_servers,
-        local_server,
-    )
+def _application(context: Context, app: str) -> Application:
+    servers = {name: binding for name, binding in servers_by_name(context).items() if binding.server.component == app}
+    local_server = next((server for server in servers.values() if server.host == context.host), None)
+    terms = (local_server or next(iter(servers.values()))).offer.terms
+    return Application(app, escape_marks(terms.health), escape_marks(terms.health_host), servers, local_server)
 
 
 def drain(context: Context, server: Member) -> Drain | None:
@@ -141,7 +116,7 @@ def drain_host(context: Context) -> Drain | None:
     """Return the commands that make all edge hosts stop and resume sending new requests to this host.
 
     Requests in progress continue. The commands disable and enable the two checks of each local application
-    (see `web.cfg.j2`). While these checks are disabled, this host tells the edge hosts that the application is out.
+    (see `web.cfg.j2`). While these checks are disabled, this host tells the edge hosts that the application is down.
     """
     checks = [
         f"here_{application.name}/{check_name}"

@@ -26,7 +26,7 @@ ADVERT_INTERVAL_S = 0.02
 # setting, three adverts at intervals of 0.1 s, is too sensitive: with 30 % packet loss each way, three adverts in a
 # row are lost every other second.
 # Each further standby waits `STEP_ADVERTS` adverts longer. With equal timeouts, two standbys would take over at once,
-# and other machines might keep in their ARP caches the one that then gives the address up.
+# and after one of them gave the address up, other machines' ARP caches might still point to it.
 SILENT_ADVERTS, STEP_ADVERTS = 12, 4
 # The time without a holder after the holder has died. It was measured at 0.5 to 0.8 s.
 MOVE_S = 1.0
@@ -52,7 +52,7 @@ def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Declare a need for the local edge, which is health-checked, and the VRRP and UDP traffic between peers."""
+    """Declare the VRRP and UDP traffic between peers, and require the local edge, which vip-watch checks."""
     peers = (Peer(VRRP_PROTOCOL, "VRRP adverts", "vrrp"), Peer(PEER_PORT, "who holds the address?", "udp"))
     return Declaration(needs=(Need("entry", scope="here"),), peers=peers)
 
@@ -96,32 +96,50 @@ def drain_host(context: Context) -> Drain | None:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
-    values = {**_template_values(context), "interface_file": INTERFACE_FILE}
+    settings_json = json.dumps(watch_settings(context), indent=2, sort_keys=True) + "\n"
+    watch_unit_text = _render(context, "watch.service.j2")
     return (
         Package("keepalived"),
-        _render_script(INTERFACE_SCRIPT, "interface.sh.j2", values),
-        _render_script(RELEASE_SCRIPT, "release.sh.j2", values),
-        File(
-            CONFIG, render(__package__, "keepalived.conf.j2", **values), mode=0o640, unit=UNIT, effect=Effect.RELOAD
-        ),
-        systemd_drop_in(UNIT, render(__package__, "keepalived.service.j2", **values)),
+        File(INTERFACE_SCRIPT, _render(context, "interface.sh.j2"), mode=0o755),
+        File(RELEASE_SCRIPT, _render(context, "release.sh.j2"), mode=0o755),
+        File(CONFIG, _render(context, "keepalived.conf.j2"), mode=0o640, unit=UNIT, effect=Effect.RELOAD),
+        systemd_drop_in(UNIT, _render(context, "keepalived.service.j2")),
         # The script writes `INTERFACE_FILE`, which `CONFIG` includes, and then has keepalived check both files.
         Unit(UNIT, verify=(INTERFACE_SCRIPT, "verify")),
-        *_build_watch(context, values),
+        Package("python3"),
+        # A restart of vip-watch counts only as a reload, because it never moves the address.
+        code_digest_file(WATCH_UNIT, "keepalived", Effect.RELOAD),
+        File(WATCH_SETTINGS_FILE, settings_json, unit=WATCH_UNIT, effect=Effect.RELOAD),
+        File(f"/etc/systemd/system/{WATCH_UNIT}", watch_unit_text, unit=WATCH_UNIT, effect=Effect.RELOAD),
+        Unit(WATCH_UNIT),
     )
 
 
-def _build_watch(context: Context, values: dict[str, object]) -> tuple[Part, ...]:
-    """Return the parts of vip-watch, which runs the checks so that keepalived never has to fork."""
-    settings_json = json.dumps(watch_settings(context), indent=2, sort_keys=True) + "\n"
-    unit_text = render(__package__, "watch.service.j2", node=NODE, settings=WATCH_SETTINGS_FILE, **values)
-    # vip-watch can be restarted at any time without moving the address.
-    return (
-        Package("python3"),
-        code_digest_file(WATCH_UNIT, "keepalived", Effect.RELOAD),
-        File(WATCH_SETTINGS_FILE, settings_json, unit=WATCH_UNIT, effect=Effect.RELOAD),
-        File(f"/etc/systemd/system/{WATCH_UNIT}", unit_text, unit=WATCH_UNIT, effect=Effect.RELOAD),
-        Unit(WATCH_UNIT),
+def _render(context: Context, template: str) -> str:
+    vip, rank = context.spec.edge.vip or "", context.peers.index(context.host)
+    return render(
+        __package__,
+        template,
+        host=context.host,
+        others=[host for host in context.peers if host != context.host],
+        vip=vip,
+        router_id=router_id(vip),
+        edge_unit=context.bindings_of(EdgeTerms)[0].offer.terms.unit,
+        interface=context.spec.edge.interface,
+        has_own_uplink=has_own_uplink(context.spec),
+        advert_interval_s=ADVERT_INTERVAL_S,
+        silent_adverts=SILENT_ADVERTS + STEP_ADVERTS * rank,
+        arp_interval_s=arp_interval_s(rank),
+        priority=priority(rank, len(context.peers)),
+        holder_bonus=HOLDER_BONUS,
+        failed_check_penalty=FAILED_CHECK_PENALTY,
+        config=CONFIG,
+        run_dir=RUN_DIR,
+        run_name=RUN_DIR.rpartition("/")[2],
+        interface_file=INTERFACE_FILE,
+        interface_script=INTERFACE_SCRIPT,
+        release_script=RELEASE_SCRIPT,
+        watch_command=f"{NODE} keepalived {WATCH_SETTINGS_FILE}",
     )
 
 
@@ -144,43 +162,12 @@ def watch_settings(context: Context) -> dict[str, object]:
     }
 
 
-def _render_script(path: str, template: str, values: dict[str, object]) -> File:
-    return File(path, render(__package__, template, **values), mode=0o755)
-
-
-def _template_values(context: Context) -> dict[str, object]:
-    vip = context.spec.edge.vip or ""
-    entry = context.bindings_of(EdgeTerms)[0].offer
-    rank = context.peers.index(context.host)
-    others = [host for host in context.peers if host.name != context.host.name]
-    return {
-        "host": context.host,
-        "others": others,
-        "vip": vip,
-        "router_id": router_id(vip),
-        "entry": entry.terms,
-        "interface": context.spec.edge.interface,
-        "apart": has_own_uplink(context.spec),
-        "moved_by_provider": context.spec.edge.moved_by_provider,
-        "advert_interval_s": ADVERT_INTERVAL_S,
-        "silent_adverts": SILENT_ADVERTS + STEP_ADVERTS * rank,
-        "announced_every_s": arp_interval_s(rank),
-        "priority": priority(rank, len(context.peers)),
-        "holder_bonus": HOLDER_BONUS,
-        "check_cost": FAILED_CHECK_PENALTY,
-        "config": CONFIG,
-        "run": RUN_DIR,
-        "run_name": RUN_DIR.rpartition("/")[2],
-        "find_interface": INTERFACE_SCRIPT,
-        "release": RELEASE_SCRIPT,
-    }
-
-
 def priority(rank: int, host_count: int) -> int:
     """Return the VRRP priority of the host at ``rank`` in the order of succession (0 is the first).
 
     Priorities are unique: two standbys with the same one would take over together when the holder resigns.
     """
+    # The steps are at most 30, and small enough that all priorities fit into a range of 100.
     return FIRST_PRIORITY - rank * min(30, 100 // host_count)
 
 

@@ -1,4 +1,4 @@
-"""Faults specific to keepalived: dropped VRRP adverts, and dropped gratuitous ARP."""
+"""Faults specific to keepalived: dropped VRRP advertisements (adverts), and dropped gratuitous ARP."""
 
 from dataclasses import replace
 

@@ -50,7 +50,7 @@ DISK_FULL_FLAG = "/run/holdfast-edge/no-room"
 # nginx appends a byte to this file for each upload. systemd watches the file, and then checks the free disk space.
 UPLOAD_TRIGGER = "/run/holdfast-uploaded"
 DISK_CHECK_PROGRAM, DISK_CHECK_UNIT = "/usr/local/lib/holdfast/edge-room", "nginx-room"
-# Health checks request this internal server name on the public port, so they occupy no URL path of an application.
+# The Host header of health checks. With a name of their own, they cannot collide with an application's URL paths.
 LOCAL_NAME = "edge.holdfast.internal"
 # The port of a local server that answers 404 to everything. When another edge host asks for a cached asset, nginx
 # uses this server as the upstream: the 404 makes nginx serve its cache entry even if that is stale.
@@ -73,9 +73,9 @@ WORKER_SHUTDOWN_S, STREAM_IDLE_S = 300, 3600
 ASSET_KINDS = ("code", "picture", "unsaid")
 # These two values limit the number of concurrent uploads; see `max_concurrent_uploads`.
 ALL_UPLOADS_BYTES, CONCURRENT_UPLOADS_MIN = 4 * 1024**3, 8
-# nginx buffers request bodies in a tenth of the server's memory. A body of this size fits there on a server with
+# nginx buffers request bodies in a tenth of the host's memory. A body of this size fits there on a host with
 # 2 GB. If the cluster file allows larger bodies, the largest ones are buffered on disk.
-IN_MEMORY_BYTES = 128 * 1024**2
+MAX_IN_MEMORY_BODY_BYTES = 128 * 1024**2
 SIZE_UNITS = {"k": 1024, "m": 1024**2, "g": 1024**3}
 # After a reload, the old workers finish their requests. Only the workers of this many reloads are kept running.
 MAX_OLD_WORKER_SETS = 4
@@ -87,32 +87,30 @@ _render = partial(
     user=USER,
     unit=UNIT,
     local_name=LOCAL_NAME,
-    closing=CLOSING_FLAG,
+    closing_flag=CLOSING_FLAG,
     reload=RELOAD_PROGRAM,
     restart=RESTART_PROGRAM,
-    visitors=CONNECTION_LIMIT_RULES,
+    connection_limit_rules=CONNECTION_LIMIT_RULES,
     hold_rules=RESTART_HOLD_RULES,
-    room=DISK_CHECK_PROGRAM,
-    no_room=DISK_FULL_FLAG,
-    uploaded=UPLOAD_TRIGGER,
+    disk_check_program=DISK_CHECK_PROGRAM,
+    disk_full_flag=DISK_FULL_FLAG,
+    upload_trigger=UPLOAD_TRIGGER,
     file_mb=LOG_FILE_MB,
 )
 
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Offer the public ports 443 and 80, and require the load balancers that pass requests to the applications."""
-    # These terms tell other components how to check the public port. They also name the unit, so that those
+    # `EdgeTerms` tell other components how to check the public port. They also name the unit, so that those
     # components can stop before nginx does.
     terms = EdgeTerms(LOCAL_NAME, "/live", HTTP_PORT, unit=UNIT, certificate=CERTIFICATE, key=KEY)
     entries = (Offer(terms, HTTPS_PORT, public=True), Offer(terms, HTTP_PORT, public=True))
-    # nginx also works without an application: it answers 502 until one is up.
-    public_certificate = Need("public-certificate", optional=True, connects=False)
-    staging_needs = (Need("staging", starts_first=False, optional=True),) if spec.stagings else ()
     needs = (
+        # nginx need not wait for an application: it answers 502 until one is up.
         Need("http", starts_first=False, connects=False),
         Need("balancer", starts_first=False),
-        public_certificate,
-        *staging_needs,
+        Need("public-certificate", optional=True, connects=False),
+        *((Need("staging", starts_first=False, optional=True),) if spec.stagings else ()),
     )
     offers, admissions = (*entries, Offer(ACCESS_LOG, NOT_FOUND_PORT)), listeners.admissions(NginxOptions.of(layer))
     declaration = Declaration(offers, needs, ports=(NOT_FOUND_PORT,), user=USER, admissions=admissions)
@@ -147,14 +145,14 @@ def build(context: Context) -> tuple[Part, ...]:
         Link(f"{FIREWALL_TABLES}/visitors.nft", CONNECTION_LIMIT_RULES),
         File(RESTART_HOLD_RULES, _render("restart.nft.j2", ports=listeners.public_ports(options), hold_s=HOLD_S)),
         File(RESTART_PROGRAM, _render("restart.sh.j2", drain_s=DRAIN_S), mode=0o755),
-        File(RELOAD_PROGRAM, _render("reload.sh.j2", old_reloads=MAX_OLD_WORKER_SETS), mode=0o755),
+        File(RELOAD_PROGRAM, _render("reload.sh.j2", max_worker_sets=MAX_OLD_WORKER_SETS), mode=0o755),
         systemd_drop_in(UNIT, _render("nginx.service.j2")),
         Unit(UNIT, verify=("/usr/sbin/nginx", "-t", "-q")),
     )
 
 
-def _build_ipv6_listeners(server: listeners.Listeners) -> File:
-    return _file_with_reload(server.ipv6_file, _render("listen.conf.j2", listeners=server.ports))
+def _build_ipv6_listeners(server_block: listeners.Listeners) -> File:
+    return _file_with_reload(server_block.ipv6_file, _render("listen.conf.j2", listeners=server_block.ports))
 
 
 def _build_staging_password(staging: Binding[StagingTerms]) -> File:
@@ -168,11 +166,13 @@ def _build_staging_password(staging: Binding[StagingTerms]) -> File:
 
 
 def _build_upload_limit() -> tuple[Part, ...]:
-    """Return the parts that check the free disk space after each upload, and refuse uploads if it is short.
+    """Return the parts that check the free disk space after each upload, and refuse uploads if too little is left.
 
     A timer alone would let gigabytes through between two checks.
     """
-    script = _render("room.sh.j2", uploads_until=UPLOADS_REFUSED_PERCENT, small_until=DISK_NEARLY_FULL_PERCENT)
+    script = _render(
+        "room.sh.j2", uploads_percent=UPLOADS_REFUSED_PERCENT, small_uploads_percent=DISK_NEARLY_FULL_PERCENT
+    )
     return (
         File(DISK_CHECK_PROGRAM, script, mode=0o755),
         File(f"/etc/systemd/system/{DISK_CHECK_UNIT}.service", _render("room.service.j2")),
@@ -185,7 +185,7 @@ def _build_log_rotation() -> tuple[Part, ...]:
     service = _render("logrotate.service.j2", log=ACCESS_LOG.path, settings=LOG_SETTINGS)
     return (
         Package("logrotate"),
-        File(LOG_SETTINGS, _render("logrotate.j2", all_mb=LOGS_MB, tight=BACKUPS_REFUSED_PERCENT)),
+        File(LOG_SETTINGS, _render("logrotate.j2", all_mb=LOGS_MB, low_space_percent=BACKUPS_REFUSED_PERCENT)),
         File(f"/etc/systemd/system/{LOG_UNIT}.service", service),
         *running_unit(f"{LOG_UNIT}.timer", _render("logrotate.timer.j2")),
     )
@@ -202,42 +202,41 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
     return {
         "options": options,
         "routes": routes(context),
-        "anything": default_app,
-        "closed": sorted(name for name, terms in terms_by_app.items() if terms.awaits_import),
-        "copies": context.bindings_of(StagingTerms),
-        "passwords": HTPASSWD_PREFIX,
-        "nowhere_port": NOT_FOUND_PORT,
+        "default_app": default_app,
+        "closed_apps": sorted(name for name, terms in terms_by_app.items() if terms.awaits_import),
+        "staging_copies": context.bindings_of(StagingTerms),
+        "htpasswd_prefix": HTPASSWD_PREFIX,
+        "not_found_port": NOT_FOUND_PORT,
         "hosts": sorted({app.host.name for app in applications}),
-        "stream_s": STREAM_IDLE_S,
+        "stream_idle_s": STREAM_IDLE_S,
         "balancers": [(other.host.address, other.offer.port) for other in balancers if other != local_balancer],
         "sockets": local_balancer.offer.terms.sockets,
-        "changing": local_balancer.offer.terms.changing,
+        "changing_flag": local_balancer.offer.terms.changing,
         "page_caches": page_lifetimes_s,
         # nginx needs a separate `location` block for each lifetime.
         "page_lifetimes_s": sorted(set(page_lifetimes_s.values())),
-        "files": ASSET_KINDS,
+        "asset_kinds": ASSET_KINDS,
         "names": sorted({domain for terms in terms_by_app.values() for domain in terms.domains}),
-        "strict": not default_app and not options.http_proxies,
-        "sites": listeners.site_listeners(options),
-        "unknown_names": listeners.unknown_name_listeners(options),
-        "uploads": max_concurrent_uploads(options),
-        "on_disk": largest_body_bytes(options) > IN_MEMORY_BYTES,
-        "below": path_prefix_pattern,
+        "rejects_unknown_names": not default_app and not options.http_proxies,
+        "site_listeners": listeners.site_listeners(options),
+        "unknown_name_listeners": listeners.unknown_name_listeners(options),
+        "max_uploads": max_concurrent_uploads(options),
+        "buffers_on_disk": largest_body_bytes(options) > MAX_IN_MEMORY_BODY_BYTES,
+        "path_prefix_pattern": path_prefix_pattern,
         "sensitive_path": SENSITIVE_PATH,
         "edges": [host.address for host in context.peers if host != context.host],
         "relay": relay_of(context),
-        "finish_s": WORKER_SHUTDOWN_S,
+        "worker_shutdown_s": WORKER_SHUTDOWN_S,
         **_certificate_values(context),
     }
 
 
 def _certificate_values(context: Context) -> dict[str, object]:
     """Return the paths of the served certificate, its key, and the folder of ACME challenge responses."""
-    by_host = {binding.host.name: binding for binding in context.bindings_of(PublicCertificateTerms)}
-    local_binding = by_host.get(context.host.name)
-    if local_binding is None:
-        return {"certificate": CERTIFICATE, "key": KEY, "challenges": ""}
-    return asdict(local_binding.offer.terms)
+    for binding in context.bindings_of(PublicCertificateTerms):
+        if binding.host == context.host:
+            return asdict(binding.offer.terms)
+    return {"certificate": CERTIFICATE, "key": KEY, "challenges": ""}
 
 
 def served_certificate_path(context: Context) -> str:
@@ -246,17 +245,17 @@ def served_certificate_path(context: Context) -> str:
 
 
 def routes(context: Context) -> tuple[tuple[str, str], ...]:
-    """Return pairs of a regular expression for host name and path, and the application that serves such requests.
+    """Return (pattern, application) pairs. Each pattern is a regular expression for a request's domain and path.
 
     nginx tries them in this order. Exact domains come before wildcards, and within each group longer paths are first.
     """
-    entries = {
+    unique_routes = {
         (binding.offer.terms.path, domain, binding.server.component)
         for binding in context.bindings_of(HttpTerms)
         for domain in binding.offer.terms.domains
     }
-    ordered = sorted(entries, key=lambda entry: (is_wildcard(entry[1]), -len(entry[0]), entry))
-    return tuple((_route_pattern(domain, path), name) for path, domain, name in ordered)
+    ranked = sorted((is_wildcard(domain), -len(path), path, domain, app) for path, domain, app in unique_routes)
+    return tuple((_route_pattern(domain, path), app) for _, _, path, domain, app in ranked)
 
 
 def _route_pattern(domain: str, path: str) -> str:
@@ -274,9 +273,8 @@ def max_concurrent_uploads(options: NginxOptions) -> int:
 
     That is as many bodies of the maximum size as fit in 4 GB, up to ``connections_per_client``, but at least 8.
     """
-    return max(
-        CONCURRENT_UPLOADS_MIN, min(ALL_UPLOADS_BYTES // largest_body_bytes(options), options.connections_per_client)
-    )
+    fitting_count = ALL_UPLOADS_BYTES // largest_body_bytes(options)
+    return max(CONCURRENT_UPLOADS_MIN, min(fitting_count, options.connections_per_client))
 
 
 def largest_body_bytes(options: NginxOptions) -> int:

@@ -49,8 +49,8 @@ while read -r pid; do
     [ "$pid" = "$main" ] || kill -s "$1" "$pid" || [ ! -e "/proc/$pid" ]
 done < "/sys/fs/cgroup$group/cgroup.procs"
 """
-# Sends very long requests. If nginx logged them in full, 3,300 of them would take 250 MB, which is more than the 3 %
-# of a lab's disk that this fault leaves free.
+# Sends very long requests. If nginx logged them in full, 3,300 of them would take 250 MB. That is more than this
+# fault leaves free on the disk of a lab host.
 _FLOOD = """
 import contextlib, http.client, itertools, ssl, sys, time
 link = http.client.HTTPSConnection("127.0.0.1", int(sys.argv[1]), context=ssl._create_unverified_context())
@@ -122,27 +122,21 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 def _hang_workers(host: str) -> Injection:
     inject, heal = shell_argv(_SIGNAL_WORKERS, "STOP", UNIT), shell_argv(_SIGNAL_WORKERS, "CONT", UNIT)
-    return Injection(
-        host, (inject,), (heal,), (Evidence(shell_argv(_PRINT_WORKER_STATES, UNIT), read_stopped_workers),)
-    )
+    evidence = Evidence(shell_argv(_PRINT_WORKER_STATES, UNIT), read_stopped_workers)
+    return Injection(host, (inject,), (heal,), (evidence,))
 
 
 def read_stopped_workers(output: Output) -> str:
     """Report the number of workers if all are stopped; otherwise ""."""
     states = output.stdout.split()
-    stopped = bool(states) and set(states) == {"T"} and not output.exit_code
-    return f"{len(states)} workers are stopped (state T)" if stopped else ""
+    are_all_stopped = bool(states) and set(states) == {"T"} and not output.exit_code
+    return f"{len(states)} workers are stopped (state T)" if are_all_stopped else ""
 
 
 def _break_config(host: str) -> Injection:
     evidence = Evidence(shell_argv(_TEST_CONFIG, UNIT), read_config_error)
-    return swap_file(
-        host,
-        CONFIG,
-        (shell_argv(_BREAK_CONFIG, CONFIG), shell_argv(_RELOAD_ANYWAY, UNIT)),
-        (reload_unit(UNIT),),
-        evidence,
-    )
+    inject = (shell_argv(_BREAK_CONFIG, CONFIG), shell_argv(_RELOAD_ANYWAY, UNIT))
+    return swap_file(host, CONFIG, inject, (reload_unit(UNIT),), evidence)
 
 
 def read_config_error(output: Output) -> str:
@@ -154,16 +148,12 @@ def read_config_error(output: Output) -> str:
 
 def _fill_log_disk(host: str) -> Injection:
     evidence = Evidence(("df", "--block-size=1", "--output=fstype,avail", _LOGS), read_full_log_disk)
-    return Injection(
-        host,
-        (shell_argv(_MOUNT_FULL_DISK, _LOGS, UNIT),),
-        (shell_argv(_UNMOUNT_FULL_DISK, _LOGS, UNIT),),
-        (evidence,),
-    )
+    inject, heal = shell_argv(_MOUNT_FULL_DISK, _LOGS, UNIT), shell_argv(_UNMOUNT_FULL_DISK, _LOGS, UNIT)
+    return Injection(host, (inject,), (heal,), (evidence,))
 
 
 def read_full_log_disk(output: Output) -> str:
-    """Report from ``df`` that the drill's tmpfs is mounted and full; otherwise ""."""
+    """Describe the full log disk if ``df`` shows that the fault is in effect; otherwise return ""."""
     last_row = output.stdout.splitlines()[-1].split() if output.stdout else []
     return "0 bytes are left for logs" if output.exit_code == 0 and last_row == ["tmpfs", "0"] else ""
 

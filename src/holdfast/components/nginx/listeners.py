@@ -35,10 +35,8 @@ class Listeners:
 def site_listeners(options: NginxOptions) -> Listeners:
     """Return the listeners of the server block that serves all sites."""
     http_listeners = (str(HTTP_PORT), *((f"{PROXY_HTTP_PORT} proxy_protocol",) if options.proxy_protocol else ()))
-    return Listeners(
-        tuple(f"{listener} {_SOCKET_OPTIONS}" for listener in (*_tls_listeners(options), *http_listeners)),
-        f"{FOLDER}/ipv6-sites.conf",
-    )
+    ports = tuple(f"{listener} {_SOCKET_OPTIONS}" for listener in (*_tls_listeners(options), *http_listeners))
+    return Listeners(ports, f"{FOLDER}/ipv6-sites.conf")
 
 
 def unknown_name_listeners(options: NginxOptions) -> Listeners:

@@ -33,6 +33,7 @@ def check_user_files(
     key_problems = key_files.find_malformed_files(layer, texts, key_formats)
     if "certificate" not in texts:
         return key_problems
+    # `tls` is imported only when needed, because the cryptography library takes 100 ms to load.
     from holdfast.components.nginx.tls import check_certificate
 
     return (*key_problems, *check_certificate(texts, layer, certificate_names(spec, layer), now))

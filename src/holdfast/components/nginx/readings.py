@@ -29,9 +29,9 @@ def read_status_page(answer: Answer, certificate: str, is_user_supplied: bool) -
             State.UNKNOWN, reason=f"another server answers on port 443 (not the edge that uses {certificate})"
         )
     facts = {"connections": active.group(1), "requests": totals.group(3)}
-    remedy = (
-        f"{'put a new certificate and key beside cluster.yaml and run ' if is_user_supplied else ''}holdfast apply"
-    )
+    remedy = "holdfast apply"
+    if is_user_supplied:
+        remedy = "put a new certificate and key beside cluster.yaml and run holdfast apply"
     now = datetime.strptime(answer["headers"]["date"], "%a, %d %b %Y %H:%M:%S GMT").replace(tzinfo=UTC)
     begin, end = map(datetime.fromisoformat, answer["validity"])
     days_left = (end - now).days
@@ -41,8 +41,8 @@ def read_status_page(answer: Answer, certificate: str, is_user_supplied: bool) -
     expiry_warning = f"the certificate that browsers see expires in {days_left} days: {remedy}"
     if is_user_supplied:
         facts["days until the certificate that browsers see ends"] = str(days_left)
-    is_overdue = days_left < CERTIFICATE_WARN_DAYS and end - now < (end - begin) * WARN_LIFETIME_FRACTION
-    should_warn = days_left < WARN_USER_DAYS if is_user_supplied else is_overdue
+    is_renewal_late = days_left < CERTIFICATE_WARN_DAYS and end - now < (end - begin) * WARN_LIFETIME_FRACTION
+    should_warn = days_left < WARN_USER_DAYS if is_user_supplied else is_renewal_late
     warnings = {Code.CERTIFICATE_EXPIRING: expiry_warning} if should_warn else {}
     if answer["headers"].get("x-uploads") == "refused":
         warnings[Code.UPLOADS_REFUSED] = (

@@ -90,14 +90,14 @@ class NginxOptions(EdgeOptions):
 
     @property
     def http_proxies(self) -> tuple[str, ...]:
-        """The proxies whose headers are trusted. A TCP proxy is not one: it passes a visitor's own headers on."""
+        """The proxies whose headers are trusted. TCP proxies are left out: they forward a visitor's headers."""
         return () if self.proxy_protocol else self.trusted_proxies
 
 
 def certificate_names(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the names from the cluster file that the certificate must cover."""
     server_name = NginxOptions.of(layer).server_name
-    return tuple(dict.fromkeys((*((server_name,) if server_name != "_" else ()), *spec.domains)))
+    return tuple(dict.fromkeys(spec.domains if server_name == "_" else (server_name, *spec.domains)))
 
 
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
@@ -203,9 +203,6 @@ def outage(context: Context, loss: Loss) -> Outage:
     if options.vip or len(loss.surviving_hosts) == len(context.peers):
         return NO_OUTAGE
     if options.is_behind_balancer:
-        return Outage(
-            BALANCER_FAILOVER_S,
-            "the load balancer still sends visitors to the lost server",
-            impact=Impact.SOME_VISITORS,
-        )
+        reason = "the load balancer still sends visitors to the lost server"
+        return Outage(BALANCER_FAILOVER_S, reason, impact=Impact.SOME_VISITORS)
     return Outage(UNTIL_REPAIRED, "nothing redirects visitors away from the lost server", impact=Impact.SOME_VISITORS)

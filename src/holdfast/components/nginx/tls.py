@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 
 from holdfast.model.domains import covers
@@ -46,30 +47,29 @@ def _format_hint(texts: Mapping[str, str]) -> str:
     return "a PEM file begins with -----BEGIN CERTIFICATE-----; openssl x509 converts other formats"
 
 
-def _check_key(chain: list[x509.Certificate], text: str) -> tuple[str, str, str] | None:
+def _check_key(chain: list[x509.Certificate], key_pem: str) -> tuple[str, str, str] | None:
     """Return (option, message, hint) if the key is weak, unreadable, or not that of the chain's first certificate."""
     public_key = chain[0].public_key()
     if isinstance(public_key, rsa.RSAPublicKey) and public_key.key_size < RSA_BITS_MIN:
         message = f"the certificate's key has {public_key.key_size} bits: TLS needs {RSA_BITS_MIN} or more"
         return "certificate", message, "get a certificate for a new, longer key"
     try:
-        key = _public_key_der(load_pem_private_key(text.encode(), None))
+        supplied_key = _public_key_der(load_pem_private_key(key_pem.encode(), None))
     except TypeError:
         return "key", "this key has a passphrase, which a server cannot enter", "remove it with openssl pkey"
     except (ValueError, UnsupportedAlgorithm):
         return "key", "this file holds no private key in PEM form", "a PEM key has a line with BEGIN … PRIVATE KEY"
     chain_keys = list(map(_public_key_der, chain))
-    if key not in chain_keys:
+    if supplied_key not in chain_keys:
         return "key", "this key does not match the certificate", "give the key that the certificate was issued for"
-    if key != chain_keys[0]:
+    if supplied_key != chain_keys[0]:
         hint = "put the server's own certificate before those of its authorities"
         return "certificate", "the first certificate of this file does not match the key", hint
     return None
 
 
-def _public_key_der(certificate_or_key: object) -> bytes:
-    key = certificate_or_key.public_key()  # type: ignore[attr-defined]  # certificates and private keys of every kind have it
-    return bytes(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
+def _public_key_der(certificate_or_key: x509.Certificate | PrivateKeyTypes) -> bytes:
+    return certificate_or_key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
 
 def _check_validity(certificate: x509.Certificate, layer: Layer, now: datetime) -> Iterator[Finding]:

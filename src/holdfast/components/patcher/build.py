@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 from holdfast.model.component import Context, Declaration, Need, Neighbour, Peer
@@ -62,26 +63,15 @@ def _build_certificates(host: str, purpose: str, owner: str) -> Iterator[Part]:
 
 
 def _build_units(context: Context) -> Iterator[Part]:
-    schedule = context.spec.patch_every
-    template_values = {
-        "program": PROGRAM,
-        "state": STATE_FOLDER,
-        "address": context.host.address,
-        "port": PORT,
-        "every": schedule,
-    }
+    render_unit = partial(render, __package__, user=USER, program=PROGRAM, state=STATE_FOLDER, port=PORT)
     for name in ("patch.service", "patch@.service", "patch-answers@.service", "patch-peers@.service"):
-        yield File(f"{UNIT_FOLDER}/holdfast-{name}", render(__package__, f"{name}.j2", user=USER, **template_values))
+        yield File(f"{UNIT_FOLDER}/holdfast-{name}", render_unit(f"{name}.j2"))
     # `SERVICE` is enabled by a link and not by a `Unit` part, because it runs only while there is a patch request.
     yield Link(f"{UNIT_FOLDER}/multi-user.target.wants/{SERVICE}", f"{UNIT_FOLDER}/{SERVICE}")
-    for name in (
-        "patch-answers.socket",
-        "patch-peers.socket",
-        "patch-look.timer",
-        *(("patch.timer",) if schedule else ()),
-    ):
-        unit = f"holdfast-{name}"
-        yield from running_unit(unit, render(__package__, f"{name}.j2", user=USER, **template_values))
+    for name in ("patch-answers.socket", "patch-peers.socket", "patch-look.timer"):
+        yield from running_unit(f"holdfast-{name}", render_unit(f"{name}.j2", address=context.host.address))
+    if schedule := context.spec.patch_every:
+        yield from running_unit("holdfast-patch.timer", render_unit("patch.timer.j2", every=schedule))
 
 
 def build_host_settings(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:

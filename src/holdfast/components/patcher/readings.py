@@ -44,21 +44,18 @@ def read_patching(answer: Answer) -> Reading:
             State.OK, facts=facts, warnings={Code.PATCH_IN_PROGRESS: f"this host is being patched ({phase})"}
         )
     missed_message = f"the scheduled patch did not happen: {failure}" if failure and result["scheduled"] else ""
-    warnings = by_code(
-        [(Code.PATCH_MISSED, missed_message), *(_update_warnings(open_updates, now_s) if open_updates else ())]
-    )
-    return Reading(State.OK, "", "" if open_updates else "it has not checked for updates yet", facts, warnings)
+    update_warnings = _update_warnings(open_updates, now_s) if open_updates else ()
+    warnings = by_code([(Code.PATCH_MISSED, missed_message), *update_warnings])
+    reason = "" if open_updates else "it has not checked for updates yet"
+    return Reading(State.OK, reason=reason, facts=facts, warnings=warnings)
 
 
 def _update_metrics(open_updates: Mapping[str, Any], now_s: int) -> dict[str, int]:
-    counts = {
-        f"{kind} vulnerabilities": sum(len(details[kind]) for details in open_updates["holes"].values())
-        for kind in _VULNERABILITY_KINDS
-    }
-    return {
-        "security updates": len(open_updates["since_s"]),
-        "days unpatched": _days_unpatched(open_updates, now_s),
-    } | counts
+    metrics = {"security updates": len(open_updates["since_s"])}
+    metrics["days unpatched"] = _days_unpatched(open_updates, now_s)
+    for kind in _VULNERABILITY_KINDS:
+        metrics[f"{kind} vulnerabilities"] = sum(len(details[kind]) for details in open_updates["holes"].values())
+    return metrics
 
 
 def _days_unpatched(open_updates: Mapping[str, Any], now_s: int) -> int:
@@ -76,9 +73,8 @@ def _update_warnings(open_updates: Mapping[str, Any], now_s: int) -> Iterator[Co
         summary = f"security updates pending for {age}: {_abbreviate_names(sorted(open_updates['since_s']))}"
         yield Code.SECURITY_UPDATES_PENDING, f"{summary} (holdfast host patch installs them)"
     for kind, (code, description) in _VULNERABILITY_KINDS.items():
-        if affected_sources := {
-            source: details for source, details in open_updates["holes"].items() if details[kind]
-        }:
+        affected_sources = {source: details for source, details in open_updates["holes"].items() if details[kind]}
+        if affected_sources:
             names = [f"{name} in {source}" for source, details in affected_sources.items() for name in details[kind]]
             as_of = min(details["as_of"] for details in affected_sources.values())
             yield code, f"vulnerabilities {description}, as of {as_of}: {_abbreviate_names(names)}"

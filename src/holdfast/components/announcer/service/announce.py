@@ -1,9 +1,13 @@
-"""``announce announce|dry-run SETTINGS``: direct traffic here if it belongs here, or test whether that would work.
+"""Tell the hosting provider or the name server to send visitors to this host.
+
+announce announce SETTINGS   direct traffic to this host, if this host should receive it
+announce dry-run SETTINGS    test whether that would work, without changing anything
 
 The *holder* is the edge host that was elected to hold the floating address. A *hook* directs traffic without a
-built-in provider: it runs the user's own commands, or updates a name server.
+built-in provider: it runs the user's own commands, or updates a name server. A *term* is a numbered period in which
+one site is in charge.
 
-If a subcommand fails, its error is kept in the state folder, in a file named after the subcommand, until it succeeds.
+Each subcommand writes its last error to a file of the same name in the state folder. Success empties the file.
 """
 
 import re
@@ -21,26 +25,26 @@ from .providers import PROVIDERS, ApiError, DigitalOcean, Hetzner
 from .settings import AnnouncerSettings
 
 # A new holder waits this long before it calls the provider. It may have been elected only because the former holder
-# was busy for a moment, and then the address returns at once.
+# was busy for a moment, in which case the former holder is re-elected at once.
 SETTLE_S = 1.0
-# The polling interval. Hetzner Cloud allows one request per second and project, and two hosts may be polling at once.
+# The polling interval. Hetzner Cloud allows one request per second for a project, and two hosts may poll at once.
 POLL_S = 2.0
 # The longest pause between attempts: with a built-in provider, with a hook, and if an API sends Retry-After.
 # A hook gets a longer pause than a provider, because the API behind it may allow only 50 moves an hour.
 LONGEST_PAUSE_S, LONGEST_PAUSE_OF_HOOK_S, LONGEST_RETRY_AFTER_S = 30.0, 120.0, 300.0
-# A host is *isolated* if it reaches no other edge host. It then waits this long before it takes back an address that
-# another host took from it. It must not wait for ever, because the other hosts may have died since.
+# A host is *isolated* if it reaches no other edge host. An isolated host that loses the address waits this long
+# before reclaiming it. The wait is limited because the other hosts may have died in the meantime.
 RECLAIM_DELAY_S = 90.0
-# Every API refuses a call now and then. Only this many failures in a row are reported.
+# Every API refuses a call now and then. An error is reported only after this many failures in a row.
 REPORT_AFTER_FAILURES = 5
-# The errors other than HostError are raised by a response that differs from the provider's documentation.
+# The built-in exceptions occur if a response differs from the provider's documentation.
 ANNOUNCE_ERRORS = (HostError, LookupError, TypeError, ValueError)
 
 
 def current_claim(settings: AnnouncerSettings) -> str | None:
-    """Return the term in which traffic belongs on this host; None if it does not belong here.
+    """Return the current term if this host should receive the traffic, and None otherwise.
 
-    The term is "" if the role of this host's site does not matter.
+    The term is "" if it does not matter which site is in charge.
     """
     try:
         if settings.holder_file and not holds_address(settings):
@@ -62,6 +66,7 @@ def holds_address(settings: AnnouncerSettings) -> bool:
 def provider_api(settings: AnnouncerSettings) -> Hetzner | DigitalOcean:
     """Return a client for the configured provider's API. Raises HostError if the key file holds no plain token."""
     token = Path(settings.key_file).read_text().strip()
+    # A token consists of printable ASCII characters, without spaces.
     if not re.fullmatch(r"[!-~]+", token):
         raise HostError("the key file must hold the API token, and nothing else")
     return PROVIDERS[settings.provider](settings.endpoint, token, settings.addresses[0])
@@ -74,12 +79,12 @@ def must_not_reclaim(settings: AnnouncerSettings, done_file: Path) -> bool:
     address has moved away since then, the host that took it is alive, and may be the one that has the majority.
     """
     alone_file = Path(settings.alone_file)
-    is_alone = alone_file.exists() and alone_file.read_text().strip() == "1"
-    return settings.can_locate_address and is_alone and time.time() - done_file.stat().st_mtime < RECLAIM_DELAY_S
+    is_isolated = alone_file.exists() and alone_file.read_text().strip() == "1"
+    return settings.can_locate_address and is_isolated and time.time() - done_file.stat().st_mtime < RECLAIM_DELAY_S
 
 
 def make_mover(settings: AnnouncerSettings, term: str) -> Hetzner | DigitalOcean | Hook:
-    """Return the object that directs traffic here: a provider's API or the user's hook."""
+    """Return the object that directs traffic here: a client of the provider's API, or a hook."""
     return provider_api(settings) if settings.provider else Hook(settings, term)
 
 
@@ -128,8 +133,8 @@ def announce(settings: AnnouncerSettings, term: str | None) -> None:
     """Direct traffic here if it belongs here. Raises one of `ANNOUNCE_ERRORS`.
 
     ``term`` is the result of `current_claim`. The file ``done`` records the term and the settings of the last
-    success, so that the work is not repeated. But an isolated host may have taken the address since then. So the work
-    is repeated on every run if other hosts could hold the address, or if the address's location can be queried.
+    success. If they are unchanged, nothing is done, unless another edge host could have taken the address or
+    the address's location can be queried.
     """
     done_file, fingerprint = Path(settings.state_dir, "done"), f"{term} {settings}"
     is_new_claim = not done_file.exists() or done_file.read_text() != fingerprint
@@ -145,13 +150,15 @@ def announce(settings: AnnouncerSettings, term: str | None) -> None:
 
 
 def backoff_s(settings: AnnouncerSettings, failures: int, error: Exception) -> float:
-    """Return the delay before the next attempt, after ``failures`` in a row of which ``error`` was the last.
+    """Return the delay before the next attempt, given the number of consecutive failures and the last error.
 
     The first failure is retried at once, because visitors are waiting.
     """
     longest_s = LONGEST_PAUSE_S if settings.provider else LONGEST_PAUSE_OF_HOOK_S
     retry_after_s = min(error.retry_after_s, LONGEST_RETRY_AFTER_S) if isinstance(error, ApiError) else 0.0
-    return max(retry_after_s, min(longest_s, 1.5 ** min(failures - 1, 20) - 1))
+    # The exponent is capped to avoid an overflow.
+    exponential_s = 1.5 ** min(failures - 1, 20) - 1
+    return max(retry_after_s, min(longest_s, exponential_s))
 
 
 def format_error(settings: AnnouncerSettings, error: Exception) -> str:
@@ -161,20 +168,20 @@ def format_error(settings: AnnouncerSettings, error: Exception) -> str:
 
 
 def try_announce(settings: AnnouncerSettings) -> bool:
-    """Announce once, and back off if that fails. Return whether it succeeded.
+    """Call `announce` once, and return whether it succeeded. After a failure, pause before returning.
 
-    The pause ends early if `current_claim` or the key changes. That is why this program pauses itself: systemd's
-    delay before a restart cannot end early.
+    The pause ends early if `current_claim` or the key file changes. systemd's restart delay is not used, because
+    it cannot end early.
     """
     term, key_file = current_claim(settings), Path(settings.key_file)
-    count_file, report_file = Path(settings.state_dir, "failures"), Path(settings.state_dir, "announce")
+    count_file, error_file = Path(settings.state_dir, "failures"), Path(settings.state_dir, "announce")
     key_text = key_file.read_text()
     try:
         announce(settings, term)
     except ANNOUNCE_ERRORS as error:
         failure_count, reason = records.read_or(int, count_file, 0) + 1, format_error(settings, error)
         count_file.write_text(str(failure_count))
-        report_file.write_text(reason if failure_count >= REPORT_AFTER_FAILURES else "")
+        error_file.write_text(reason if failure_count >= REPORT_AFTER_FAILURES else "")
         print(f"announce failed: {reason}", flush=True)
         wait_s = backoff_s(settings, failure_count, error)
         holds_within(
@@ -182,7 +189,7 @@ def try_announce(settings: AnnouncerSettings) -> bool:
         )
         return False
     count_file.unlink(missing_ok=True)
-    report_file.write_text("")
+    error_file.write_text("")
     return True
 
 
@@ -200,7 +207,7 @@ def dry_run(settings: AnnouncerSettings) -> str:
 
 
 def main(verb: str, settings_file: str) -> int:
-    """Run the command ``verb``. Return 1 if systemd must start it again."""
+    """Run the subcommand ``verb``. Return 1 if systemd must start it again."""
     settings = records.read(AnnouncerSettings, Path(settings_file))
     Path(settings.state_dir).mkdir(mode=0o700, exist_ok=True)
     if verb == "announce":

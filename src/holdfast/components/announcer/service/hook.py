@@ -13,7 +13,10 @@ TTL_S = 30
 
 @dataclass(frozen=True, slots=True)
 class Hook:
-    """Directs traffic here during one term, without a built-in provider API. Every method may raise HostError."""
+    """Directs traffic to this host without a built-in provider API. Every method may raise HostError.
+
+    ``term`` is the number of the period in which this site is in charge. It is passed to the user's commands.
+    """
 
     settings: AnnouncerSettings
     term: str

@@ -34,10 +34,10 @@ def request(endpoint: str, path: str, token: str = "", body: object = None) -> A
     connection_class = http.client.HTTPSConnection if url.scheme == "https" else http.client.HTTPConnection
     headers = {"Content-Type": "application/json", "User-Agent": "holdfast"}
     headers |= {"Authorization": f"Bearer {token}"} if token else {}
-    method, text = ("GET", None) if body is None else ("POST", json.dumps(body))
+    method, body_json = ("GET", None) if body is None else ("POST", json.dumps(body))
     try:
         with closing(connection_class(url.netloc, timeout=TIMEOUT_S)) as connection:
-            connection.request(method, path, text, headers)
+            connection.request(method, path, body_json, headers)
             response = connection.getresponse()
             data = response.read()
         if response.status < http.client.MULTIPLE_CHOICES:
@@ -54,7 +54,7 @@ def request(endpoint: str, path: str, token: str = "", body: object = None) -> A
 class Api:
     """A client of a provider's API, for moving one floating address to this server. Every method may raise HostError.
 
-    An instance caches responses, so it serves for only one attempt to move the address.
+    An instance caches responses, so use a new one for each attempt to move the address.
     """
 
     ENDPOINT: str
@@ -114,7 +114,7 @@ class DigitalOcean(Api):
     ENDPOINT, SERVER_ID_PATH = "https://api.digitalocean.com", "/metadata/v1/id"
 
     def is_here(self) -> bool:
-        """Return whether the address is assigned to this Droplet and not locked, as it is during a move."""
+        """Return whether the address is assigned to this Droplet and is not locked by a move in progress."""
         reserved_ip = self.call(f"/v2/reserved_ips/{self.address}")["reserved_ip"]
         return self.server_id == (reserved_ip["droplet"] or {}).get("id") and not reserved_ip.get("locked")
 

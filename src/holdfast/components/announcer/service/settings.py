@@ -1,4 +1,4 @@
-"""The announcer's settings, as written by the design."""
+"""The announcer's settings, which `holdfast apply` writes to each edge host."""
 
 from dataclasses import dataclass
 
@@ -23,12 +23,12 @@ class AnnouncerSettings:
 
     - ``state_dir``: the folder in which the announcer keeps its results.
     - ``key_file``: the file with the API token or DNS key.
-    - ``in_charge_file``: the file that holds the term while this site is in charge. The field is "" if the site's
+    - ``in_charge_file``: the file that exists while this site is in charge. The field is "" if the site's
       role does not matter.
     - ``holder_file``: the file that contains 1 while this host is elected to hold the floating address. The field is
       "" if this is the only edge host, or if traffic is directed by DNS.
     - ``alone_file``: the file that contains 1 while this host reaches no other edge host.
-    - ``endpoint``: a URL that replaces the provider's usual API address, or "".
+    - ``endpoint``: a URL that replaces the provider's default API URL, or "".
     - ``addresses``: the addresses to which traffic must go.
     - ``move_duration_s``: how long the provider takes to move the address.
     - ``command``, ``is_here_command``, ``dry_run_command``: the user's shell commands, or "".
@@ -54,7 +54,7 @@ class AnnouncerSettings:
 
     @property
     def can_locate_address(self) -> bool:
-        """Whether there is a way to learn where the address is."""
+        """Whether this host can find out if the floating address is routed to it."""
         return bool(self.provider or self.is_here_command)
 
     @property

@@ -47,7 +47,4 @@ def main(settings_file: str, verb: str, *args: str) -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main(*sys.argv[1:])
-    except HostError as failure:
-        sys.exit(str(failure))
+    main(*sys.argv[1:])

@@ -76,8 +76,8 @@ def extract_failure_reason(result: commands.Result) -> str:
 def _certificate_folder(settings: AcmeSettings) -> Path:
     """Return the folder for certificates of the configured authority and generation (see `AcmeSettings`).
 
-    Each combination has its own folder. So a certificate from a test authority is not used after a change of
-    authority, and one whose key may have been stolen is not used after a change of generation.
+    Each combination has its own folder. When either value changes, the old certificate is no longer found: it may
+    come from a test authority, or its key may have been stolen.
     """
     suffix = f"-{crc32(settings.authority.encode()):08x}" if settings.authority else ""
     suffix += f"-{settings.generation}" if settings.generation else ""

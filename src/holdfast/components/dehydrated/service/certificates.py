@@ -73,10 +73,10 @@ def choose_best_certificate(
 ) -> IssuedCertificate | None:
     """Return the certificate to serve, or None if no candidate is usable.
 
-    The criteria, in order: it is of the current ``generation`` (see `AcmeSettings`), its renewal is not urgent, it
-    covers the most domains, and it is the newest.
+    The criteria, most important first: it is of the current ``generation`` (see `AcmeSettings`), its renewal is
+    not urgent, it covers the most domains, and it is the newest.
 
-    Coverage ranks above age, because a host that has missed an apply can have a different list of domains. If the
+    Coverage ranks above age, because two hosts can have different domains if one has missed an apply. If the
     newest certificate always won, each host would adopt the other's, find domains missing, and order yet another.
     """
 

@@ -53,7 +53,7 @@ def handle_hook_event(dns: DnsSettings, event: str, args: Sequence[str]) -> None
 
 
 def follow_cnames(dns: DnsSettings, record: TxtRecord) -> TxtRecord:
-    """Return the record with the name at the end of its CNAME chain, where the authority looks. Raises HostError."""
+    """Return the record, renamed to the end of its CNAME chain, where the authority looks. Raises HostError."""
     name = record.name
     for _ in range(MAX_CNAMES):
         target = _resolve_cname(dns, name)
@@ -107,7 +107,7 @@ def _find_name_servers(dns: DnsSettings, name: str) -> tuple[str, ...]:
     The hook polls these servers for a new record. It does not poll a resolver, because that would cache the answer
     that the record does not exist.
     """
-    primary, labels = (dns.server,) if dns.server else (), name.split(".")
+    labels, primary = name.split("."), ((dns.server,) if dns.server else ())
     for zone in (".".join(labels[first:]) for first in range(len(labels) - 1)):
         if zone_servers := _dig(primary, zone, "NS"):
             return (*primary, *zone_servers)
@@ -126,5 +126,6 @@ def _dig(servers: Iterable[str], name: str, record_type: str) -> list[str] | Non
     result = commands.run(("dig", *options, f"{name}.", record_type), TIMEOUT_S)
     if not result.ok:
         return None
+    # The fields of an answer are the name, the TTL, the class, the type and the value.
     rows = (line.split(maxsplit=4) for line in result.stdout.splitlines())
     return [fields[4] for fields in rows if fields[3:4] == [record_type] and fields[0].lower() == f"{name}."]

@@ -46,15 +46,14 @@ def survey_peers(settings: AcmeSettings) -> Survey:
 
     def query_peer(host: str) -> Message:
         address = settings.peers[host]
-        with peers.open_tls_socket((address, settings.port), address, context, CONNECT_TIMEOUT_S) as link:
-            peers.send(link, local_message)
-            return next(peers.receive(Message, link, ANSWER_TIMEOUT_S))
+        with peers.open_tls_socket((address, settings.port), address, context, CONNECT_TIMEOUT_S) as tls_socket:
+            peers.send(tls_socket, local_message)
+            return next(peers.receive(Message, tls_socket, ANSWER_TIMEOUT_S))
 
     answers, unreachable = peers.query_peers(settings.peers, query_peer)
     certificate = store.install_best_certificate(settings, [answer.bundle for answer in answers.values()])
-    return Survey(
-        certificate, frozenset(host for host, answer in answers.items() if answer.is_ordering), frozenset(unreachable)
-    )
+    ordering_peers = frozenset(host for host, answer in answers.items() if answer.is_ordering)
+    return Survey(certificate, ordering_peers, frozenset(unreachable))
 
 
 def serve(settings: AcmeSettings, connection: socket.socket) -> None:
@@ -62,12 +61,12 @@ def serve(settings: AcmeSettings, connection: socket.socket) -> None:
     peers.TlsServer(settings.tls_dir, partial(_reply, settings), CONNECT_TIMEOUT_S).serve_connection(connection)
 
 
-def _reply(settings: AcmeSettings, link: ssl.SSLSocket) -> None:
-    peer_message = next(peers.receive(Message, link, CONNECT_TIMEOUT_S))
+def _reply(settings: AcmeSettings, tls_socket: ssl.SSLSocket) -> None:
+    peer_message = next(peers.receive(Message, tls_socket, CONNECT_TIMEOUT_S))
     # Check the flag first: if it is down, any order has finished, and its certificate is already on disk.
     is_ordering = _is_ordering(settings)
     local_message = _make_message(store.find_best_certificate(settings), is_ordering)
-    peers.send(link, local_message)
+    peers.send(tls_socket, local_message)
     if peer_message.bundle not in (None, local_message.bundle):
         store.install_best_certificate(settings, [peer_message.bundle])
 

@@ -1,7 +1,6 @@
 """Decide whether to order a certificate, and for which names.
 
-A brief resolver outage must not cost a site its certificate, so only names that are not yet in the certificate
-have to resolve.
+A brief resolver outage must not cost a site its certificate, so only new names have to resolve in DNS.
 """
 
 import socket
@@ -28,8 +27,8 @@ class NameSelection:
         only the retained names follows. So a new name that points to another server cannot block a renewal.
         """
         full_order = (self.retained_names + self.new_names,) if self.new_names else ()
-        renewal = (self.retained_names,) if is_due and self.retained_names else ()
-        return tuple(map(_drop_redundant_names, full_order + renewal))
+        renewal_order = (self.retained_names,) if is_due and self.retained_names else ()
+        return tuple(map(_drop_redundant_names, full_order + renewal_order))
 
 
 def _drop_redundant_names(names: Names) -> Names:

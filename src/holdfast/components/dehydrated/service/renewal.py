@@ -35,7 +35,7 @@ class Turn(Enum):
 
 
 def decide_turn(host: str, peer_survey: Survey, waited_s: float) -> Turn:
-    """Return the host's next action. If two hosts see each other's flag, the later one by name gives way."""
+    """Return the host's next action. If two hosts see each other's flag, the one whose name sorts last gives way."""
     if any(other < host for other in peer_survey.ordering_peers):
         return Turn.GIVE_WAY
     if peer_survey.ordering_peers or (peer_survey.unreachable_peers and waited_s < UNREACHABLE_WAIT_S):
@@ -90,8 +90,8 @@ def _take_turn(settings: AcmeSettings) -> str | None:
 
 def _plan_orders(settings: AcmeSettings, peer_survey: Survey) -> tuple[NameSelection, tuple[Names, ...]]:
     now, certificate = time.time(), peer_survey.certificate
-    # The generation changes when a host is replaced or the secrets are rotated, for example after a break-in. An
-    # intruder may have planted a certificate of another generation, or know its key, so it is replaced at once.
+    # The generation changes when a host is replaced or the secrets are rotated, for example after a break-in. A
+    # certificate of another generation is replaced at once: an intruder may have planted it, or may know its key.
     is_distrusted = certificate is not None and certificate.bundle.generation != settings.generation
     # With DNS-01 a name does not have to resolve yet.
     resolves: Callable[[str], bool | None] = (lambda _: True) if settings.dns else exists_in_dns

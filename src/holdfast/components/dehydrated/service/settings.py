@@ -1,4 +1,4 @@
-"""The settings that the design passes to the program."""
+"""The settings of the program that manages the public certificate."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,7 +19,10 @@ class DnsSettings:
 @stored_keys(internal_certificate="own_certificate", internal_key="own_key")
 @dataclass(frozen=True, slots=True)
 class EdgeSettings:
-    """The edge's unit, the certificate and key that it reads, and the internal ones from the cluster's own CA."""
+    """The edge's unit, and the paths from which it reads its certificate and key.
+
+    The internal certificate and key come from the cluster's own CA. They are used until a public one is issued.
+    """
 
     unit: str
     certificate: Path
@@ -56,7 +59,7 @@ class AcmeSettings:
 
     @property
     def failure_file(self) -> Path:
-        """The file that records why the last renewal failed or left out names."""
+        """The file that records why the last renewal failed, or why it omitted some domains."""
         return self.state_dir / "failure"
 
     @property

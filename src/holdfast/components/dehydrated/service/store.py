@@ -31,9 +31,8 @@ def install_best_certificate(
     """Install the best available certificate for the edge, and return it. Raises HostError."""
     with locks.hold_lock(settings.state_dir / LOCK, TIMEOUT_S):
         certificate = find_best_certificate(settings, peer_bundles)
-        if certificate and (
-            certificate.bundle != _read_installed(settings) or not _combined_pem(settings.edge).exists()
-        ):
+        installed_bundle = _read_installed(settings) if _combined_pem(settings.edge).exists() else None
+        if certificate and certificate.bundle != installed_bundle:
             _install(settings.edge, certificate.bundle)
             records.write(_state_file(settings), certificate.bundle, mode=0o600)
             if certificate.covered_domains(settings.names) == settings.names:
@@ -52,7 +51,7 @@ def link_internal_certificate(settings: AcmeSettings) -> None:
 
 
 def _install(edge: EdgeSettings, bundle: Bundle) -> None:
-    """Install a bundle. Key and certificate link to one file, so a power cut cannot leave a mismatched pair."""
+    """Install a bundle. Key and certificate share one file, so a power cut cannot leave a mismatched pair."""
     combined_file, paths = _combined_pem(edge), (edge.key, edge.certificate)
     # The first time, fill the combined file with the key and certificate that are in use. The two paths then lead to
     # a matching pair even while they are relinked, one after the other.

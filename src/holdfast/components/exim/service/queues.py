@@ -24,12 +24,15 @@ from typing import NamedTuple
 from holdfast.host import commands, files, records
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import polls
+from holdfast.model.grouping import group_by_key
 from holdfast.model.mail_queue import HOST_ITSELF, QUEUE_RETENTION_DAYS, MailState, QueuedMail
 
 USER, EXIM, SPOOL = "Debian-exim", "/usr/sbin/exim4", Path("/var/spool/exim4")
 RELAY, TIMER = ("127.0.0.1", 25), "holdfast-mail-queue.timer"
 COMMAND_TIMEOUT_S, RUN_TIMEOUT_S = 75.0, 1800.0
 LOG_MAX_BYTES = 8192
+# Exim's options for acting on messages. The further option -qGNAME selects the queue NAME.
+DELIVER, MOVE_TO_QUEUE, PRINT, REMOVE, THAW = "-M", "-MG", "-Mvc", "-Mrm", "-Mt"
 # Matches a failure in a message's log, and captures the error from the mail service or the system.
 _FAILURE = re.compile(r" R=\w+ .*?: (?!retry time not reached)(.*)")
 _SMTP_ERROR_PREFIX = re.compile("SMTP error from remote mail server after (pipelined )?")
@@ -49,7 +52,7 @@ class SpoolEntry(NamedTuple):
 
     @property
     def queue(self) -> str:
-        """The name of its queue."""
+        """The name of the message's queue."""
         return self.header.parts[-3]
 
     @property
@@ -60,12 +63,12 @@ class SpoolEntry(NamedTuple):
 
 def list_entries() -> list[SpoolEntry]:
     """Return all messages, the oldest first."""
-    messages = []
+    entries = []
     for header in SPOOL.glob("*.*/input/*-H"):
         # The message may be delivered, and removed, at any moment.
         with suppress(FileNotFoundError):
-            messages.append(SpoolEntry(header, _body_file(header).stat().st_mtime, _read_state(header)))
-    return sorted(messages, key=lambda entry: entry.accepted_s)
+            entries.append(SpoolEntry(header, _body_file(header).stat().st_mtime, _read_state(header)))
+    return sorted(entries, key=lambda entry: entry.accepted_s)
 
 
 def _body_file(header: Path) -> Path:
@@ -76,7 +79,9 @@ def _read_state(header: Path) -> MailState:
     purpose = header.parts[-3].partition(".")[0]
     if purpose != "send":
         return MailState.HELD if purpose == "held" else MailState.CAUGHT
-    return MailState.REFUSED if b"\n-frozen " in header.read_bytes().partition(b"\n\n")[0] else MailState.WAITING
+    # Exim freezes a message that the mail service has refused, and notes that in the envelope.
+    envelope = header.read_bytes().partition(b"\n\n")[0]
+    return MailState.REFUSED if b"\n-frozen " in envelope else MailState.WAITING
 
 
 def read_failure_reason(entry: SpoolEntry) -> str:
@@ -99,41 +104,30 @@ def describe_entry(entry: SpoolEntry) -> QueuedMail:
     with suppress(MessageError, LookupError, ValueError):
         subject = str(make_header(decode_header(subject)))
     addresses = tuple(line.partition(" ")[0] for line in recipients)
-    return QueuedMail(
-        entry.id,
-        entry.application,
-        entry.state,
-        entry.accepted_s,
-        addresses,
-        subject[:200],
-        read_failure_reason(entry),
-    )
+    failure = read_failure_reason(entry)
+    return QueuedMail(entry.id, entry.application, entry.state, entry.accepted_s, addresses, subject[:200], failure)
 
 
 def run_exim_on(options: tuple[str, ...], entries: Iterable[SpoolEntry]) -> None:
     """Run Exim with ``options`` on messages. Exim skips those that are being delivered or have left the queue."""
-    by_queue: dict[str, list[str]] = {}
-    for entry in entries:
-        by_queue.setdefault(entry.queue, []).append(entry.id)
-    for queue, ids in by_queue.items():
+    for queue, ids in group_by_key((entry.queue, entry.id) for entry in entries).items():
         commands.run((EXIM, f"-qG{queue}", *options, *ids), COMMAND_TIMEOUT_S)
 
 
 def retry(entries: list[SpoolEntry]) -> None:
     """Make the next queue run try to deliver the messages, even those that were refused, held or tried recently."""
-    run_exim_on(("-Mt",), (entry for entry in entries if entry.state is MailState.REFUSED))
-    held_entries = [entry for entry in entries if entry.state is MailState.HELD]
-    for application in {entry.application for entry in held_entries}:
-        run_exim_on(
-            ("-MG", f"send.{application}"), (entry for entry in held_entries if entry.application == application)
-        )
-    for hints in SPOOL.glob("db/retry*"):
-        files.discard(hints)
+    run_exim_on((THAW,), (entry for entry in entries if entry.state is MailState.REFUSED))
+    held = group_by_key((entry.application, entry) for entry in entries if entry.state is MailState.HELD)
+    for application, held_entries in held.items():
+        run_exim_on((MOVE_TO_QUEUE, f"send.{application}"), held_entries)
+    # These files tell Exim when it may try a delivery again.
+    for hints_file in SPOOL.glob("db/retry*"):
+        files.discard(hints_file)
 
 
 def drop(entries: list[SpoolEntry]) -> None:
     """Delete messages. Raises HostError if any remains."""
-    run_exim_on(("-Mrm",), entries)
+    run_exim_on((REMOVE,), entries)
     if remaining_ids := [entry.id for entry in entries if entry.header.exists()]:
         raise HostError(f"not deleted, because delivery is in progress: {', '.join(remaining_ids[:3])}")
 
@@ -153,21 +147,18 @@ def shorten_logs() -> None:
 def run_queues() -> None:
     """Try to deliver waiting mail, and delete expired mail. Raises HostError if Exim cannot start."""
     shorten_logs()
-    messages = list_entries()
-    for queue in sorted({entry.queue for entry in messages if entry.state is MailState.WAITING}):
+    entries = list_entries()
+    for queue in sorted({entry.queue for entry in entries if entry.state is MailState.WAITING}):
         commands.run((EXIM, f"-qG{queue}"), RUN_TIMEOUT_S).stdout_or_raise()
     # After a clock jump or weeks without power, all mail looks expired. So expired mail is deleted only now, after it
     # has had one more delivery attempt.
-    run_exim_on(
-        ("-Mrm",), (entry for entry in messages if time.time() - entry.accepted_s > QUEUE_RETENTION_DAYS * 86400)
-    )
+    cutoff_s = time.time() - QUEUE_RETENTION_DAYS * 86400
+    run_exim_on((REMOVE,), (entry for entry in entries if entry.accepted_s < cutoff_s))
 
 
 def summarize_queues() -> Iterator[dict[str, object]]:
-    """Yield the number of mails of each application in each state, except for caught mail."""
-    groups: dict[tuple[str, MailState], list[SpoolEntry]] = {}
-    for entry in list_entries():
-        groups.setdefault((entry.application, entry.state), []).append(entry)
+    """Yield the number of messages for each application and state, except for caught mail."""
+    groups = group_by_key(((entry.application, entry.state), entry) for entry in list_entries())
     for (application, state), group in sorted(groups.items()):
         if state is not MailState.CAUGHT:
             oldest = {"age_s": int(time.time() - group[0].accepted_s), "reason": read_failure_reason(group[0])}
@@ -203,21 +194,21 @@ def deliver_test(message_id: str) -> None:
     If the mail service does not accept it, delete it and raise HostError with the reason.
     """
     entry = SpoolEntry(SPOOL / f"send.{HOST_ITSELF}" / "input" / f"{message_id}-H", 0.0, MailState.WAITING)
-    run_exim_on(("-M",), [entry])
+    run_exim_on((DELIVER,), [entry])
     # The queue runner may have started on the message first, and still be delivering it.
     for _ in polls(10.0, 0.2):
         if not entry.header.exists():
             return
         if failure := read_failure_reason(entry):
             break
-    run_exim_on(("-Mrm",), [entry])
+    run_exim_on((REMOVE,), [entry])
     raise HostError(failure or "the mail service does not answer")
 
 
 def show(entries: list[SpoolEntry]) -> None:
     """Print messages as their application wrote them."""
     for entry in entries:
-        commands.run((EXIM, f"-qG{entry.queue}", "-Mvc", entry.id), COMMAND_TIMEOUT_S, stdout=None).stdout_or_raise()
+        commands.run((EXIM, f"-qG{entry.queue}", PRINT, entry.id), COMMAND_TIMEOUT_S, stdout=None).stdout_or_raise()
 
 
 def main(verb: str, *args: str) -> None:

@@ -6,7 +6,7 @@ If keepalived ran the checks itself, it would have to fork for each one, and a f
 mapping the same libraries. On a busy host this delayed the VRRP adverts by 0.6 s, and a second host took the floating
 address.
 
-This program does not import `holdfast.host`. It has real-time priority, so the CPU time of that import would stall
+This program runs with real-time priority. It does not import `holdfast.host`, because the import would stall
 the host at each start.
 """
 
@@ -91,7 +91,8 @@ def is_edge_answering(port: int, name: str, path: str, address: str = "127.0.0.1
     try:
         with socket.create_connection((address, port), EDGE_TIMEOUT_S) as connection:
             connection.sendall(f"GET {path} HTTP/1.0\r\nHost: {name}\r\n\r\n".encode())
-            return connection.recv(4096).partition(b"\r")[0].split()[1:2] == [b"200"]
+            status_line = connection.recv(4096).partition(b"\r")[0]
+            return status_line.split()[1:2] == [b"200"]
     except OSError:
         return False
 
@@ -99,7 +100,7 @@ def is_edge_answering(port: int, name: str, path: str, address: str = "127.0.0.1
 def is_local_address(address: str, routes: Path = ROUTES) -> bool:
     """Return whether an address is assigned to this host.
 
-    Binding a socket to the floating address would be no test, because that succeeds on every edge host.
+    Binding a socket to the floating address would prove nothing, because that succeeds on every edge host.
     """
     lines = routes.read_text().splitlines()
     return any(line.split()[-1:] == [address] and "host LOCAL" in next_line for line, next_line in pairwise(lines))
@@ -107,6 +108,7 @@ def is_local_address(address: str, routes: Path = ROUTES) -> bool:
 
 def parse_holder_event(line: str) -> bool | None:
     """Parse an event from keepalived's pipe: whether this host is now the holder, or None for other events."""
+    # An event looks like this: INSTANCE "vip" MASTER 120. The padding allows for shorter lines.
     kind, _, state, *_ = [*line.split(), "", "", ""]
     return state == HOLDER if kind == "INSTANCE" and state in (HOLDER, *OTHER_STATES) else None
 
@@ -117,9 +119,8 @@ def write_flag(path: Path, value: bool) -> None:
 
 
 def log_message(text: str) -> None:
-    """Write a line to the journal."""
-    sys.stdout.write(f"{text}\n")
-    sys.stdout.flush()
+    """Write a line to the journal. A single write keeps the lines of different threads apart."""
+    print(f"{text}\n", end="", flush=True)
 
 
 def check_edge_forever(settings: VipWatchSettings) -> None:
@@ -145,7 +146,7 @@ def report_edge_health(folder: Path, is_healthy: bool) -> None:
 class HolderState:
     """Tracks whether and since when this host holds the address, according to both keepalived and the kernel.
 
-    ``was_standby`` means that keepalived's last report before this program started was that the host is a standby.
+    ``was_standby`` means that keepalived had last reported this host as a standby when this program started.
     Such a host is not the holder even if it has the address: some providers advise configuring it on every server.
     """
 
@@ -179,7 +180,7 @@ def track_holder(pipe: Path, holder_file: Path, holder_state: HolderState) -> No
 
 
 def report_yield(folder: Path, reason: str) -> None:
-    """Tell keepalived that this host must not hold the address, and log ``reason``. An empty one lifts the ban."""
+    """Tell keepalived whether this host must give up the address. ``reason`` says why, or is "" if it need not."""
     (folder / "why").write_text(f"{reason}\n" if reason else "")
     write_flag(folder / "yields", bool(reason))
     log_message(
@@ -188,7 +189,7 @@ def report_yield(folder: Path, reason: str) -> None:
 
 
 def start_vital_thread(work: Callable[[], None]) -> None:
-    """Run ``work`` in a thread. If it ends, the process exits and systemd restarts it."""
+    """Run ``work`` in a thread. If the thread ends, the process exits, and systemd restarts the service."""
 
     def run() -> None:
         try:

@@ -1,4 +1,4 @@
-"""Use the gateway as a witness when a host reaches no other edge host: is it the last survivor, or cut off?
+"""Find out whether a host that reaches no other edge host is the last survivor, or is itself cut off.
 
 If all other edge hosts are dead, this host must serve. If it is cut off, another host holds the floating address by
 now. To tell these cases apart, the host pings its default gateway, which answers unless the host is cut off from
@@ -27,9 +27,9 @@ IDLE_PING_INTERVAL_S = 5.0
 TAKEOVER_S = 10.0
 # The ping interval if visitors arrive on a separate interface, the uplink.
 UPLINK_PING_INTERVAL_S = 0.5
-# An uplink counts as healthy after `UPLINK_SETTLE_S` of replies, and as lost after as much silence. It already stops
-# counting as healthy after `MAX_GAP_S` of silence. So if the gateway fails for all hosts, no peer still reports a
-# healthy uplink when the holder's counts as lost, and the address stays where it is.
+# An uplink counts as healthy after `UPLINK_SETTLE_S` of replies, and as lost after `UPLINK_SETTLE_S` of silence.
+# It stops counting as healthy sooner, after `MAX_GAP_S` of silence. So if the gateway fails for all hosts, the
+# address does not move: by the time the holder has lost its uplink, no peer reports a healthy one.
 MAX_GAP_S, UPLINK_SETTLE_S = 2.5, 4.5
 
 
@@ -38,11 +38,11 @@ class GatewayVerdict(Enum):
 
     - ``UNKNOWN``: there is no conclusion, for example because the gateway never answers pings.
     - ``SILENT``: the gateway has stopped answering.
-    - ``WELL``: the gateway answers.
+    - ``REACHABLE``: the gateway answers.
     - ``ELSEWHERE``: traffic for the floating address goes to another host.
     """
 
-    UNKNOWN, SILENT, WELL, ELSEWHERE = range(4)
+    UNKNOWN, SILENT, REACHABLE, ELSEWHERE = range(4)
 
 
 class Uplink:
@@ -91,17 +91,19 @@ class Gateway:
         if self.uplink and address == self.own_address:
             self.uplink.record_reply(now_s)
 
-    def pings_to_send(self, gateway: str, is_holder: bool, misses_adverts: bool) -> dict[str, tuple[str, str]]:
-        """Return the pings to send as (source, target), keyed by the address for which their replies count.
+    def pings_to_send(
+        self, gateway_address: str, is_holder: bool, misses_adverts: bool
+    ) -> dict[str, tuple[str, str]]:
+        """Return the pings as (source, target). Each key is the address under test: ``own_address`` or ``vip``.
 
         On a separate uplink the source is "", which lets the kernel choose it. The uplink's gateway could not reply
         to ``own_address``, because it has no route to the network that the hosts use among themselves.
         """
-        gateway_ping = {self.own_address: ("" if self.uplink else self.own_address, gateway)}
-        return gateway_ping | ({self.vip: (self.vip, gateway)} if is_holder else {})
+        gateway_ping = {self.own_address: ("" if self.uplink else self.own_address, gateway_address)}
+        return gateway_ping | ({self.vip: (self.vip, gateway_address)} if is_holder else {})
 
     def reachability(self, now_s: float, since_s: float) -> GatewayVerdict:
-        """Return ``WELL`` if the gateway answers this host, else ``SILENT`` or ``UNKNOWN``.
+        """Return ``REACHABLE`` if the gateway answers this host, else ``SILENT`` or ``UNKNOWN``.
 
         Only replies after ``since_s`` count.
         """
@@ -112,14 +114,14 @@ class Gateway:
             # If the gateway fell silent long after the peers did, that is a second, unrelated failure.
             fell_silent_with_peers = own_reply_s < self.last_peer_contact_s + REPLY_TIMEOUT_S + 1
             return GatewayVerdict.SILENT if fell_silent_with_peers else GatewayVerdict.UNKNOWN
-        return GatewayVerdict.WELL
+        return GatewayVerdict.REACHABLE
 
     def verdict(self, now_s: float, since_s: float, held_s: float | None) -> GatewayVerdict:
-        """Return the current verdict of the witness. Only replies after ``since_s`` count.
+        """Return the conclusion from the pings so far. Only replies after ``since_s`` count.
 
         ``held_s`` is how long this host has held the address, or None on a standby.
         """
-        if (verdict := self.reachability(now_s, since_s)) is not GatewayVerdict.WELL:
+        if (verdict := self.reachability(now_s, since_s)) is not GatewayVerdict.REACHABLE:
             return verdict
         if held_s is not None:
             held_since_s = now_s - held_s
@@ -130,14 +132,14 @@ class Gateway:
             loses_vip_replies = losses[self.vip] > 2 * losses[self.own_address] + TOLERATED_LOSSES
             if answers_vip and is_takeover_possible and loses_vip_replies:
                 self.takeover_seen_s = now_s
-        return GatewayVerdict.ELSEWHERE if self._remembers_takeover(now_s) else GatewayVerdict.WELL
+        return GatewayVerdict.ELSEWHERE if self._remembers_takeover(now_s) else GatewayVerdict.REACHABLE
 
     def _remembers_takeover(self, now_s: float) -> bool:
         return bool(self.takeover_seen_s) and now_s - self.takeover_seen_s < self.takeover_memory_s
 
 
 class RoutedGateway(Gateway):
-    """The witness for a floating address that a hosting provider routes.
+    """A `Gateway` for networks in which a hosting provider routes the floating address.
 
     Here ``takeover_memory_s`` is the longest time that the provider needs to move the address.
 
@@ -156,11 +158,13 @@ class RoutedGateway(Gateway):
         super().__init__(own_address, vip, takeover_memory_s, uplink)
         self.is_vip_local = is_vip_local
 
-    def pings_to_send(self, gateway: str, is_holder: bool, misses_adverts: bool) -> dict[str, tuple[str, str]]:
+    def pings_to_send(
+        self, gateway_address: str, is_holder: bool, misses_adverts: bool
+    ) -> dict[str, tuple[str, str]]:
         """Return the ping to the gateway, plus one to the floating address while no VRRP adverts arrive."""
         # If the address is configured on this host, as some providers advise, the host would answer its own ping.
         should_ping_vip = misses_adverts and not self.is_vip_local()
-        pings = super().pings_to_send(gateway, False, misses_adverts)
+        pings = super().pings_to_send(gateway_address, False, misses_adverts)
         return pings | {self.vip: ("", self.vip)} if should_ping_vip else pings
 
     def verdict(self, now_s: float, since_s: float, held_s: float | None) -> GatewayVerdict:
@@ -175,12 +179,12 @@ class RoutedGateway(Gateway):
         # gets no verdict until the provider could have moved the address. Meanwhile the majority rule in `quorum.py`
         # decides.
         verdict = self.reachability(now_s, since_s)
-        is_in_doubt = verdict is GatewayVerdict.WELL and self._remembers_takeover(now_s)
+        is_in_doubt = verdict is GatewayVerdict.REACHABLE and self._remembers_takeover(now_s)
         return GatewayVerdict.UNKNOWN if is_in_doubt else verdict
 
 
 class Pings:
-    """Non-blocking ICMP sockets, one for each address whose replies are counted."""
+    """Non-blocking ICMP sockets, one for each address under test: the host's own and the floating address."""
 
     def __init__(self, gateway: Gateway) -> None:
         self.gateway = gateway
@@ -192,17 +196,17 @@ class Pings:
 
     def send(self, is_holder: bool, misses_adverts: bool) -> None:
         """Send the pings that `Gateway.pings_to_send` returns."""
-        if (address := parse_default_gateway(ROUTES.read_text())) != self.gateway_address:
-            self.gateway_address, self.sockets = address, {}
-        pings = self.gateway.pings_to_send(address, is_holder, misses_adverts) if address else {}
+        if (gateway_address := parse_default_gateway(ROUTES.read_text())) != self.gateway_address:
+            self.gateway_address, self.sockets = gateway_address, {}
+        pings = self.gateway.pings_to_send(gateway_address, is_holder, misses_adverts) if gateway_address else {}
         # Late replies to pings that are no longer sent must not count.
-        self.sockets = {name: sock for name, sock in self.sockets.items() if name in pings}
-        for name, (source, target) in pings.items():
-            self.gateway.pings_sent[name] += 1
+        self.sockets = {address: sock for address, sock in self.sockets.items() if address in pings}
+        for address, (source, target) in pings.items():
+            self.gateway.pings_sent[address] += 1
             with suppress(OSError):
-                if name not in self.sockets:
-                    self.sockets[name], self.targets[name] = self._open(source, target), target
-                self.sockets[name].sendto(make_echo_request(self.identifier), (target, 0))
+                if address not in self.sockets:
+                    self.sockets[address], self.targets[address] = self._open(source, target), target
+                self.sockets[address].sendto(make_echo_request(self.identifier), (target, 0))
 
     def _open(self, source: str, target: str) -> socket.socket:
         sock = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
@@ -215,30 +219,37 @@ class Pings:
 
     def receive_replies(self, now_s: float) -> None:
         """Read and record the pending replies."""
-        for name, sock in self.sockets.items():
+        for address, sock in self.sockets.items():
             with suppress(OSError):
                 while data := sock.recv(512):
-                    self._handle_packet(name, data, now_s)
+                    self._handle_packet(address, data, now_s)
 
-    def _handle_packet(self, name: str, packet: bytes, now_s: float) -> None:
+    def _handle_packet(self, address: str, packet: bytes, now_s: float) -> None:
         # The packet is padded, because anyone can send a truncated one.
-        ip_header_bytes = 4 * (packet[0] & 15)
-        kind, _, _, identifier, _ = _ICMP_HEADER.unpack_from(packet + bytes(_ICMP_HEADER.size), ip_header_bytes)
+        kind, _, _, identifier, _ = _ICMP_HEADER.unpack_from(packet + bytes(_ICMP_HEADER.size), header_bytes(packet))
+        # Bytes 12 to 15 of the IP header are the source address.
         sender = socket.inet_ntoa(packet[12:16])
-        if (kind, identifier) == (_ECHO_REQUEST, self.identifier) and name == self.gateway.vip:
+        if (kind, identifier) == (_ECHO_REQUEST, self.identifier) and address == self.gateway.vip:
             # A provider's NAT has led the ping of the floating address back to this host. The reply will come from
             # this host itself, and must not count as a sign of another holder.
             self.looped_back_s = now_s
-        elif (kind, identifier, sender) == (_ECHO_REPLY, self.identifier, self.targets[name]):
+        elif (kind, identifier, sender) == (_ECHO_REPLY, self.identifier, self.targets[address]):
             is_from_this_host = sender != self.gateway_address and now_s - self.looped_back_s <= REPLY_TIMEOUT_S
             if not is_from_this_host:
-                self.gateway.record_reply(name, now_s)
+                self.gateway.record_reply(address, now_s)
+
+
+def header_bytes(packet: bytes) -> int:
+    """Return the length of a packet's IPv4 header. The low half of the first byte holds it, in 32-bit words."""
+    return 4 * (packet[0] & 0x0F)
 
 
 def make_echo_request(identifier: int) -> bytes:
     """Return an ICMP echo request."""
+    # The checksum is the complement of the sum of the header's 16-bit words, with the carry added back (RFC 1071).
     total = (_ECHO_REQUEST << 8) + identifier
-    return _ICMP_HEADER.pack(_ECHO_REQUEST, 0, ~(total + (total >> 16)) & 0xFFFF, identifier, 0)
+    checksum = ~(total + (total >> 16)) & 0xFFFF
+    return _ICMP_HEADER.pack(_ECHO_REQUEST, 0, checksum, identifier, 0)
 
 
 def parse_default_gateway(routes: str) -> str:

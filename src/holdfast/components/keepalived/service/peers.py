@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from enum import Enum
 
-from .gateway import MAX_GAP_S, Gateway, GatewayVerdict, Pings
+from .gateway import MAX_GAP_S, Gateway, GatewayVerdict, Pings, header_bytes
 from .quorum import EdgeView, reason_to_yield
 
 VRRP_PROTOCOL, RESIGN_PRIORITY = 112, 0
@@ -24,7 +24,7 @@ UPLINK_HEALTHY_SUFFIX = " +uplink"
 # it has read none for `ADVERT_SILENCE_S`, which is 0.08 to 0.12 s after the last advert, it queries the peers. It
 # decides `STANDBY_GRACE_S` later.
 ADVERT_POLL_S, ADVERT_SILENCE_S = 0.04, 0.07
-# In its answers, a host names another host as holder for only this long after that host's last advert. So no answer
+# An answer names the sender of an advert as a holder for only this long after the advert arrived. So no answer
 # still names a dead holder when a standby decides whether to take over.
 ADVERT_VALID_S = 0.08
 # How long a host waits for answers after its `Situation` has changed. A holder waits longer, because its peers may
@@ -37,7 +37,7 @@ ANSWER_VALID_S = 0.25
 # many peers are alive. `HOLDER_QUERY_S` is the query interval of the holder.
 IDLE_QUERY_S, HOLDER_QUERY_S = 1.0, 0.2
 # When adverts or answers are missing, a host sends queries at the fast interval for `FAST_QUERY_PERIOD_S`, and then
-# at the slow one. It needs many attempts, because with 30 % packet loss every second query goes unanswered.
+# at the slow one. It needs many attempts, because with 30 % packet loss half of the queries go unanswered.
 FAST_QUERY_S, SLOW_QUERY_S = 0.02, 0.1
 FAST_QUERY_PERIOD_S = 10.0
 # If the loop of `poll_peers_forever` is late by more than this, the host was stalled, and its data on the peers
@@ -48,12 +48,12 @@ STALL_S = 0.1
 class Situation(Enum):
     """A host's situation.
 
-    - ``HEARS``: it is a standby, and receives the holder's adverts.
-    - ``HOLDS``: it holds the address.
-    - ``SILENT``: it is a standby, and the holder's adverts have stopped.
+    - ``GETS_ADVERTS``: it is a standby, and receives the holder's adverts.
+    - ``HOLDER``: it holds the address.
+    - ``MISSES_ADVERTS``: it is a standby, and the holder's adverts have stopped.
     """
 
-    HEARS, HOLDS, SILENT = range(3)
+    GETS_ADVERTS, HOLDER, MISSES_ADVERTS = range(3)
 
 
 class Peers:
@@ -73,7 +73,7 @@ class Peers:
     ) -> None:
         self.own_name, self.peer_names = own_name, peer_names
         self.held_s, self.memory_s, self.gateway = held_s, memory_s, gateway
-        self.situation, self.situation_since_s = Situation.HEARS, time.monotonic()
+        self.situation, self.situation_since_s = Situation.GETS_ADVERTS, time.monotonic()
         # The times of the first and the latest advert, by holder.
         self.adverts: dict[str, tuple[float, float]] = {}
         # Each peer's latest answer: when it arrived, and the holders that it names (see `parse_answer`).
@@ -123,21 +123,21 @@ class Peers:
 
     def find_reason_to_yield(self, now_s: float) -> str | None:
         """Return the reason why this host must not hold the address, "" if it may, or None if undecided."""
-        held_s, last_s = self.held_s(), max((last_s for _, last_s in self.adverts.values()), default=0.0)
-        is_silent = now_s - last_s >= ADVERT_SILENCE_S
+        held_s, last_advert_s = self.held_s(), max((last_s for _, last_s in self.adverts.values()), default=0.0)
+        misses_adverts = now_s - last_advert_s >= ADVERT_SILENCE_S
         if held_s is not None:
-            situation = Situation.HOLDS
+            situation = Situation.HOLDER
         else:
-            situation = Situation.SILENT if is_silent else Situation.HEARS
+            situation = Situation.MISSES_ADVERTS if misses_adverts else Situation.GETS_ADVERTS
         if situation is not self.situation:
             self.situation, self.situation_since_s, self.answers = situation, now_s, {}
-        grace_periods_s = {Situation.HEARS: 0.0, Situation.SILENT: STANDBY_GRACE_S, Situation.HOLDS: HOLDER_GRACE_S}
-        if now_s - self.situation_since_s < grace_periods_s[situation]:
+        grace_periods_s = {Situation.MISSES_ADVERTS: STANDBY_GRACE_S, Situation.HOLDER: HOLDER_GRACE_S}
+        if now_s - self.situation_since_s < grace_periods_s.get(situation, 0.0):
             return None
         answers = self._recent_answers(now_s)
         verdict = GatewayVerdict.UNKNOWN if answers else self.gateway.verdict(now_s, self.situation_since_s, held_s)
         host_count, better_peers = self._count_known_hosts(now_s), self._peers_with_better_uplink(now_s)
-        view = EdgeView(held_s, not is_silent, answers, host_count, verdict, better_peers)
+        view = EdgeView(held_s, not misses_adverts, answers, host_count, verdict, better_peers)
         return reason_to_yield(self.own_name, view)
 
     def _peers_with_better_uplink(self, now_s: float) -> tuple[str, ...]:
@@ -146,7 +146,7 @@ class Peers:
         return tuple(peer for peer, at_s in sorted(self.healthy_uplink_s.items()) if now_s - at_s < MAX_GAP_S)
 
     def _recent_answers(self, now_s: float) -> Mapping[str, Mapping[str, float]]:
-        max_age_s = HOLDER_GRACE_S if self.situation is Situation.HOLDS else ANSWER_VALID_S
+        max_age_s = HOLDER_GRACE_S if self.situation is Situation.HOLDER else ANSWER_VALID_S
         return {peer: holders for peer, (at_s, holders) in self.answers.items() if now_s - at_s < max_age_s}
 
     def _count_known_hosts(self, now_s: float) -> int:
@@ -154,9 +154,9 @@ class Peers:
 
     def query_interval_s(self, now_s: float) -> float:
         """Return how long to wait before the next query."""
-        if self.situation is Situation.HEARS:
+        if self.situation is Situation.GETS_ADVERTS:
             return IDLE_QUERY_S
-        if self.has_recent_answer(now_s) and self.situation is Situation.HOLDS:
+        if self.has_recent_answer(now_s) and self.situation is Situation.HOLDER:
             return HOLDER_QUERY_S
         unanswered_for_s = now_s - max(self.situation_since_s, self.gateway.last_peer_contact_s)
         return FAST_QUERY_S if unanswered_for_s < FAST_QUERY_PERIOD_S else SLOW_QUERY_S
@@ -172,7 +172,7 @@ def format_answer(holders: Mapping[str, float]) -> str:
 
 
 def parse_answer(text: str) -> dict[str, float]:
-    """Parse an answer; a malformed one yields no holders."""
+    """Parse an answer; return no holders if it is malformed."""
     kind, *fields = text.split() or [""]
     pairs = [field.partition("=") for field in fields if kind == ANSWER_PREFIX]
     with suppress(ValueError):
@@ -220,10 +220,10 @@ class PeerSockets:
             except OSError:
                 continue
         now_s = time.monotonic()
-        if self.pings and (
-            not self.peers.has_recent_answer(now_s) or now_s - self.last_ping_s > self.pings.interval_s
-        ):
-            self.pings.send(self.peers.situation is Situation.HOLDS, self.peers.situation is Situation.SILENT)
+        lacks_answers = not self.peers.has_recent_answer(now_s)
+        if self.pings and (lacks_answers or now_s - self.last_ping_s > self.pings.interval_s):
+            situation = self.peers.situation
+            self.pings.send(situation is Situation.HOLDER, situation is Situation.MISSES_ADVERTS)
             self.last_ping_s = now_s
 
     def read_pending(self) -> None:
@@ -235,7 +235,7 @@ class PeerSockets:
                 data, (sender, _) = self.adverts.recvfrom(2048)
                 # The three bytes after the IP header are the version and type, the router ID, and the priority. The
                 # packet is padded, in case it is truncated.
-                _, router, priority = (data[4 * (data[0] & 15) :] + bytes(3))[:3]
+                _, router, priority = (data[header_bytes(data) :] + bytes(3))[:3]
                 if router == self.router_id and sender in self.peer_by_address:
                     self.peers.record_advert(self.peer_by_address[sender], priority, time.monotonic())
 
@@ -274,12 +274,12 @@ def open_advert_socket() -> socket.socket:
 
 
 def poll_peers_forever(
-    sockets: PeerSockets, report: Callable[[str], None], report_alone: Callable[[bool], None]
+    sockets: PeerSockets, report_yield: Callable[[str], None], report_alone: Callable[[bool], None]
 ) -> None:
     """Query the peers, answer them and judge the situation, forever.
 
-    The callbacks are called on each change. ``report`` gets the reason to yield the address, or "" if there is none.
-    ``report_alone`` gets whether no peer answers.
+    The callbacks are called on each change. ``report_yield`` receives the reason to give up the address, or "" if
+    there is none. ``report_alone`` receives True when all peers fall silent, and False when one answers again.
     """
     peers, reported_reason, is_alone = sockets.peers, "", False
     last_query_s, last_loop_s = 0.0, time.monotonic()
@@ -290,13 +290,14 @@ def poll_peers_forever(
             peers.reset_after_stall(now_s)
         reason = peers.find_reason_to_yield(now_s)
         if reason is not None and bool(reason) != bool(reported_reason):
-            report(reason)
+            report_yield(reason)
             reported_reason = reason
         if is_alone != (now_s - peers.gateway.last_peer_contact_s > MAX_GAP_S):
-            report_alone(is_alone := not is_alone)
+            is_alone = not is_alone
+            report_alone(is_alone)
         if now_s - last_query_s >= peers.query_interval_s(now_s):
             sockets.query_peers()
             last_query_s = now_s
         last_loop_s = now_s
-        max_wait_s = ADVERT_POLL_S if peers.situation is Situation.HEARS else HOLDER_QUERY_S
+        max_wait_s = ADVERT_POLL_S if peers.situation is Situation.GETS_ADVERTS else HOLDER_QUERY_S
         sockets.serve(min(max_wait_s, peers.query_interval_s(now_s)))

@@ -48,11 +48,11 @@ def reason_to_yield(own_name: str, view: EdgeView) -> str:
         return reason
     for reporter, holders in sorted(view.peer_reports.items()):
         for holder, held_s in sorted(holders.items()):
-            # Clients follow the latest gratuitous ARP, so of two holders, the one that took the address last stays.
-            has_precedence = view.held_s is None or (
-                held_s >= RIVAL_MIN_HELD_S and (held_s, holder) < (view.held_s, own_name)
-            )
-            if holder != own_name and has_precedence:
+            if holder == own_name:
+                continue
+            # A standby yields to any holder. Of two holders, the newer one keeps the address, because
+            # clients follow the latest gratuitous ARP. The host names break a tie.
+            if view.held_s is None or (held_s >= RIVAL_MIN_HELD_S and (held_s, holder) < (view.held_s, own_name)):
                 source = "by its own report" if reporter == holder else f"reported by {reporter}"
                 return f"{holder} holds the address ({source}), but its adverts do not arrive here"
     return ""
@@ -65,7 +65,7 @@ def _isolation_reason(view: EdgeView) -> str:
                 return "this host reaches neither another edge host nor the gateway: it is cut off"
             case GatewayVerdict.ELSEWHERE:
                 return "this host reaches no other edge host, and the gateway routes the address elsewhere"
-            case GatewayVerdict.WELL:
+            case GatewayVerdict.REACHABLE:
                 return ""
     # Without a verdict from the gateway, a host may serve if it and the peers that it reaches are at least half of
     # the edge hosts. Exactly half is enough, because two holders are better than none.

@@ -84,8 +84,8 @@ def follow(offset: int) -> None:
         if commands.systemctl("is-failed", UNIT).stdout.strip() == "failed":
             _print_json({"failure": "its patch program has crashed", "remedy": f"See journalctl -u {UNIT} there"})
             return
-        # Print an empty message as a heartbeat. That fails, and ends this program, once the operator has
-        # disconnected.
+        # Print an empty message as a heartbeat. If the operator has disconnected, the write fails and this program
+        # exits.
         _print_json({})
 
 
@@ -122,7 +122,7 @@ def main(verb: str = "", offset: str = "0") -> None:
     verbs: dict[str, Callable[[], object]] = {
         "order": lambda: _print_json(load_state(SavedRequest, "order") or {}),
         "installed": lambda: _print_json({"packages": apt.list_installed(), "kernel": os.uname().release}),
-        # Store the known vulnerabilities, which the operator's side uploads.
+        # Store the known vulnerabilities, which are uploaded from the operator's computer.
         "holes": lambda: save_state("holes", json.load(sys.stdin)),
         "pending": lambda: _print_json(_find_pending(records.parse(Selection, sys.stdin.read()))),
         "begin": lambda: begin(records.parse(PatchOrder, sys.stdin.read())),
@@ -142,7 +142,4 @@ def main(verb: str = "", offset: str = "0") -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main(*sys.argv[1:])
-    except HostError as error:
-        sys.exit(str(error))
+    main(*sys.argv[1:])

@@ -39,7 +39,7 @@ INSTALL_ARGV = (
 BOOT = Path("/boot")
 _KERNEL = re.compile(r"linux-image-(\d\S*?)(?:-unsigned)?")
 _FAILED_SOURCE = re.compile(r"^Err:\d+ (\S+) (\S+)", re.MULTILINE)
-_QUERY = "${db:Status-Status}\t${source:Package}\t${source:Version}\t${Package}\t${Version}\n"
+_DPKG_QUERY_FORMAT = "${db:Status-Status}\t${source:Package}\t${source:Version}\t${Package}\t${Version}\n"
 
 
 class InstalledPackage(NamedTuple):
@@ -53,13 +53,13 @@ class InstalledPackage(NamedTuple):
 
 def list_installed() -> list[InstalledPackage]:
     """Return every installed package. Raises HostError."""
-    lines = commands.output(("dpkg-query", "-W", "-f", _QUERY), COMMAND_TIMEOUT_S).splitlines()
+    lines = commands.output(("dpkg-query", "-W", "-f", _DPKG_QUERY_FORMAT), COMMAND_TIMEOUT_S).splitlines()
     rows = (line.split("\t") for line in lines)
     return [InstalledPackage(*fields) for status, *fields in rows if status not in ("config-files", "not-installed")]
 
 
 def fetch_lists() -> tuple[str, ...]:
-    """Update apt's lists; return the third-party sources that failed, which do not block patching.
+    """Update apt's lists; return the third-party sources that failed. Their failure does not block patching.
 
     Raises HostError if a Debian mirror is unreachable: stale lists would look like "no updates".
     """
@@ -88,15 +88,14 @@ def failed_third_party_sources(stdout: str, debian_sources: Sequence[str]) -> tu
     """
     failed_sources = _FAILED_SOURCE.findall(stdout)
     debian_uris = {uri.rstrip("/") for uri in debian_sources}
-    if not debian_uris or any(
-        uri.rstrip("/") in debian_uris or "-security" in suite for uri, suite in failed_sources
-    ):
+    has_debian_failed = any(uri.rstrip("/") in debian_uris or "-security" in suite for uri, suite in failed_sources)
+    if has_debian_failed or not debian_uris:
         return ()
     return tuple(sorted({uri for uri, _ in failed_sources}))
 
 
 def find_upgrades(*options: str) -> tuple[tuple[Update, ...], tuple[str, ...]]:
-    """Return the newer versions of installed packages, and the names of those that apt keeps back.
+    """Return the newer versions of installed packages, and the names of those that apt holds back.
 
     Raises HostError.
     """
@@ -170,7 +169,7 @@ def free_space_for_kernel() -> None:
     needed_bytes = 2 * sum(path.stat().st_size for path in BOOT.glob(f"*-{os.uname().release}"))
     if (free_bytes := shutil.disk_usage(BOOT).free) < needed_bytes:
         raise HostError(
-            f"a new kernel needs {needed_bytes >> 20} MB in {BOOT}, and {free_bytes >> 20} MB are free: "
+            f"a new kernel needs {needed_bytes // 2**20} MB in {BOOT}, and {free_bytes // 2**20} MB are free: "
             "free some space there"
         )
 
@@ -191,9 +190,8 @@ def _save_rollback_package(update: Update) -> None:
     download_dir = STATE_FOLDER / "download"
     shutil.rmtree(download_dir, ignore_errors=True)
     download_dir.mkdir()
-    if not commands.run(
-        ("apt-get", "download", f"{update.name}={update.old}"), DOWNLOAD_TIMEOUT_S, cwd=download_dir
-    ).ok:
+    download_argv = ("apt-get", "download", f"{update.name}={update.old}")
+    if not commands.run(download_argv, DOWNLOAD_TIMEOUT_S, cwd=download_dir).ok:
         # Debian's archives drop superseded versions, so rebuild the package from its installed files. dpkg-repack
         # needs Perl, so it is installed only on demand.
         if not shutil.which("dpkg-repack"):
@@ -212,7 +210,7 @@ def prune_rollback_packages(updates: Sequence[Update]) -> None:
 
 
 def recover_dpkg() -> None:
-    """Make dpkg replay the journal of an interrupted run; until then apt refuses to work.
+    """Make dpkg apply the status changes left by an interrupted run; until then apt refuses to work.
 
     With empty input, ``--set-selections`` does nothing else. In particular, it runs no package script.
     """
@@ -235,9 +233,9 @@ def install(updates: Sequence[Update], is_rollback: bool, silence_timeout_s: flo
         arguments = ("--no-remove", "--", *(update.apt_argument for update in updates))
     _run_install(arguments, silence_timeout_s)
     # Restore the marks. A package that the updates have added is a dependency, so it is marked as automatic too.
-    if names := [
-        update.name for update in updates if (update.name in automatic_names if update.old else not is_rollback)
-    ]:
+    names = [update.name for update in updates if update.old and update.name in automatic_names]
+    names += [update.name for update in updates if not update.old and not is_rollback]
+    if names:
         commands.output(("apt-mark", "auto", *names), COMMAND_TIMEOUT_S)
     remove_state("automatic")
 
@@ -250,13 +248,12 @@ def _run_install(arguments: Sequence[str], silence_timeout_s: float) -> None:
             # --reinstall skips packages that are only unpacked, so a plain installation finishes those first. It
             # fails if a package is half installed, which the reinstallation below repairs.
             with suppress(HostError):
-                _run_until_silent((*INSTALL_ARGV, *arguments), silence_timeout_s)
-        _run_until_silent(
-            (*INSTALL_ARGV, *(("--reinstall",) if was_interrupted else ()), *arguments), silence_timeout_s
-        )
+                _run_apt((*INSTALL_ARGV, *arguments), silence_timeout_s)
+            arguments = ("--reinstall", *arguments)
+        _run_apt((*INSTALL_ARGV, *arguments), silence_timeout_s)
 
 
-def _run_until_silent(argv: Sequence[str], silence_timeout_s: float) -> None:
+def _run_apt(argv: Sequence[str], silence_timeout_s: float) -> None:
     """Run apt, and kill it if it prints nothing for ``silence_timeout_s``. Raises HostError."""
     output, reason = b"", "the installation failed"
     with commands.spawn(("nice", *argv), FOREVER, stderr=commands.STDOUT, process_group=0) as process:

@@ -33,7 +33,7 @@ class MemberHealth:
     - ``is_standby``: whether it is a replica that its leader can rely on.
     - ``running_jobs``: the jobs that a restart would interrupt, each with the time to wait for it (seconds).
     - ``application``: the application's name, if the member is one.
-    - ``suspect_versions``: the package versions after whose installation that application became unhealthy.
+    - ``suspect_versions``: the package versions that may have made the application unhealthy; see `with_suspects`.
     - ``minor_units``: the member's failed units, if they are its only problem and customers do not need them.
     - ``progress``: how far the member has got while it recovers or catches up; see `Reading.gate_progress`.
     """
@@ -72,7 +72,7 @@ class MemberHealth:
     def faults(self) -> list[str]:
         """The names by which `Turn.ignored_members` lists this member's problems.
 
-        If only minor units have failed, there is one name for each of them. Otherwise it is the member's own name.
+        If only minor units have failed, there is one name for each of them. Otherwise the member's name is used.
         """
         return [f"{self.name} {unit}" for unit in self.minor_units] or [self.name]
 
@@ -122,11 +122,11 @@ def objections_to_begin(
     """Return objections to beginning a turn: vital members must be healthy, and no other change may be in progress.
 
     An application that is unhealthy on another host is an objection in two cases only. Either this host is the last
-    one that serves it, or it became unhealthy after the other host installed one of ``versions``. These are the
-    package versions that this host is about to install.
+    one that serves the application, or the application became unhealthy after the other host installed one of
+    ``versions`` (the package versions that this host is about to install).
     """
     return [
-        *_absent_host_objections(health),
+        *_unavailable_host_objections(health),
         *(f"patching has stopped at {host}" for host in health.failed_hosts),
         *(["an operator is changing the cluster"] if scheduled and health.locked_hosts else []),
         *(member.problem for member in health.unhealthy_members if member.vital and not member.application),
@@ -156,27 +156,24 @@ def objections_to_leave(health: ClusterHealth, ignored_apps: Collection[str] = (
         if member.host != health.host and not member.is_serving and not member.application
     )
     return [
-        *_absent_host_objections(health),
+        *_unavailable_host_objections(health),
         *(member.problem for member in stopped_members if member.component in local_components),
         *_last_server_objections(health, ignored_apps),
     ]
 
 
 def _remote_app_members(health: ClusterHealth, ignored_apps: Collection[str]) -> list[MemberHealth]:
-    """Return the other hosts' members of the applications that work on this host."""
-    local_applications = {
-        member.application for member in health.members if member.host == health.host and member.is_serving
-    } - {"", *ignored_apps}
-    return [
-        member for member in health.members if member.host != health.host and member.application in local_applications
-    ]
+    """For each application that this host is serving, return its members on the other hosts."""
+    serving_here = (member for member in health.members if member.host == health.host and member.is_serving)
+    local_apps = {member.application for member in serving_here if member.application} - set(ignored_apps)
+    return [member for member in health.members if member.host != health.host and member.application in local_apps]
 
 
 def _last_server_objections(health: ClusterHealth, ignored_apps: Collection[str]) -> list[str]:
     remote_members = _remote_app_members(health, ignored_apps)
     served_apps = {member.application for member in remote_members if member.is_serving}
-    unserved_members = (member for member in remote_members if member.application not in served_apps)
-    return [f"only {health.host} still serves {member.application}; {member.problem}" for member in unserved_members]
+    stopped_members = (member for member in remote_members if member.application not in served_apps)
+    return [f"only {health.host} still serves {member.application}; {member.problem}" for member in stopped_members]
 
 
 def objections_to_finish(health: ClusterHealth, turn: Turn) -> list[str]:
@@ -228,25 +225,24 @@ def running_jobs(health: ClusterHealth, waited_s: float) -> list[str]:
 def list_excused_members(
     health: ClusterHealth, last_turn: Turn, is_rollback: bool = False, ignored_apps: Collection[str] = ()
 ) -> tuple[str, ...]:
-    """Return the members and units for whose health the new turn will not wait: its `Turn.ignored_members`.
+    """Return the members and units whose health the new turn ignores (`Turn.ignored_members`).
 
     These are the ones whose bad health is not caused by this host's updates, and the members of ``ignored_apps``.
     """
 
-    def is_blameless(member: MemberHealth) -> bool:
+    def is_unrelated_to_updates(member: MemberHealth) -> bool:
         is_local = member.host == health.host
         if last_turn.unfinished:
             return not is_local and member.state == State.DOWN
-        # A local application that does not serve is not excused in a rollback, unless the last turn excused it too.
+        # A rollback must bring a local application back, unless it was already down before the update.
         if member.application:
-            return not member.is_serving and (
-                not (is_rollback and is_local) or member.name in last_turn.ignored_members
-            )
+            must_recover = is_rollback and is_local and member.name not in last_turn.ignored_members
+            return not member.is_serving and not must_recover
         return not (is_local and member.vital and member.state in (State.DOWN, State.UNKNOWN))
 
     return (
         *(last_turn.ignored_members if last_turn.unfinished else ()),
-        *(fault for member in health.unhealthy_members if is_blameless(member) for fault in member.faults),
+        *(fault for member in health.unhealthy_members if is_unrelated_to_updates(member) for fault in member.faults),
         *(member.name for member in health.members if member.application in ignored_apps),
     )
 
@@ -266,5 +262,5 @@ def with_suspects(members: Sequence[MemberHealth], last_turn: Turn) -> list[Memb
     return [replace(member, suspect_versions=versions) if member in newly_unhealthy else member for member in members]
 
 
-def _absent_host_objections(health: ClusterHealth) -> list[str]:
+def _unavailable_host_objections(health: ClusterHealth) -> list[str]:
     return [*health.host_errors, *(f"{host} is being patched" for host in health.patching_hosts)]

@@ -4,7 +4,6 @@ Each phase is recorded before it begins and is safe to repeat, so the turn resum
 """
 
 import signal
-import socket
 import time
 import traceback
 from collections.abc import Callable, Iterable, Sequence
@@ -15,6 +14,7 @@ from itertools import zip_longest
 
 from holdfast.host import commands, files
 from holdfast.host.errors import HostError
+from holdfast.host.peers import accepts_connections
 from holdfast.host.waiting import FOREVER, polls, wait_until
 from holdfast.model.progress import GateClock
 from holdfast.model.updates import PatchOrder, Phase, Turn, Update
@@ -39,9 +39,8 @@ PAUSE_S, LOCK_PAUSE_S = 2.0, 5.0
 # After the host has returned to service, its health is checked a second time after this delay. A service that starts
 # and then crashes is healthy for a moment.
 STEADY_S = 5.0
-# How long to wait for an unhealthy application to recover before a turn. The turn tolerates the problems that exist
-# when it begins. The wait keeps a brief problem, such as workers that are moving to another host, from being one of
-# them.
+# How long an unhealthy application gets to recover before a turn begins. A problem that still exists after this time
+# is ignored for the whole turn, so the wait must outlast brief problems.
 RECOVERY_S = 20.0
 # The interval of progress reports while a member catches up.
 REPORT_INTERVAL_S = 30.0
@@ -68,7 +67,7 @@ def run_request(settings: PatcherSettings, saved_request: SavedRequest) -> None:
     turn = last_turn()
     if turn.unfinished:
         # The turn has failed. The dcs lock stays held, so that no other host installs the update. The members are
-        # started, so that those that still work rejoin their quorums.
+        # started anyway, because some may still work and can rejoin their quorums.
         _enter_phase(turn, Phase.FAILED)
         _start_members(settings)
     CLAIM_FILE.unlink(missing_ok=True)
@@ -89,7 +88,8 @@ def _carry_out(settings: PatcherSettings, saved_request: SavedRequest) -> None:
         log_progress("nothing to do")
         return
     CLAIM_FILE.touch()
-    if has_left_service := turn.phase is Phase.INSTALLING:
+    must_install = turn.phase is Phase.INSTALLING
+    if must_install:
         _leave_service(settings, request)
         if turn.updates:
             package_names = ", ".join(update.name for update in turn.updates)
@@ -97,9 +97,8 @@ def _carry_out(settings: PatcherSettings, saved_request: SavedRequest) -> None:
             apt.install(turn.updates, turn.is_rollback, request.timeout_s)
         turn = _enter_phase(turn, Phase.RESTARTING)
     if turn.phase is Phase.RESTARTING:
-        # Leave service again. Another host may have died during the installation, and this one may have taken its
-        # roles.
-        _leave_service(settings, request, is_drained=has_left_service)
+        # Leave service again. During the installation, this host may have taken over the roles of a host that died.
+        _leave_service(settings, request, is_drained=must_install)
         turn = _restart(settings, turn)
     _return_to_service(settings, request, turn)
     apt.prune_rollback_packages(turn.updates)
@@ -129,8 +128,8 @@ def _begin_turn(settings: PatcherSettings, saved_request: SavedRequest, previous
         apt.prepare(updates)
     if request.scheduled:
         _acquire_lock(settings, saved_request.requested_at)
-    # The claim file tells other hosts that this one is being patched. It is created before they are checked, so that
-    # of two hosts that begin at once, at least one sees the other.
+    # The claim file tells other hosts that this one is being patched. It is created before they are queried. So if
+    # two hosts begin at once, at least one sees the other.
     CLAIM_FILE.touch()
     versions = {update.apt_argument for update in updates}
 
@@ -177,10 +176,9 @@ def _select_updates(request: PatchOrder) -> tuple[Update, ...]:
 def merge_updates(earlier_updates: Iterable[Update], new_updates: Iterable[Update]) -> tuple[Update, ...]:
     """Merge the updates of a failed turn and its retry. A rollback then restores the versions from before both."""
     by_name = {update.name: update for update in earlier_updates}
-    retried_updates = {
-        update.name: replace(update, old=by_name.get(update.name, update).old) for update in new_updates
-    }
-    return tuple((by_name | retried_updates).values())
+    for update in new_updates:
+        by_name[update.name] = replace(update, old=by_name.get(update.name, update).old)
+    return tuple(by_name.values())
 
 
 def _acquire_lock(settings: PatcherSettings, requested_at: float) -> None:
@@ -318,20 +316,20 @@ def _inactive_services(services: Sequence[str]) -> list[str]:
 
 def _sshd_objections(settings: PatcherSettings) -> list[str]:
     """Object if sshd is unreachable: an update that locks operators out must not reach a second host."""
-    with suppress(OSError), socket.create_connection((settings.addresses[settings.host], settings.ssh_port), 10):
-        return []
-    return ["sshd does not answer"]
+    ssh_address = (settings.addresses[settings.host], settings.ssh_port)
+    return [] if accepts_connections(ssh_address, timeout_s=10) else ["sshd does not answer"]
 
 
 def _wait_for_gate(
     settings: PatcherSettings, timeout_s: float, objections: Callable[[ClusterHealth], list[str]]
 ) -> ClusterHealth:
-    """Poll the cluster's health until no objection is left. Progress restarts the timeout. Raises HostError."""
+    """Poll the cluster's health until no objection is left. Progress resets the timeout. Raises HostError."""
     gate_clock, logged_reason, logged_at = GateClock(timeout_s, time.monotonic()), "", 0.0
 
     def poll() -> ClusterHealth | None:
         nonlocal logged_reason, logged_at
-        if not (reasons := objections(cluster_health := queries.query_health(settings))):
+        cluster_health = queries.query_health(settings)
+        if not (reasons := objections(cluster_health)):
             return cluster_health
         progress = {member.name: member.progress for member in cluster_health.unhealthy_members if member.progress}
         now_s = time.monotonic()
@@ -340,9 +338,8 @@ def _wait_for_gate(
             raise HostError(f"{gate_clock.timeout_message}: {'; '.join(reasons)}")
         if reasons[0] != logged_reason or (progress and now_s - logged_at >= REPORT_INTERVAL_S):
             logged_reason, logged_at = reasons[0], now_s
-            log_progress(
-                f"waiting: {logged_reason}" + (f"  {gate_clock.describe(progress)}" if timeout_s < FOREVER else "")
-            )
+            details = f"  {gate_clock.describe(progress)}" if timeout_s < FOREVER else ""
+            log_progress(f"waiting: {logged_reason}{details}")
         return None
 
     return wait_until("the cluster's health", poll, FOREVER, PAUSE_S)

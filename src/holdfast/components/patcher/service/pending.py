@@ -1,4 +1,4 @@
-"""Find this host's pending updates, and record since when they are pending."""
+"""Find this host's pending updates, and record when each was first seen."""
 
 import os
 import platform
@@ -41,8 +41,8 @@ def _load_open_updates() -> OpenUpdates:
 def find_pending(names: Sequence[str] = (), everything: bool = False) -> PendingUpdates:
     """Return what patching would do on this host. Raises HostError.
 
-    It selects the updates of the packages in ``names``, all updates with ``everything``, and otherwise the security
-    updates.
+    By default, the security updates are selected. ``names`` selects the updates of those packages instead, and
+    ``everything`` selects all updates.
     """
     # If the lists were never fetched, their age counts from the first attempt.
     save_state("open", _load_open_updates())
@@ -81,6 +81,7 @@ def record_open_updates() -> tuple[tuple[Update, ...], tuple[str, ...], set[str]
     # Include the updates of held packages, because a held package is still vulnerable.
     all_upgrades = apt.find_upgrades("--ignore-hold")[0] if held_names else upgrades
     # Some vulnerabilities are fixed only in a point release, so any update of a vulnerable package counts.
+    # A signed kernel has a source package of its own, such as linux-signed-amd64 for linux.
     vulnerable_names = {
         package.name for package in packages if package.source.partition("-signed")[0] in vulnerabilities
     }
@@ -112,7 +113,7 @@ def _find_superseded_security_updates() -> set[str]:
 def filter_unfixed(
     vulnerabilities: Vulnerabilities, packages: Sequence[apt.InstalledPackage], kernel: str
 ) -> Vulnerabilities:
-    """Return the known vulnerabilities whose version is still installed or, for the kernel, still running."""
+    """Return the known vulnerabilities that affect an installed package version or the running kernel."""
     current_versions = {("linux", kernel), *((package.source, package.source_version) for package in packages)}
     return {
         source: details

@@ -19,7 +19,6 @@ from holdfast.host.dcs import DcsError
 from holdfast.host.errors import HostError
 from holdfast.host.health import collect_readings
 from holdfast.model.probes import Reading, State
-from holdfast.model.progress import Progress
 from holdfast.model.stored_keys import stored_keys
 from holdfast.model.updates import Phase
 
@@ -54,7 +53,7 @@ class PatchStatus(NamedTuple):
 
 def query_health(settings: PatcherSettings) -> ClusterHealth:
     """Query the health of all hosts."""
-    ask = partial(query_host, PatchStatus, settings, question="health")
+    ask = partial(query_host, PatchStatus, settings, query="health")
     other_statuses, errors = peers.query_peers((host for host in settings.addresses if host != settings.host), ask)
     answers = dict(other_statuses)
     # Probes fork, which is unsafe while threads run. So this host is examined after the other queries have ended.
@@ -73,37 +72,35 @@ def query_health(settings: PatcherSettings) -> ClusterHealth:
     )
 
 
-def query_dcs(settings: PatcherSettings, question: str) -> dict[str, str]:
+def query_dcs(settings: PatcherSettings, query: str) -> dict[str, str]:
     """Query the hosts of the dcs, this one first, and return the first answer. Raises HostError."""
     reasons = []
     for host in sorted(settings.dcs_endpoints, key=lambda name: name != settings.host):
         try:
-            return query_host(dict[str, str], settings, host, question)
+            return query_host(dict[str, str], settings, host, query)
         except HostError as error:
             reasons.append(str(error))
     raise HostError("; ".join(reasons))
 
 
-def query_host(record_type: type[T], settings: PatcherSettings, host: str, question: str) -> T:
+def query_host(record_type: type[T], settings: PatcherSettings, host: str, query: str) -> T:
     """Query a host, and return its answer as ``record_type``. Raises HostError."""
     try:
         if host == settings.host:
-            response = records.dump(_compute_answer(settings, host, question))
+            answer = records.dump(_compute_answer(settings, host, query))
         else:
-            response = _ask_remote(settings, host, question)
+            answer = _ask_remote(settings, host, query)
     except peers.PEER_ERRORS as error:
         raise HostError(f"{host} does not answer: {error}") from error
-    if isinstance(response.get("error"), str):
-        raise HostError(f"{host}: {response['error']}")
-    return records.load(record_type, response)
+    if isinstance(answer.get("error"), str):
+        raise HostError(f"{host}: {answer['error']}")
+    return records.load(record_type, answer)
 
 
-def _ask_remote(settings: PatcherSettings, host: str, question: str) -> dict[str, Any]:
-    address = settings.addresses[host]
-    with peers.open_tls_socket(
-        (address, settings.port), address, peers.client_tls_context(TLS), CONNECT_TIMEOUT_S
-    ) as connection:
-        connection.sendall(question.encode())
+def _ask_remote(settings: PatcherSettings, host: str, query: str) -> dict[str, Any]:
+    address, tls_context = settings.addresses[host], peers.client_tls_context(TLS)
+    with peers.open_tls_socket((address, settings.port), address, tls_context, CONNECT_TIMEOUT_S) as connection:
+        connection.sendall(query.encode())
         return next(peers.receive(dict[str, Any], connection, ANSWER_TIMEOUT_S))
 
 
@@ -112,35 +109,34 @@ def serve(settings: PatcherSettings) -> None:
 
     This runs unprivileged, so it forwards the query to `answer_forwarded`, which runs as root.
     """
-    peers.TlsServer(TLS, partial(_forward_question, settings), CONNECT_TIMEOUT_S).serve_connection(
-        socket.socket(fileno=0)
-    )
+    server = peers.TlsServer(TLS, partial(_forward_query, settings), CONNECT_TIMEOUT_S)
+    server.serve_connection(socket.socket(fileno=0))
 
 
-def _forward_question(settings: PatcherSettings, connection: ssl.SSLSocket) -> None:
+def _forward_query(settings: PatcherSettings, connection: ssl.SSLSocket) -> None:
     certificate: Any = connection.getpeercert()
     for host, address in settings.addresses.items():
         if ("IP Address", address) in certificate["subjectAltName"]:
-            question = connection.recv(64)
+            query = connection.recv(64)
             with socket.socket(socket.AF_UNIX) as local_socket:
                 local_socket.connect(ANSWERS_SOCKET)
-                local_socket.sendall(host.encode() + b" " + question)
+                local_socket.sendall(host.encode() + b" " + query)
                 peers.send(connection, next(peers.receive(dict[str, Any], local_socket, ANSWER_TIMEOUT_S)))
 
 
 def answer_forwarded(settings: PatcherSettings, local_socket: socket.socket) -> None:
     """Answer the query that `serve` forwards as ``HOST WORD``, and close the connection. Runs as root."""
     with local_socket:
-        requester, _, question = local_socket.recv(256).decode(errors="replace").partition(" ")
+        requester, _, query = local_socket.recv(256).decode(errors="replace").partition(" ")
         if requester in settings.addresses:
-            peers.send(local_socket, _compute_answer(settings, requester, question))
+            peers.send(local_socket, _compute_answer(settings, requester, query))
 
 
 def _compute_answer(
-    settings: PatcherSettings, requester: str, question: str
+    settings: PatcherSettings, requester: str, query: str
 ) -> PatchStatus | dict[str, str] | dict[str, LiveRelease]:
     try:
-        match question:
+        match query:
             case "progress":
                 return _read_status()
             case "health":
@@ -170,9 +166,16 @@ def _read_status(members: Sequence[MemberHealth] = ()) -> PatchStatus:
 
 def _probe_members(settings: PatcherSettings) -> list[MemberHealth]:
     probes = json.loads(Path(settings.probes_file).read_text())
-    by_member = collect_readings(probes, scale_timeout=True)
-    members = [
-        MemberHealth(
+    reading_by_member = collect_readings(probes, scale_timeout=True)
+    members = []
+    for member in settings.members:
+        reading = reading_by_member.get(member.name, Reading(State.OK))
+        progress = reading.gate_progress
+        if progress and progress.done_bytes is None:
+            # The engine reports no byte count, so the disk traffic of its units shows whether it makes progress.
+            units = (unit for probe in probes if probe["member"] == member.name for unit in probe["units"])
+            progress = replace(progress, done_bytes=measure_disk_bytes(units))
+        health = MemberHealth(
             component=member.name,
             host=settings.host,
             vital=member.vital and not reading.minor_failed_units,
@@ -184,18 +187,7 @@ def _probe_members(settings: PatcherSettings) -> list[MemberHealth]:
             running_jobs=reading.restart_waits_s,
             application=member.application,
             minor_units=reading.minor_failed_units,
-            progress=_with_disk_traffic(
-                reading.gate_progress, [probe for probe in probes if probe["member"] == member.name]
-            ),
+            progress=progress,
         )
-        for member in settings.members
-        for reading in [by_member.get(member.name, Reading(State.OK))]
-    ]
+        members.append(health)
     return with_suspects(members, last_turn())
-
-
-def _with_disk_traffic(progress: Progress | None, probes: Sequence[dict[str, Any]]) -> Progress | None:
-    """Return a member's progress. If its engine reports no byte count, the disk traffic of its units is used."""
-    if progress is None or progress.done_bytes is not None:
-        return progress
-    return replace(progress, done_bytes=measure_disk_bytes(unit for probe in probes for unit in probe["units"]))

@@ -24,7 +24,7 @@ STOP_TIMEOUT_S = 3600.0
 
 
 def check_releases(settings: PatcherSettings) -> None:
-    """Compare this host's releases with the other hosts' until each is confirmed or disabled. Raises HostError."""
+    """Query the other hosts until each of this host's releases is confirmed or disabled. Raises HostError."""
     # The other hosts may be down indefinitely.
     for _ in polls(FOREVER, RETRY_S):
         is_settled = _compare_releases(settings)
@@ -45,7 +45,7 @@ def _compare_releases(settings: PatcherSettings) -> bool:
         local_release = live_releases[member.name]
         peer_releases = {host: releases[member.name] for host, releases in answers.items() if member.name in releases}
         # First assume that all peers are serving. Their health is queried only if this host would then be outvoted.
-        if is_outvoted(local_release, peer_releases, peer_releases):
+        if is_outvoted(local_release, peer_releases, serving_hosts=peer_releases.keys()):
             is_settled = False
             if is_outvoted(local_release, peer_releases, _find_serving_hosts(settings, member, list(peer_releases))):
                 _disable_release(member, local_release)
@@ -67,7 +67,7 @@ def _find_serving_hosts(settings: PatcherSettings, member: LocalMember, hosts: l
 
 
 def _disable_release(member: LocalMember, release: LiveRelease) -> None:
-    """Stop the application, and point the link to its live release at /dev/null.
+    """Stop the application, and make its `current` link point to /dev/null.
 
     The application then stays off even after a reboot, until the next apply repairs the link.
     """

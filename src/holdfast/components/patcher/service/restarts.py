@@ -14,6 +14,7 @@ from holdfast.host import commands
 from .state import COMMAND_TIMEOUT_S, log_progress
 
 RESTART_TIMEOUT_S = 600.0
+# Matches a line of /proc/PID/maps for executable code whose file below /usr has been replaced or deleted.
 _DELETED_MAPPING = re.compile(r"^\S+ ..x. .* /usr/.* \(deleted\)$", re.MULTILINE)
 _SERVICE = re.compile(r"/system\.slice/(?:[^/\n]+\.slice/)*([^/\n]+\.service)")
 # The name prefixes of services that need a reboot instead of a restart. A restart would disconnect their clients or
@@ -35,23 +36,21 @@ def find_outdated_services() -> tuple[str, ...]:
 
 def reboot_reason() -> str:
     """Return the reason why the host must reboot; "" if it need not."""
-    boot_time = commands.systemctl(
-        "show", "--timestamp=unix", "--value", "--property=UserspaceTimestamp"
-    ).stdout_or_raise()
+    result = commands.systemctl("show", "--timestamp=unix", "--value", "--property=UserspaceTimestamp")
+    boot_time = result.stdout_or_raise()
     # Look for a kernel or initrd that has changed since the boot. Comparing kernel versions would miss new microcode,
-    # which changes only the initrd. It would also make a host that is set to boot an older kernel reboot every time.
+    # which changes only the initrd. And if a host is set to boot an older kernel, every patch would reboot it.
     for path in (*Path("/boot").glob("vmlinu[xz]-*"), *Path("/boot").glob("initrd.img-*")):
         if path.lstat().st_ctime > float(boot_time.strip().removeprefix("@")):
             return f"{path} is new"
     if Path("/run/reboot-required").exists():
         return "a package requires it"
-    return next(
-        (f"{name} runs old files" for name in find_outdated_services() if name.startswith(_UNSAFE_TO_RESTART)), ""
-    )
+    unsafe_names = [name for name in find_outdated_services() if name.startswith(_UNSAFE_TO_RESTART)]
+    return f"{unsafe_names[0]} runs old files" if unsafe_names else ""
 
 
 def restart_outdated() -> str:
-    """Restart the services that run old files. Return why a reboot is still needed, or "". Raises HostError."""
+    """Restart the services that run old code. Return why a reboot is still needed, or "". Raises HostError."""
     if _DELETED_MAPPING.search(Path("/proc/1/maps").read_text(errors="replace")):
         commands.output(("systemctl", "daemon-reexec"), COMMAND_TIMEOUT_S)
     if names := find_outdated_services():

@@ -41,7 +41,7 @@ class Drain(NamedTuple):
 
 
 class LocalMember(NamedTuple):
-    """A member of this host; see `Neighbour` in Holdfast's model."""
+    """A component that runs on this host. `Neighbour` in `model/component.py` describes the fields."""
 
     name: str
     vital: bool = False
@@ -127,7 +127,7 @@ def flush_afterwards(name: str) -> Iterator[bool]:
     """Flush the disks after a ``with`` block that runs programs which do not flush their own writes.
 
     Until that flush, the state file ``name`` exists as a marker, and holds the boot ID. A marker from an earlier boot
-    means that a power cut interrupted the previous attempt. Yields whether that is the case.
+    means that a power cut interrupted the previous attempt. Yields True if there is such a marker.
     """
     boot_id = BOOT_ID.read_text()
     was_interrupted = (load_state(dict[str, str], name) or {}).get("boot", boot_id) != boot_id
@@ -136,7 +136,7 @@ def flush_afterwards(name: str) -> Iterator[bool]:
     try:
         yield was_interrupted
     except HostError:
-        # If this attempt was to repair the damage of a power cut, the marker stays for the next attempt.
+        # After a power cut, the marker stays until an attempt succeeds.
         if not was_interrupted:
             _flush_and_unmark(name)
         raise
