@@ -63,7 +63,7 @@ def run_single_drill(file: Path, name: str, seed: int, yes: bool) -> tuple[Drill
 def run_suite(
     file: Path, is_full: bool, drill_names: Sequence[str], seed: int, yes: bool, shows_each_drill: bool
 ) -> tuple[Proof, Path]:
-    """Run the named drills or, if there are none, the full or the fast suite. Drills that cannot run are skipped.
+    """Run the named drills or, if none is named, the full or the fast suite. Drills that cannot run are skipped.
 
     Returns the data of the report (a Proof), and the folder into which the report was written.
     """
@@ -78,7 +78,8 @@ def run_suite(
             unsupported_drills.append(Unsupported(scenario.name, scenario.title, scenario.codes, reason))
         else:
             scenarios_with_seeds.append((scenario, derive_drill_seed(seed, scenario.name)))
-    proof = _make_empty_proof(environment, suite, seed, f"holdfast drill prove --{suite} --seed {seed} -f {file}")
+    selection = " ".join(f"--only {name}" for name in drill_names) or f"--{suite}"
+    proof = _make_empty_proof(environment, suite, seed, f"holdfast drill prove {selection} --seed {seed} -f {file}")
     proof = replace(proof, unsupported=tuple(unsupported_drills))
     with record_experiment(file, "prove", design.digest, INTERRUPT_MESSAGE) as run:
         proof = asyncio.run(_run_drills(file, environment, run, proof, scenarios_with_seeds, shows_each_drill))
@@ -91,7 +92,7 @@ def choose_seed(seed: int | None) -> int:
 
 
 def find_scenario(design: Design, name: str) -> Scenario:
-    """Return a drill of a design by its name. Raises UsageError."""
+    """Return the scenario of the named drill. Raises UsageError."""
     scenarios_by_name = {scenario.name: scenario for scenario in scenarios(design)}
     if name not in scenarios_by_name:
         suggestion = closest_match(name, scenarios_by_name)
@@ -104,7 +105,7 @@ def find_scenario(design: Design, name: str) -> Scenario:
 def confirm_by_name(
     environment: Environment, yes: bool, consequence: str = "This breaks the running cluster"
 ) -> None:
-    """On real servers, require the user to type the cluster's name, because the next step disrupts its users."""
+    """On real servers, make the operator type the cluster's name, because the next step disrupts the service."""
     if yes or environment.hypervisor is not None:
         return
     if not sys.stdin.isatty():
@@ -149,15 +150,15 @@ def _format_drill_command(file: Path, scenario: Scenario, seed: int) -> str:
 
 
 def _save_drill(folder: Path, record: DrillRecord, drill: DrillRun) -> None:
-    """Write a drill's record, the members' journals and the clients' requests into a folder."""
+    """Write a drill's record, the members' logs and the clients' requests into a folder."""
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     files.replace(folder.resolve() / "record.json", json.dumps(as_json(record), indent=1) + "\n")
     (folder / "journals").mkdir(exist_ok=True)
     for member, text in drill.observations.journals.items():
         (folder / "journals" / f"{member}.log").write_text(text)
     with (folder / "history.jsonl").open("w") as history_file:
-        for path, history in drill.loads.histories.items():
-            history_file.writelines(json.dumps(asdict(request) | {"path": path}) + "\n" for request in history)
+        for client_path, history in drill.loads.histories.items():
+            history_file.writelines(json.dumps(asdict(request) | {"path": client_path}) + "\n" for request in history)
 
 
 def _now() -> str:
