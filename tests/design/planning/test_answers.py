@@ -314,3 +314,7 @@ def test_growth_may_be_called_more() -> None:
         format_answer(interpret_answers({"uploads_growth": "80 GB more each year"}), "uploads_growth")
         == "80 GB a year"
     )
+
+
+def test_a_price_table_may_omit_optional_prices() -> None:
+    assert read_prices(PRICES.replace("\nshared:", "\n# shared:")) == read_prices()

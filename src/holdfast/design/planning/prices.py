@@ -18,6 +18,8 @@ from holdfast.model.templates import render
 
 PRICES_FILE = "prices.yaml"
 PRICES = render(__package__, "prices.yaml.j2")
+# Entries that a table may omit; they default to the built-in prices.
+_OPTIONAL = {"floating_address", "local_disk_gb", "own_disk_gb", "dedicated", "shared", "bucket_gb", "digitalocean"}
 _DOT_HINT = "write it without the dot, or with two decimals"
 Price = Annotated[float, Field(ge=0, le=1e9)]
 
@@ -31,7 +33,7 @@ class ServerClass(Section):
 
 
 class Prices(Section):
-    """The price table; `PRICES` explains each entry."""
+    """The price table; the template prices.yaml.j2 explains each entry."""
 
     date: date
     currency: str = Field(pattern="^[A-Z]{3}$")
@@ -72,7 +74,8 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
     if syntax_errors or root is None or not isinstance(root.value, dict):
         raise SpecError(syntax_errors or [LocatedError(file, 1, 1, "this file contains no prices", "remove it")])
     known_keys = frozenset((*Prices.model_fields, *ServerClass.model_fields))
-    prices, field_errors = validate(Prices, yamltext.to_plain_data(root), (), lambda _: known_keys, {})
+    defaults = {} if text == PRICES else read_prices().model_dump(include=_OPTIONAL)
+    prices, field_errors = validate(Prices, defaults | yamltext.to_plain_data(root), (), lambda _: known_keys, {})
     errors = [*locate_problems(text, file, field_errors)]
     for line_number, line in enumerate(text.splitlines(), start=1):
         # To YAML, 1.200 is 1.2; to many people it is 1200.
