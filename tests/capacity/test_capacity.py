@@ -49,7 +49,7 @@ def test_a_cluster_that_serves_nobody_has_no_capacity() -> None:
 )
 def test_95_of_100_visitors_must_be_served_in_time(took_s: list[float | None], kept: bool) -> None:
     visits = [Visit(10 + index / 100, each) for index, each in enumerate(took_s)]
-    assert judge_step(100, visits, begun_s=5, limit_s=0.5, generator_cpu=0.1).was_served is kept
+    assert judge_step(100, visits, started_s=5, limit_s=0.5, generator_cpu_share=0.1).was_served is kept
 
 
 def test_visitors_at_one_rate_count_every_failure_and_every_wait() -> None:
@@ -61,7 +61,7 @@ def test_visitors_at_one_rate_count_every_failure_and_every_wait() -> None:
 
 def test_the_first_seconds_do_not_count() -> None:
     visits = [*(Visit(index / 100, None) for index in range(100)), *(Visit(3, 0.1) for _ in range(100))]
-    assert judge_step(100, visits, begun_s=0, limit_s=0.5, generator_cpu=0.1).was_served
+    assert judge_step(100, visits, started_s=0, limit_s=0.5, generator_cpu_share=0.1).was_served
 
 
 SLOW = Activity("SELECT * FROM orders", "another session's lock", 5.0)

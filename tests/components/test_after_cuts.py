@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from holdfast.components.galera import recovery
-from holdfast.components.galera.build import SST_PROGRAMS
+from holdfast.components.galera.build import SST_WRAPPER_FOLDER
 from holdfast.components.galera.names import import_database_name, replaced_database_name
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import binlog_files, partial_restore, run
@@ -85,7 +85,7 @@ def test_restored_data_are_not_taken_for_an_unfinished_transfer(tmp_path: Path) 
 
 @pytest.mark.parametrize(("verb", "first"), [("--move-back", ["-f /var/lib/mysql"]), ("--backup", [])])
 def test_a_transfer_is_flushed_before_it_is_put_in_place(verb: str, first: list[str]) -> None:
-    assert f"{SST_PROGRAMS}/environment" == run.SST_ENVIRONMENT
+    assert f"{SST_WRAPPER_FOLDER}/environment" == run.SST_ENVIRONMENT
     script = render("holdfast.components.galera", "mariadb-backup.sh.j2", clear=["true"], names={"HINTS": ""})
     told = script.replace("rm -f", "true").replace("sync -f", "echo -f").replace("/usr/bin/mariadb-backup", "echo")
     said = subprocess.check_output(["sh", "-c", told, "sh", "--defaults-file=x", verb], text=True)

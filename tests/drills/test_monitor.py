@@ -106,7 +106,7 @@ def test_two_leaders_are_seen(tmp_path: Path) -> None:
             machines.say("a", "replica")
             await until_it_follows(monitor, "a")
             times_s.append(time.monotonic())
-            return await monitor.gather(), times_s, max(map(max_clock_error_s, monitor._logs().values()))
+            return await monitor.gather(), times_s, max(map(max_clock_error_s, monitor._stream_logs().values()))
 
     seen, (begun_s, last_s, ended_s), error_s = asyncio.run(drill())
     # Where much else goes on, answers may be so late that nothing is known in between: then it is seen in parts.
@@ -121,7 +121,7 @@ async def until_two_led(monitor: Monitor, since_s: float) -> float:
     """Wait until two were seen to lead at once after a moment; return until when."""
     async with asyncio.timeout(LIMIT_S):
         while True:
-            errors_s = {place: max_clock_error_s(logs) for place, logs in monitor._logs().items()}
+            errors_s = {place: max_clock_error_s(logs) for place, logs in monitor._stream_logs().items()}
             found = find_violations(monitor._roles(), monitor._samples(), errors_s, PERIOD_S)
             if found and found[-1].until_s is not None and found[-1].until_s > since_s:
                 return found[-1].until_s

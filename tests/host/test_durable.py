@@ -31,7 +31,7 @@ def calls(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
     watch(os, "fsync", flushed)
     watch(os, "rename", lambda _, new: f"rename to {new}")
-    watch(files, "_flush_disk", lambda _: "syncfs")
+    watch(files, "_flush_file_system", lambda _: "syncfs")
     return seen
 
 

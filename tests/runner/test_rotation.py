@@ -4,15 +4,17 @@ import json
 import re
 from itertools import pairwise
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from cryptography import x509
 
 from holdfast.components.postgres.service import roles
 from holdfast.model.errors import Exit
+from holdfast.model.logs import LogLine
 from holdfast.model.parts import File
 from holdfast.model.rotation import Phase
-from holdfast.runner import rotation
+from holdfast.runner import gate, rotation
 from holdfast.runner.authority import now
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.manifest import render_content
@@ -97,8 +99,8 @@ def test_only_browsers_get_time_to_learn_the_new_authority(phases: list[Values])
 def test_a_stand_in_is_removed_when_it_is_no_longer_wanted() -> None:
     found = roles.Catalogue(False, {"app": "", "app-rotation": "", "crop-rotation": ""}, {}, [])
     app, stand_in = (roles.Role(name, "", "LOGIN") for name in ("app", "app-rotation"))
-    assert roles.list_obsolete_stand_in_owners([app], found) == ["app"]
-    assert roles.list_obsolete_stand_in_owners([app, stand_in], found) == []
+    assert roles.list_roles_with_obsolete_stand_in([app], found) == ["app"]
+    assert roles.list_roles_with_obsolete_stand_in([app, stand_in], found) == []
 
 
 @pytest.fixture
@@ -135,3 +137,13 @@ def test_nothing_begins_in_a_sick_cluster_without_a_host_or_where_the_new_key_wo
     desk.monkeypatch.setenv(KEY, recovery_key(desk))
     assert "--keep-recovery-key" in desk.holdfast("rotate", "-y")[2]
     assert desk.files() == before
+
+
+def test_a_failed_health_check_quotes_journals_without_secrets(desk: Desk) -> None:
+    file = desk.folder / "cluster.yaml"
+    password = Vault.beside(file).values_for(open_design(file), now())["cache/app"]
+    line = LogLine(now(), "a", "app.service", 3, f"cannot log in with {password}")
+    desk.monkeypatch.setattr(gate, "_read_journal", AsyncMock(return_value=(line,)))
+    _, _, said = desk.holdfast("secret", "rotate", "-y", "--timeout", "1")
+    assert "cannot log in with" in said
+    assert password not in said

@@ -15,7 +15,7 @@ from holdfast.design.cluster_status import derive_status
 from holdfast.model.parts import RUNBOOK
 from holdfast.model.probes import Reading, State
 from holdfast.model.warnings import Code
-from holdfast.views.runbook import DOCS, PAGES, read_sections, runbook_page
+from holdfast.views.runbook import DOCS, DOCUMENTS, read_sections, runbook_page
 from holdfast.views.status import problem_report
 from holdfast.workflows.clusters import cluster_of
 from scripts import alerts_page
@@ -24,7 +24,7 @@ from tests.support.alerts import TEXT, design, settings
 from tests.support.runbook import commands
 
 
-@pytest.mark.parametrize("page", [*PAGES, "how-to/go-live.md"])
+@pytest.mark.parametrize("page", [*DOCUMENTS, "how-to/go-live.md"])
 def test_every_command_parses(page: str) -> None:
     found = commands((DOCS / page).read_text())
     assert len(found) > 10

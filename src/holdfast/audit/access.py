@@ -17,7 +17,7 @@ MIN_RSA_BITS = 2048
 
 
 def secret_files(design: Design, host: str) -> dict[str, File]:
-    """Return, by path, the files that the design puts on a host and that hold secrets."""
+    """Return the design's files with secrets on ``host``, keyed by path."""
     secret_names = {secret.name for secret in design.secrets()}
     return {
         part.path: part
@@ -97,12 +97,12 @@ def find_unlisted_keys(host: str, facts: AuditFacts, ssh: Ssh) -> Iterator[Findi
 
 
 def _judge_sshd(host: str, settings: Mapping[str, str]) -> Iterator[Finding]:
-    permits_empty = settings.get("permitemptypasswords") == "yes"
+    permits_empty_passwords = settings.get("permitemptypasswords") == "yes"
     methods = [
         name for name in ("passwordauthentication", "kbdinteractiveauthentication") if settings.get(name) == "yes"
     ]
     if methods:
-        severity = Severity.HIGH if permits_empty else Severity.MEDIUM
+        severity = Severity.HIGH if permits_empty_passwords else Severity.MEDIUM
         evidence = f"sshd -T says {' and '.join(methods)} yes"
         yield make_finding(SSH, "passwords", severity, PASSWORD_LOGIN, evidence, KEYS_ONLY_REMEDY, host)
 
@@ -126,14 +126,14 @@ def list_logins(facts: Mapping[str, AuditFacts]) -> tuple[Login, ...]:
 
 
 def summarize_checks(facts: Mapping[str, AuditFacts]) -> Iterator[Check | IncompleteCheck]:
-    """Yield the scope of each check, and an `IncompleteCheck` for each host where the search for keys timed out."""
+    """Yield the scope of each check, and an `IncompleteCheck` for each search for private keys that timed out."""
     file_count = sum(len(host_facts.secret_files) for host_facts in facts.values())
-    accounts = {account.user for host_facts in facts.values() for account in host_facts.accounts}
+    users = {account.user for host_facts in facts.values() for account in host_facts.accounts}
     keys = {
         key.fingerprint for host_facts in facts.values() for account in host_facts.accounts for key in account.keys
     }
     yield Check(SECRETS, f"{file_count} files of the design, and private keys elsewhere")
-    yield Check(ACCOUNTS, f"users who may log in: {len(accounts)}, different keys: {len(keys)}")
+    yield Check(ACCOUNTS, f"users who may log in: {len(users)}, different keys: {len(keys)}")
     yield Check(SSH, f"the effective settings on {len(facts)} servers")
     for host, host_facts in facts.items():
         if not host_facts.is_key_search_complete:

@@ -18,7 +18,7 @@ from holdfast.runner.agent import HelperError
 from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.wire.base import Wire
 
-# For each query that runs on a server, the check that is incomplete if that query fails.
+# If a query fails on a server, the corresponding check is reported as incomplete.
 CHECK_BY_QUERY = {
     "ssh": access.SSH,
     "sockets": ports.CHECK_NAME,

@@ -1,6 +1,6 @@
-"""Send each server its *exposure*: the list of urgent vulnerabilities in the packages that it has installed.
+"""Send each server its *exposure*: a report of the urgent vulnerabilities in the packages that it has installed.
 
-The server stores the list, so that its status and alerts report the vulnerabilities until it is patched.
+The server stores the report, so that its status and alerts show the vulnerabilities until it is patched.
 """
 
 from dataclasses import dataclass
@@ -44,15 +44,15 @@ def build_exposure_report(installed: InstalledSoftware, lists: VulnerabilityList
 
 
 async def send_exposure(wire: Wire, lists: VulnerabilityLists) -> dict[str, Any]:
-    """Send a server the list of its vulnerabilities, and return that list.
+    """Send a server its exposure report, and return the report.
 
-    If Debian's security tracker could not be read, nothing is sent, and the server keeps its previous list. Raises
+    If Debian's security tracker could not be read, nothing is sent, and the server keeps its previous report. Raises
     HelperError or WireError if a request fails, and MalformedError if the server's answer is unreadable.
     """
     if TRACKER_FILE not in lists.dates:
         return {}
     installed = records.parse(InstalledSoftware, await call_patch_tool(wire, "installed", {}))
     report = build_exposure_report(installed, lists)
-    # The patch tool's verb "holes" stores the list of vulnerabilities.
+    # The patch tool's verb "holes" stores the report.
     await call_patch_tool(wire, "holes", report)
     return report

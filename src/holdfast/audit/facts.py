@@ -37,7 +37,7 @@ class AuthorizedKey:
     comment: str
 
 
-@stored_keys(has_password="password", has_empty_password="no_password")  # noqa: S106 (names of keys)
+@stored_keys(has_password="password", has_empty_password="no_password")  # noqa: S106 (field names)
 @dataclass(frozen=True, slots=True)
 class Account:
     """A user who can log in.
@@ -67,7 +67,7 @@ class InstalledPackage:
     query_errors="failed",
     listeners="listening",
     sshd_settings="ssh",
-    secret_files="secrets",  # noqa: S106 (the name of a key)
+    secret_files="secrets",  # noqa: S106 (a field name)
     readable_keys="open_keys",
     is_key_search_complete="searched",
     apt_lists_updated_s="lists_s",

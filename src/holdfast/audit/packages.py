@@ -14,7 +14,7 @@ from holdfast.model.updates import read_updates
 VULNERABILITIES, UPDATES, THIRD_PARTY = "known vulnerabilities", "missing updates", "packages from elsewhere"
 # The origin that apt reports for an update from Debian's own repositories.
 DEBIAN = "Debian"
-# A list counts as outdated beyond these ages. The vulnerability lists change daily, and apt's package lists are valid
+# Lists older than this count as outdated. The vulnerability lists change daily, and apt's package lists are valid
 # for a week.
 MAX_LIST_AGE, MAX_APT_AGE = timedelta(days=2), timedelta(days=7)
 REMEDY = "holdfast host patch installs security updates, host by host; --all adds the other updates"
@@ -25,7 +25,7 @@ _LIST_LABELS = {TRACKER_FILE: "the list of vulnerabilities", EXPLOITED_FILE: "th
 def judge_packages(host: str, facts: AuditFacts, lists: VulnerabilityLists) -> Iterator[Finding]:
     """Yield the package findings of one host."""
     updates = [update for update in read_updates(facts.updates) if update.old]
-    source_of = {package.name: package.source for package in facts.packages}
+    source_by_package = {package.name: package.source for package in facts.packages}
     reported_sources = set()
     for source, version, vulnerabilities in urgent_vulnerabilities(facts.packages, facts.kernel, lists):
         reported_sources.add(source)
@@ -34,7 +34,7 @@ def judge_packages(host: str, facts: AuditFacts, lists: VulnerabilityLists) -> I
     for update in updates:
         if not update.is_security_update:
             other_updates.append(update.name)
-        elif source_of.get(update.name) not in reported_sources:
+        elif source_by_package.get(update.name) not in reported_sources:
             summary = f"{update.name} is missing a security update"
             evidence = f"{update.old} is installed, {update.new} is available"
             yield make_finding(UPDATES, update.name, Severity.MEDIUM, summary, evidence, REMEDY, host)

@@ -77,7 +77,7 @@ def expected_targets(design: Design, source: str, client_addresses: Collection[s
         if not flow.source and flow.target in public_addresses
     }
     if vip := design.spec.edge.vip:
-        # The floating address is on one of the edge hosts.
+        # The floating address (VIP) is on one of the edge hosts.
         edge_hosts = design.spec.hosts_of("edge")
         targets |= {(vip, flow.port) for flow in flows if not flow.source and flow.target in edge_hosts}
     return frozenset(targets)
@@ -93,7 +93,7 @@ def scan_targets(design: Design, listening_ports: Mapping[str, Iterable[int]]) -
     public_addresses = _public_addresses(design)
     host_addresses = (*private_addresses.items(), *public_addresses.items())
     # Skip the ports that are open only while one member transfers data to another. The program that listens there
-    # would mistake the scan's connection for that of the other member.
+    # would mistake the scan for the start of the transfer.
     transient_ports = {(flow.target, flow.port) for flow in design.flows if flow.transient}
     excluded_targets = {
         (address, port) for owner, port in transient_ports for host, address in host_addresses if host == owner
@@ -131,11 +131,11 @@ async def scan_ports(
 
     outside_scan = asyncio.create_task(asyncio.to_thread(scan_from_outside))
     scanning_fleet = Fleet({host: wire for host, wire in fleet.wires.items() if host in listening_ports}, {})
-    accepted, failures = await run_on_hosts(scanning_fleet, scan_from_host)
-    origins = frozenset(filter(None, map(_source_address_for, {address for address, _ in targets[""]})))
+    accepted, scan_errors = await run_on_hosts(scanning_fleet, scan_from_host)
+    local_addresses = frozenset(filter(None, map(_source_address_for, {address for address, _ in targets[""]})))
     accepted_from_outside = await outside_scan
-    scan = PortScan(targets, {"": accepted_from_outside} | accepted, origins)
-    return scan, find_unscanned_hosts(design, accepted_from_outside, listening_ports) | failures
+    scan = PortScan(targets, {"": accepted_from_outside} | accepted, local_addresses)
+    return scan, find_unscanned_hosts(design, accepted_from_outside, listening_ports) | scan_errors
 
 
 def _source_address_for(address: str) -> str:
@@ -179,30 +179,30 @@ def judge_ports(design: Design, listening: Mapping[str, Iterable[Listener]], sca
     designed_ports = {(flow.target, flow.protocol, flow.port) for flow in design.flows}
     # Each key is (host, protocol, port). For a port on the floating address, that address takes the place of the
     # host. Such a key is dropped if the same port is reported for a host, because it is usually the same listener.
-    host_ports = {port for host, _, port in sources_by_port if host in host_by_address.values()}
+    ports_open_on_hosts = {port for host, _, port in sources_by_port if host in host_by_address.values()}
     unexpected_ports = {
         (host, protocol, port)
         for host, protocol, port in {*sources_by_port, *(programs.keys() - designed_ports)}
-        if host in host_by_address.values() or port not in host_ports
+        if host in host_by_address.values() or port not in ports_open_on_hosts
     }
     allowed_networks = {
         (flow.target, str(flow.protocol), flow.port): flow.networks for flow in design.flows if flow.networks
     }
     return tuple(
-        _port_finding(port, sources_by_port.get(port, []), programs.get(port), allowed_networks.get(port, ()))
-        for port in sorted(unexpected_ports)
+        _port_finding(key, sources_by_port.get(key, []), programs.get(key), allowed_networks.get(key, ()))
+        for key in sorted(unexpected_ports)
     )
 
 
 def _port_finding(
-    port: tuple[str, str, int], sources: list[str], program: str | None, networks: tuple[str, ...]
+    port_key: tuple[str, str, int], sources: list[str], program: str | None, networks: tuple[str, ...]
 ) -> Finding:
-    """Return the finding for ``port``, which is (host, protocol, number).
+    """Return the finding for one port. ``port_key`` is (host, protocol, port number).
 
     ``sources`` are the hosts that reached the port; "" stands for this computer. ``program`` is None if the server
     reports no listener, and "" if the listener's name is unknown. ``networks`` are those that the design admits.
     """
-    host, protocol, number = port
+    host, protocol, number = port_key
     reason = f"though only {', '.join(networks)} should reach it" if networks else "and the design does not need it"
     if "" in sources:
         severity, summary = Severity.HIGH, f"is open to everybody, {reason}"
@@ -221,11 +221,11 @@ def _port_finding(
     )
 
 
-def summarize_checks(scan: PortScan, failures: Mapping[str, str]) -> Iterable[Check | IncompleteCheck]:
+def summarize_checks(scan: PortScan, scan_errors: Mapping[str, str]) -> Iterable[Check | IncompleteCheck]:
     """Yield the scope of the scan, and an `IncompleteCheck` for each host where it failed."""
     internal_count = sum(
         len(targets) for source, targets in scan.attempts.items() if source in scan.accepted and source
     )
     scope = f"{len(scan.attempts[''])} ports tried from outside, {internal_count} between servers, and every listener"
     yield Check(CHECK_NAME, scope)
-    yield from (IncompleteCheck(CHECK_NAME, reason, (host,)) for host, reason in failures.items())
+    yield from (IncompleteCheck(CHECK_NAME, reason, (host,)) for host, reason in scan_errors.items())

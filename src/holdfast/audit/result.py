@@ -9,7 +9,7 @@ from holdfast.model.finding import Finding, Severity, merge_hosts
 from holdfast.model.stored_keys import stored_keys
 
 SCHEMA_VERSION = 1
-# The name of the check of whether a server responds. All other checks of that server depend on it.
+# This check tests whether a server responds. All other checks of the server depend on it.
 SERVERS = "servers"
 
 
@@ -52,7 +52,7 @@ class Login:
 )
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """A complete audit.
+    """The result of an audit.
 
     - ``digest``: the digest of the design.
     - ``audited_at``: the time of the audit, in ISO 8601.

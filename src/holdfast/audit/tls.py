@@ -64,15 +64,15 @@ def public_endpoints(design: Design) -> tuple[Endpoint, ...]:
         # The edge's `live_port` is skipped. It is the plain HTTP port, which redirects visitors to HTTPS.
         if offer.public and not (isinstance(offer.terms, EdgeTerms) and offer.port == offer.terms.live_port)
     }
-    hosts = {host.name: host.external_address for host in design.spec.hosts}
+    addresses = {host.name: host.external_address for host in design.spec.hosts}
     return tuple(
-        Endpoint(host, hosts[host], port, name)
+        Endpoint(host, addresses[host], port, name)
         for host, port in sorted(public_ports)
-        for name in names or (hosts[host],)
+        for name in names or (addresses[host],)
     )
 
 
-def probe_endpoints(targets: Iterable[Endpoint], authority: Path) -> tuple[Handshake, ...]:
+def probe_endpoints(endpoints: Iterable[Endpoint], authority: Path) -> tuple[Handshake, ...]:
     """Try handshakes with each endpoint. ``authority`` is the cluster's CA certificate file."""
     with warnings.catch_warnings():
         # These versions are tried precisely because they are deprecated.
@@ -81,7 +81,7 @@ def probe_endpoints(targets: Iterable[Endpoint], authority: Path) -> tuple[Hands
     cluster_context = ssl.create_default_context(cafile=str(authority)) if authority.exists() else None
     with ThreadPoolExecutor(max_workers=MAX_PARALLEL) as pool:
         return tuple(
-            pool.map(lambda endpoint: _probe_endpoint(endpoint, cluster_context, deprecated_contexts), targets)
+            pool.map(lambda endpoint: _probe_endpoint(endpoint, cluster_context, deprecated_contexts), endpoints)
         )
 
 
@@ -139,14 +139,14 @@ def judge_handshakes(handshakes: Iterable[Handshake], now: datetime) -> tuple[Fi
 
 
 def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
-    endpoint, host = f"{handshake.endpoint.name}:{handshake.endpoint.port}", handshake.endpoint.host
+    netloc, host = f"{handshake.endpoint.name}:{handshake.endpoint.port}", handshake.endpoint.host
     if handshake.expires_at and handshake.expires_at < now + EXPIRY_MARGIN:
         is_expired = handshake.expires_at < now
         yield make_finding(
             CHECK_NAME,
-            f"end of the certificate of {endpoint}",
+            f"end of the certificate of {netloc}",
             Severity.HIGH if is_expired else Severity.MEDIUM,
-            f"the certificate of {endpoint} {'has expired' if is_expired else 'expires soon and was not renewed'}",
+            f"the certificate of {netloc} {'has expired' if is_expired else 'expires soon and was not renewed'}",
             f"valid until {handshake.expires_at.astimezone(UTC):%Y-%m-%d %H:%M} UTC",
             "holdfast status names the reason; for your own certificate, replace its file and run holdfast apply",
             host,
@@ -154,9 +154,9 @@ def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
     elif handshake.trust_error:
         yield make_finding(
             CHECK_NAME,
-            f"chain of {endpoint}",
+            f"chain of {netloc}",
             Severity.LOW if handshake.signed_by_cluster else Severity.MEDIUM,
-            f"browsers do not trust the certificate of {endpoint}",
+            f"browsers do not trust the certificate of {netloc}",
             f"{handshake.trust_error}{'; it is signed by the internal CA' if handshake.signed_by_cluster else ''}",
             "set `domains` and `acme` in the cluster file, or bring your own certificate",
             host,
@@ -164,9 +164,9 @@ def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
     if handshake.deprecated_versions:
         yield make_finding(
             CHECK_NAME,
-            f"versions of {endpoint}",
+            f"versions of {netloc}",
             Severity.MEDIUM,
-            f"{endpoint} accepts deprecated versions of TLS",
+            f"{netloc} accepts deprecated versions of TLS",
             f"a handshake with {' and '.join(handshake.deprecated_versions)} succeeded",
             "holdfast check drift shows who changed the edge's settings; holdfast apply restores them",
             host,

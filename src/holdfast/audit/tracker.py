@@ -20,7 +20,7 @@ _RELEASE = re.compile(r"deb\d+")
 class Vulnerability:
     """A vulnerability of a source package.
 
-    - ``fixed_version``: this version and all later ones are fixed; "" if there is no such version.
+    - ``fixed_version``: the first version with the fix, which all later ones have too; "" if there is none.
     - ``other_fixed_versions``: older versions to which the fix was backported.
     - ``is_remote``: whether the vulnerability can be exploited over the network.
     - ``has_update``: whether Debian has published a fixed package for the Debian release that the servers run.
@@ -62,15 +62,15 @@ def read_vulnerabilities(data: bytes) -> Mapping[str, tuple[Vulnerability, ...]]
         lines = iter(zlib.decompress(data).decode().split("\n"))
         if next(lines) != FIRST_LINE:
             raise ValueError("it is not a debsecan list")
-        # The list has a section of names and then a section of packages. Each ends with an empty line.
+        # The list has two sections, vulnerability names and then packages. Each ends with an empty line.
         names = [line.partition(",")[0] for line in takewhile(bool, lines)]
         by_package: dict[str, list[Vulnerability]] = {}
         for line in takewhile(bool, lines):
-            package, number, flags, fixed_version, other_versions = line.split(",", 4)
+            package, name_index, flags, fixed_version, other_versions = line.split(",", 4)
             # The flag "B" marks an entry for a binary package. Such entries occur only in the list that covers all
             # Debian releases together.
             if flags[0] != "B":
-                name, is_remote, has_update = names[int(number)], flags[2] == "R", flags[3] == "F"
+                name, is_remote, has_update = names[int(name_index)], flags[2] == "R", flags[3] == "F"
                 entry = Vulnerability(name, fixed_version, tuple(other_versions.split()), is_remote, has_update)
                 by_package.setdefault(package, []).append(entry)
     except (zlib.error, StopIteration, IndexError, UnicodeDecodeError) as error:

@@ -1,7 +1,7 @@
 """Compare Debian package versions (Debian Policy 5.6.12) without Debian's tools.
 
 python-debian is under the GPL, which does not fit our licence. `dpkg --compare-versions` costs a process for each of
-thousands of comparisons, and the operator's computer need not have it.
+thousands of comparisons, and the operator's computer may not have dpkg.
 """
 
 import re
@@ -23,19 +23,19 @@ def version_sort_key(version: str) -> VersionKey:
     return int(epoch) if colon and epoch.isdigit() else 0, _part_sort_key(upstream), _part_sort_key(revision)
 
 
-def _part_sort_key(text: str) -> tuple[object, ...]:
+def _part_sort_key(part: str) -> tuple[object, ...]:
     """Return a sort key for an upstream version or a revision: a sequence of (text, number) pairs.
 
     A missing number counts as 0. The end of the string sorts after "~" and before every other character.
     """
-    pieces = [
-        ((*map(_character_weight, letters), 0), int(digits or 0))
-        for letters, digits in re.findall(r"([^0-9]*)([0-9]*)", text)
+    pairs = [
+        ((*map(_character_weight, text), 0), int(digits or 0))
+        for text, digits in re.findall(r"([^0-9]*)([0-9]*)", part)
     ]
     # Trailing empty pairs must not affect the order.
-    while len(pieces) > 1 and pieces[-1] == _END:
-        pieces.pop()
-    return (*pieces, _END)
+    while len(pairs) > 1 and pairs[-1] == _END:
+        pairs.pop()
+    return (*pairs, _END)
 
 
 def _character_weight(character: str) -> int:

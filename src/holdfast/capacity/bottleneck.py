@@ -1,4 +1,4 @@
-"""Identify the saturated resource when visitors wait too long, with the measurements that show it. Pure."""
+"""Find the saturated resource that makes visitors wait, and collect the evidence. Pure."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -15,12 +15,12 @@ from holdfast.model.stored_keys import stored_keys
 # - CPU_BUSY_LIMIT: a host's processors are busy.
 # - CPU_WAIT_LIMIT: processes wait for one of a host's processors.
 GENERATOR_LIMIT, DISK_WAIT_LIMIT, CPU_BUSY_LIMIT, CPU_WAIT_LIMIT = 0.9, 0.5, 0.85, 0.8
-# A process that uses this share of a processor counts as limited by the speed of one processor.
+# A process that uses this share of one processor is assumed to be unable to use a second one.
 SINGLE_PROCESS_LIMIT = 0.9
 # Processor time that the hypervisor takes away is reported if it reaches this share.
 MIN_STOLEN_SHARE = 0.1
-# A database statement dominates if, on average, at least MIN_SESSIONS sessions are running it, and those are at least
-# MIN_SESSION_SHARE of all sessions that run a statement.
+# A database statement dominates if, on average, at least MIN_SESSIONS sessions are running it, and they make up at
+# least MIN_SESSION_SHARE of the active sessions.
 MIN_SESSIONS, MIN_SESSION_SHARE = 2.0, 0.5
 
 
@@ -102,10 +102,10 @@ def _cpu_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
     ]
     if not saturated_hosts:
         return
-    cpu_by_unit: Counter[str] = Counter()
+    processors_by_unit: Counter[str] = Counter()
     for usage in saturated_hosts:
-        cpu_by_unit.update(usage.processors_by_unit)
-    top_units = ", ".join(f"{name} {amount:.1f}" for name, amount in cpu_by_unit.most_common(3))
+        processors_by_unit.update(usage.processors_by_unit)
+    top_units = ", ".join(f"{name} {processors:.1f}" for name, processors in processors_by_unit.most_common(3))
     evidence = [
         *(
             f"{usage.host}: {usage.busy_share:.0%} busy, processes wait {usage.cpu_wait_share:.0%} of the time"

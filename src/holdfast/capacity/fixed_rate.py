@@ -10,7 +10,7 @@ from holdfast.model.stored_keys import stored_keys
 
 @dataclass(frozen=True, slots=True)
 class Visit:
-    """One request.
+    """One request of a simulated visitor.
 
     ``due_s`` is its scheduled start, and ``latency_s`` counts from then. If the request failed, ``latency_s`` is None
     and ``reason`` says why.
@@ -26,7 +26,7 @@ class Visit:
 class Tally:
     """A summary of the requests that were sent at one rate.
 
-    - ``request_count``: the number of all requests.
+    - ``request_count``: the total number of requests.
     - ``failed_count``: the number of requests that failed.
     - ``reasons``: the number of failed requests for each reason, the most frequent reason first.
     - ``late_count``: the number of requests that succeeded, but took longer than the acceptable latency.

@@ -23,8 +23,8 @@ from holdfast.runner import agent
 from holdfast.wire.base import Wire
 
 INITIAL_RATE_PER_S = 20.0
-# When the test stops a host's services, a timer on that host starts them again after this time. So the host returns
-# to service even if this process is killed.
+# When the test stops a host's services, a timer on that host starts them again after this time, so that the host
+# recovers even if this process is killed.
 AUTO_UNDO_S = 900.0
 RECOVERY_TIMEOUT_S = 180.0
 POLL_S = 1.0
@@ -43,7 +43,7 @@ class Capacity:
     - ``stopped_host``: the host that was out of service, or "" if all hosts served.
     - ``rate_per_s``: the highest number of requests per second that was served in time.
     - ``steps``: the result of each rate that was tried, in order.
-    - ``bottleneck``: the bottleneck that prevented a higher rate.
+    - ``bottleneck``: the resource that prevented a higher rate.
     - ``request_ms``: the processor time of one request, summed over all hosts.
     """
 
@@ -73,14 +73,14 @@ class CapacityTest:
         await asyncio.gather(*(wire.close() for wire in self._wires.values()), return_exceptions=True)
 
     async def find_capacity_without(self, host: str, first_per_s: float) -> Capacity:
-        """Find the capacity with the services of ``host`` stopped. Then restart them and wait for the recovery."""
+        """Find the capacity with the services of ``host`` stopped. Then start them and wait for recovery."""
         async with self._out_of_service(host):
             return await self.find_capacity(host, first_per_s)
 
     async def find_capacity(self, stopped_host: str = "", first_per_s: float = INITIAL_RATE_PER_S) -> Capacity:
         """Raise the rate from ``first_per_s`` until visitors wait too long, then bisect to find the capacity."""
         steps: list[RateStep] = []
-        # The failed step with the lowest rate, and the hosts' usage during that step.
+        # The step with the lowest rate that overloaded the cluster, and the hosts' usage during that step.
         lowest_overload: tuple[RateStep, tuple[HostUsage, ...]] | None = None
         request_ms = 0.0
         while (rate := next_rate(steps, first_per_s)) is not None:

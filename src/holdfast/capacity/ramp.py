@@ -8,13 +8,13 @@ from typing import ClassVar
 
 from holdfast.model.stored_keys import stored_keys
 
-# Each step of the search tries one rate. The rate grows by GROWTH_FACTOR until a step fails, and the search then
-# bisects. It ends when the lowest rate that failed is at most PRECISION times the highest rate that was served.
-GROWTH_FACTOR, PRECISION = 1.6, 1.1
-# A step may fail by chance, so a rate counts as too high only after this many failures.
+# Each step of the search tries one rate. The rate grows by GROWTH_FACTOR until a step is not served in time. The
+# search then bisects, until the lowest failed rate is at most STOP_RATIO times the highest served rate.
+GROWTH_FACTOR, STOP_RATIO = 1.6, 1.1
+# A step may fail by chance, so a rate counts as too high only after this many failed steps.
 MAX_FAILURES = 3
-# If no rate has been served, the rate is halved, but not to less than this.
-LOWEST_PER_S = 1.0
+# Until a step succeeds, the search halves the rate. It gives up if the rate would fall below this.
+MIN_RATE_PER_S = 1.0
 
 
 @stored_keys(was_served="kept", p95_s="slow_s", failed_count="failed", generator_cpu_share="asking")
@@ -54,5 +54,5 @@ def next_rate(steps: Sequence[RateStep], first_per_s: float) -> float | None:
     if failures[failed_rate] < MAX_FAILURES:
         return failed_rate
     if not served_rate:
-        return failed_rate / 2 if failed_rate / 2 >= LOWEST_PER_S else None
-    return None if failed_rate / served_rate <= PRECISION else math.sqrt(failed_rate * served_rate)
+        return failed_rate / 2 if failed_rate / 2 >= MIN_RATE_PER_S else None
+    return None if failed_rate / served_rate <= STOP_RATIO else math.sqrt(failed_rate * served_rate)

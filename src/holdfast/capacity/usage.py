@@ -40,14 +40,14 @@ class HostUsage:
 def usage_between(
     host: str, before: Mapping[str, Any], after: Mapping[str, Any], activities: tuple[Activity, ...]
 ) -> HostUsage:
-    """Return the usage of a host between two answers of `runner.onhost.usage`."""
+    """Return the usage of a host between two samples from `runner.onhost.usage`."""
     interval_s = max(after["at_s"] - before["at_s"], 1e-3)
     available_cpu_s = interval_s * after["processors"]
-    units: Counter[str] = Counter()
+    processors_by_unit: Counter[str] = Counter()
     process_usages = []
     for pid, process in after["processes"].items():
         used_processors = (process["spent_s"] - _previous_cpu_s(before, pid, process)) / interval_s
-        units[process["unit"] or process["name"]] += used_processors
+        processors_by_unit[process["unit"] or process["name"]] += used_processors
         process_usages.append((process["name"], process["unit"], used_processors))
     return HostUsage(
         host=host,
@@ -56,15 +56,15 @@ def usage_between(
         stolen_share=(after["steal_s"] - before["steal_s"]) / available_cpu_s,
         cpu_wait_share=(after["waited_s"] - before["waited_s"]) / interval_s,
         disk_wait_share=(after["disk_waited_s"] - before["disk_waited_s"]) / interval_s,
-        processors_by_unit=dict(units.most_common(5)),
+        processors_by_unit=dict(processors_by_unit.most_common(5)),
         busiest_process=max(process_usages, key=lambda usage: usage[2], default=("", "", 0.0)),
-        used_processors=units.total(),
+        used_processors=processors_by_unit.total(),
         activities=activities,
     )
 
 
 def average_activities(samples: Sequence[tuple[Activity, ...]]) -> tuple[Activity, ...]:
-    """Average the session counts over samples of equal length. The activity with the most sessions is first."""
+    """Average the session counts over periods of equal length. The activity with the most sessions is first."""
     totals = sum_activities(activity for sample in samples for activity in sample)
     return tuple(replace(activity, sessions=activity.sessions / len(samples)) for activity in totals)
 

@@ -14,16 +14,16 @@ from holdfast.drills.history import Outcome
 from holdfast.drills.statistics import percentile
 from holdfast.wire.http import HttpRequester
 
-# A step holds one request rate for STEP_DURATION_S. Its first WARMUP_S are not judged, because caches and connections
-# are still cold.
+# A step holds one request rate for STEP_DURATION_S. Requests in the first WARMUP_S are ignored, because caches and
+# connections are still cold.
 STEP_DURATION_S, WARMUP_S = 6.0, 2.0
 # The share of requests that must be served in time.
 REQUIRED_SHARE = 0.95
 # A step ends early if no request was served in time for this long.
 GIVE_UP_S = 1.5
-# If the application is Holdfast's sample shop, one request in ORDER_EVERY places an order. PRODUCTS is the number of
-# different products that are ordered.
-ORDER_EVERY, PRODUCTS = 10, 10
+# If the application is Holdfast's sample shop, one request in ORDER_EVERY places an order. The orders are spread over
+# PRODUCT_COUNT products.
+ORDER_EVERY, PRODUCT_COUNT = 10, 10
 POLL_S = 0.1
 # `wait_until_served` needs SETTLED_STREAK consecutive requests served in time, and gives up after SETTLE_TIMEOUT_S.
 SETTLED_STREAK, SETTLE_TIMEOUT_S = 20, 60.0
@@ -83,14 +83,14 @@ class Visitors:
         scheduler.begin(rate_per_s, self._visit, started_s)
         while (now_s := time.monotonic()) < started_s + STEP_DURATION_S and now_s < self._last_served_s + GIVE_UP_S:
             await asyncio.sleep(POLL_S)
-        generator_cpu = (time.process_time() - cpu_start_s) / (time.monotonic() - started_s)
+        generator_cpu_share = (time.process_time() - cpu_start_s) / (time.monotonic() - started_s)
         finished.set()
         # Let pending requests finish before the next rate is tried.
         await scheduler.stop(2 * self._limit_s, hang_up=lambda: None)
-        return judge_step(rate_per_s, self._visits, started_s, self._limit_s, generator_cpu)
+        return judge_step(rate_per_s, self._visits, started_s, self._limit_s, generator_cpu_share)
 
     async def run_fixed_rate(self, rate_per_s: float, duration_s: float) -> Tally:
-        """Send requests at a rate for ``duration_s``, however well they are served, and return their tally."""
+        """Send requests at a rate for ``duration_s``, even if they fail or are late, and return their tally."""
         scheduler, timeout_s = RequestScheduler(), max(TIMEOUT_S, TIMEOUT_FACTOR * self._limit_s)
         self._visits = []
         scheduler.begin(rate_per_s, partial(self._visit, timeout_s=timeout_s), time.monotonic())
@@ -99,35 +99,35 @@ class Visitors:
         return self.current_tally()
 
     def current_tally(self) -> Tally:
-        """Return the tally of the visits that have ended since the current rate began."""
+        """Return the tally of the visits completed so far at the current rate."""
         return tally_visits(self._visits, self._limit_s)
 
     async def _visit(self, number: int, due_s: float, timeout_s: float = 0.0) -> None:
         timeout_s = timeout_s or TIMEOUT_FACTOR * self._limit_s
         if self._places_orders and number % ORDER_EVERY == 0:
             # Vary the product, or all orders would wait for the lock on the same row.
-            product = 1 + number // ORDER_EVERY % PRODUCTS
+            product = 1 + number // ORDER_EVERY % PRODUCT_COUNT
             result = await shop.place_order(self._client, f"load-{uuid4().hex}", timeout_s, product)
         else:
             page = self._pages[number % len(self._pages)]
             judge = shop.judge_shop_page if self._places_orders else shop.judge_capacity_page
             result = await shop.read_page(self._client, page, timeout_s, judge)
-        took_s = time.monotonic() - due_s if result.outcome is Outcome.OK else None
-        self._visits.append(Visit(due_s, took_s, result.reason))
-        if took_s is not None and took_s <= self._limit_s:
-            self._last_served_s = max(self._last_served_s, due_s + took_s)
+        latency_s = time.monotonic() - due_s if result.outcome is Outcome.OK else None
+        self._visits.append(Visit(due_s, latency_s, result.reason))
+        if latency_s is not None and latency_s <= self._limit_s:
+            self._last_served_s = max(self._last_served_s, due_s + latency_s)
 
 
 def judge_step(
-    rate_per_s: float, visits: list[Visit], begun_s: float, limit_s: float, generator_cpu: float
+    rate_per_s: float, visits: list[Visit], started_s: float, limit_s: float, generator_cpu_share: float
 ) -> RateStep:
     """Judge a rate by the visits after the warm-up: 95 % must succeed within ``limit_s``.
 
-    ``begun_s`` is the start of the step. ``generator_cpu`` is the share of a processor that generating the load took.
+    The step began at ``started_s``. ``generator_cpu_share`` is the share of a processor used by the load generator.
     """
-    measured_visits = [visit for visit in visits if visit.due_s >= begun_s + WARMUP_S] or visits
+    measured_visits = [visit for visit in visits if visit.due_s >= started_s + WARMUP_S] or visits
     latencies_s = [visit.latency_s for visit in measured_visits if visit.latency_s is not None]
     timely_count = sum(latency_s <= limit_s for latency_s in latencies_s)
-    is_served = bool(measured_visits) and timely_count >= REQUIRED_SHARE * len(measured_visits)
-    percentile_s = percentile(latencies_s, 100 * REQUIRED_SHARE) or 0.0
-    return RateStep(rate_per_s, is_served, percentile_s, len(measured_visits) - len(latencies_s), generator_cpu)
+    was_served = bool(measured_visits) and timely_count >= REQUIRED_SHARE * len(measured_visits)
+    p95_s = percentile(latencies_s, 100 * REQUIRED_SHARE) or 0.0
+    return RateStep(rate_per_s, was_served, p95_s, len(measured_visits) - len(latencies_s), generator_cpu_share)

@@ -43,7 +43,7 @@ def main() -> None:
     # Collect garbage less often. A command allocates many objects and frees few, so the default thresholds would cost
     # a tenth of its run time.
     gc.set_threshold(50_000, 20, 20)
-    # Skip the garbage collection at exit. It would visit all imported modules, and cost another tenth.
+    # Skip the garbage collection at exit. It would visit every module, and cost another tenth of the run time.
     atexit.register(gc.freeze)
     for stream in (sys.stdout, sys.stderr):
         # Print a question mark, not a traceback, for characters that the terminal cannot encode.

@@ -43,19 +43,19 @@ def app_move(
     folder is not changed. The command asks before it changes a server. If it stops, run it again to continue; servers
     and options that you then leave out keep their earlier values.
     """
-    login = {"user": mail_user, "password": PASSWORD_FILE if mail_user else "", "ca": mail_ca}
-    service = _parse_mail_options(mail, mail_sender or mail_user, login)
+    smtp_options = {"user": mail_user, "password": PASSWORD_FILE if mail_user else "", "ca": mail_ca}
+    mail_section = _parse_mail_options(mail, mail_sender or mail_user, smtp_options)
     new_host = host_of_url(url) if url else ""
-    options = MoveOptions(parse_servers(servers or (), vip, standby=()), new_host, acme, service, rehearse)
+    options = MoveOptions(parse_servers(servers or (), vip, standby=()), new_host, acme, mail_section, rehearse)
     move_site(file, folder, dump, options, replace_data, yes)
 
 
-def _parse_mail_options(server: str, sender: str, login: Mapping[str, str]) -> dict[str, str]:
-    """Return the options for the key `mail` of the cluster file, or {} if ``server`` is empty. Raises UsageError."""
+def _parse_mail_options(server: str, sender: str, smtp_options: Mapping[str, str]) -> dict[str, str]:
+    """Return the `mail` section of the cluster file, or {} if ``server`` is empty. Raises UsageError."""
     if not server:
-        if sender or any(login.values()):
+        if sender or any(smtp_options.values()):
             raise UsageError("the mail service is missing: add --mail smtp.example.org")
         return {}
     if "@" not in sender:
         raise UsageError("the sender's address is missing: add --mail-sender web@example.org")
-    return {"server": server, "sender": sender, **login}
+    return {"server": server, "sender": sender, **smtp_options}

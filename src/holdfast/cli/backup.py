@@ -55,9 +55,9 @@ def backup_check(
     check_results = {"unlisted": unlisted_names, "canaries": [asdict(canary) for canary in canaries]}
     emit(output, _as_json(cluster, backups) | check_results, backups_lines(backups, canaries))
     problems = [
-        f"{entry.database} on {entry.location}: {problem}"
-        for entry in backups
-        for problem in (entry.unrestorable_reason, entry.newest_backup_problem)
+        f"{listing.database} on {listing.location}: {problem}"
+        for listing in backups
+        for problem in (listing.unrestorable_reason, listing.newest_backup_problem)
         if problem
     ]
     if unlisted_names:
@@ -68,7 +68,7 @@ def backup_check(
 
 
 def _as_json(cluster: Cluster, backups: Sequence[BackupListing]) -> dict[str, object]:
-    return {"cluster": cluster.design.spec.name, "backups": [entry.as_json() for entry in backups]}
+    return {"cluster": cluster.design.spec.name, "backups": [listing.as_json() for listing in backups]}
 
 
 def backup_run(

@@ -40,14 +40,14 @@ def check(
         data["settings"] = as_json(settings_rows)
         data["members"] = [member.name for member in design.members]
     if failures:
-        site_design = design.at_main_site()
-        single_costs = [cost_of(site_design, failure) for failure in single_failures(site_design)]
-        double_costs = [cost_of(site_design, failure) for failure in double_failures(site_design)]
-        data["failures"] = [cost.as_json() for cost in (*single_costs, *double_costs)]
+        main_site_design = design.at_main_site()
+        single_failure_costs = [cost_of(main_site_design, failure) for failure in single_failures(main_site_design)]
+        double_failure_costs = [cost_of(main_site_design, failure) for failure in double_failures(main_site_design)]
+        data["failures"] = [cost.as_json() for cost in (*single_failure_costs, *double_failure_costs)]
     if output is Format.TEXT and show_all:
         show(explain_lines(settings_rows))
     if output is Format.TEXT and failures:
-        show(failure_lines(single_costs, double_costs, find_smallest_remedy(spec)))
+        show(failure_lines(single_failure_costs, double_failure_costs, find_smallest_remedy(spec)))
     emit(output, data, findings_lines(all_findings))
     summarize_file(file, design)
 

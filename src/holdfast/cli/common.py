@@ -99,7 +99,7 @@ def print_json(data: object) -> None:
 
 
 def report_error(error: KnownError | OSError, context: typer.Context) -> typer.Exit:
-    """Print the error that ended a command, also as JSON if requested. Return the Exit exception to raise."""
+    """Print the error that ended a command, also as JSON if requested. Return the `typer.Exit` to raise."""
     known_error = error if isinstance(error, KnownError) else _to_known_error(error)
     if known_error.exit is Exit.INTERRUPTED and stderr_console.is_terminal:
         # The terminal has echoed ^C without a newline, so start a new line for the message.

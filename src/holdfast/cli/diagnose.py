@@ -16,8 +16,8 @@ from holdfast.views.diagnosis import current_problem_lines, diagnosis_lines
 from holdfast.views.page import BLANK
 from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
 
-# The period of the logs that is searched for an outage. By default it is the last DEFAULT_WINDOW. With --at, it lasts
-# from WINDOW_BEFORE before the given time to WINDOW_AFTER after it.
+# By default, the last DEFAULT_WINDOW of the logs is searched for an outage. With --at TIME, the search covers
+# TIME - WINDOW_BEFORE to TIME + WINDOW_AFTER.
 DEFAULT_WINDOW, WINDOW_BEFORE, WINDOW_AFTER = timedelta(minutes=30), timedelta(minutes=5), timedelta(minutes=10)
 MAX_LOG_LINES = 200_000
 
@@ -42,14 +42,14 @@ def diagnose(
     data = {"now": status.as_json()} if status else {}
     current_problems: tuple[RenderableType, ...] = (current_problem_lines(status), BLANK.text) if status else ()
     try:
-        lines = asyncio.run(cluster.logs(LogQuery(since=since, until=until, limit=MAX_LOG_LINES)))
+        log_lines = asyncio.run(cluster.logs(LogQuery(since=since, until=until, limit=MAX_LOG_LINES)))
     except RunError as error:
         if moment:
             raise
         emit(output, data, Group(*current_problems, f"Past outages cannot be explained: {error}"))
         return
-    symptoms = [symptom for engine in design.components.values() for symptom in engine.diagnostics.symptoms]
-    diagnosis = diagnose_outage(lines, symptoms, moment or now)
+    symptoms = [symptom for component in design.components.values() for symptom in component.diagnostics.symptoms]
+    diagnosis = diagnose_outage(log_lines, symptoms, moment or now)
     is_healthy = status is None or status.health == HEALTHY
     last_outage = diagnosis_lines(diagnosis, since, until or now, is_healthy)
     emit(output, data | diagnosis.as_json(), Group(*current_problems, last_outage, BLANK.text))

@@ -43,7 +43,7 @@ class VerbGroup(TyperGroup):
         self.commands = {stub.name: stub for stub in _stub_commands(prefix) if stub.name}
 
     def resolve_command(self, ctx: Any, args: list[str]) -> tuple[str | None, Any, list[str]]:
-        """Load the verb that ``args`` name, even if it is nested in further groups, as `lab power off` is.
+        """Load the verb named in ``args``. It may be nested several levels deep, like `lab power off`.
 
         The entries of ``commands`` cannot be run. They are stubs with only a name and a summary, for the help.
         """
@@ -76,7 +76,7 @@ class VerbGroup(TyperGroup):
 
 
 def _find_verb(verb_path: str, args: list[str]) -> tuple[str, Any, list[str]]:
-    """Descend from a verb to the subcommand that ``args`` name. Return its path, its command and its arguments.
+    """Descend from a verb to the subcommand named in ``args``. Return its path, its command and its arguments.
 
     The path of a verb is its full name, such as "app run".
     """
@@ -84,13 +84,13 @@ def _find_verb(verb_path: str, args: list[str]) -> tuple[str, Any, list[str]]:
     argument, other_args = _split_first_argument(command, args)
     if f"{verb_path} {argument}" in VERBS:
         return _find_verb(f"{verb_path} {argument}", other_args)
-    # Accept two spellings of Holdfast 1.0 that `ALIASES` lists. One is a positional argument that is now an option:
+    # Accept two forms from Holdfast 1.0, listed in `ALIASES`. One is a positional argument that is now an option:
     # `release NAME` becomes `release --app NAME`. The other is a `-f` that does not mean --file: `logs -f` becomes
     # `logs --follow`.
-    if argument is not None and (spelling := ALIASES.get(f"{verb_path} NAME")):
-        args = [spelling.split()[-2], argument, *other_args]
-    if spelling := ALIASES.get(f"{verb_path} -f"):
-        args = list(_replace_short_flag(args, spelling.split()[-1]))
+    if argument is not None and (current_form := ALIASES.get(f"{verb_path} NAME")):
+        args = [current_form.split()[-2], argument, *other_args]
+    if current_form := ALIASES.get(f"{verb_path} -f"):
+        args = list(_replace_short_flag(args, current_form.split()[-1]))
     return verb_path, command, args
 
 
@@ -99,16 +99,16 @@ def _split_first_argument(command: Any, args: list[str]) -> tuple[str | None, li
     options_with_value = {
         name for param in command.params if not getattr(param, "is_flag", True) for name in param.opts
     }
-    is_value = False
+    is_option_value = False
     for index, arg in enumerate(args):
-        if is_value:
-            is_value = False
+        if is_option_value:
+            is_option_value = False
         elif not arg.startswith("-"):
             return arg, [*args[:index], *args[index + 1 :]]
         else:
             # Of combined short options, as in `-yf FILE`, only the last can take a value.
             last_option = f"-{arg[-1]}" if arg[1:].isalpha() else arg
-            is_value = last_option in options_with_value
+            is_option_value = last_option in options_with_value
     return None, args
 
 
@@ -116,8 +116,8 @@ def _replace_short_flag(args: list[str], flag: str) -> Iterator[str]:
     """Yield ``args`` with ``flag`` in place of each `-f` that is not followed by the name of a cluster file."""
     for index, arg in enumerate(args):
         value = arg[2:] or "".join(args[index + 1 : index + 2])
-        names_file = value == "-" or value.endswith((".yaml", ".yml"))
-        if not arg.startswith("-f") or names_file or "--" in args[:index]:
+        is_cluster_file = value == "-" or value.endswith((".yaml", ".yml"))
+        if not arg.startswith("-f") or is_cluster_file or "--" in args[:index]:
             yield arg
         elif arg == "-f":
             yield flag
@@ -128,9 +128,9 @@ def _replace_short_flag(args: list[str], flag: str) -> Iterator[str]:
 def _stub_commands(verb_path: str) -> Iterator[TyperCommand]:
     """Yield a stub with name and summary for each verb directly below ``verb_path``."""
     for name, verb in VERBS.items():
-        parent, _, last = name.rpartition(" ")
+        parent, _, last_word = name.rpartition(" ")
         if parent == verb_path:
-            yield TyperCommand(last, help=verb.summary, rich_help_panel=None if verb_path else verb.section)
+            yield TyperCommand(last_word, help=verb.summary, rich_help_panel=None if verb_path else verb.section)
 
 
 def load_command(verb_path: str) -> Any:
@@ -156,7 +156,7 @@ def _load_function_as_command(verb_path: str) -> Any:
     function_name = verb_path.replace(" ", "_").replace("-", "_")
     module_name = function_name if find_spec(f"{PACKAGE}.{function_name}") else verb_path.partition(" ")[0]
     function = getattr(import_module(f"{PACKAGE}.{module_name}"), function_name)
-    single_app = typer.Typer(add_completion=False)
+    one_command_app = typer.Typer(add_completion=False)
     epilog = "\n".join(["Examples:", *(f"  {example}" for example in VERBS[verb_path].examples)])
-    single_app.command(verb_path.rpartition(" ")[2], cls=_Verb, epilog=epilog)(function)
-    return typer.main.get_command(single_app)
+    one_command_app.command(verb_path.rpartition(" ")[2], cls=_Verb, epilog=epilog)(function)
+    return typer.main.get_command(one_command_app)

@@ -11,7 +11,7 @@ from holdfast.model.updates import TIMEOUT_S
 from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 from holdfast.workflows.patch import PatchOptions, patch_hosts
 
-_PACKAGE = re.compile(r"[a-z0-9][a-z0-9+.-]+")
+_PACKAGE_NAME = re.compile(r"[a-z0-9][a-z0-9+.-]+")
 _TIMEOUT_HELP = "Seconds to wait for a host to become healthy. Also limits how long apt may print nothing."
 _DESPITE_HELP = "Ignore the health of this application, even if it goes down. May be repeated."
 
@@ -43,7 +43,7 @@ def host_patch(
     names = tuple(packages or ())
     if sum((bool(names), all_updates, rollback)) > 1:
         raise UsageError("choose one: names of packages, --all or --rollback")
-    if invalid_names := [name for name in names if not _PACKAGE.fullmatch(name)]:
+    if invalid_names := [name for name in names if not _PACKAGE_NAME.fullmatch(name)]:
         raise UsageError(f"{invalid_names[0]!r} is not the name of a Debian package, such as openssl")
     options = PatchOptions(names, all_updates, rollback, tuple(ignored_apps or ()), lists, timeout_s)
     patch_hosts(open_cluster(file), options, check_only, yes)

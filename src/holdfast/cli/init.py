@@ -75,7 +75,7 @@ def _read_answers(file: Path, answers_file: Path | None, options: Sequence[str])
 
 @contextmanager
 def _as_usage_error(prefix: str, hint: str = "") -> Iterator[None]:
-    """Turn a FieldError into a UsageError that begins with ``prefix``. ``hint`` is used if the error has none."""
+    """Turn a FieldError into a UsageError that begins with ``prefix``. ``hint`` is the default hint."""
     try:
         yield
     except FieldError as error:
@@ -89,10 +89,10 @@ def parse_servers(hosts: Sequence[str], vip: str, standby: Sequence[str]) -> Ser
             raise UsageError("--vip and --standby need the servers of the main site: holdfast init ADDRESS...")
         return None
     lab = lab_servers(len(hosts), len(standby))
-    return Servers(_name_servers(hosts, lab.hosts), vip and _parse_address(vip), _name_servers(standby, lab.standby))
+    return Servers(_parse_hosts(hosts, lab.hosts), vip and _parse_address(vip), _parse_hosts(standby, lab.standby))
 
 
-def _name_servers(servers: Sequence[str], default_names: Iterable[str]) -> Mapping[str, str]:
+def _parse_hosts(servers: Sequence[str], default_names: Iterable[str]) -> Mapping[str, str]:
     addresses: dict[str, str] = {}
     for server in servers:
         name, _, address_text = server.rpartition("=")

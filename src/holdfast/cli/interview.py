@@ -62,13 +62,13 @@ def _ask_question(answers: Answers, key: str) -> Answers | None:
 def _with_answer(answers: Answers, key: str, text: str) -> Answers:
     """Return ``answers`` with ``text`` as the answer to the question ``key``.
 
-    If this changes the answer to "software", the answer to "database" is dropped, because it depends on the software.
+    If this changes the answer to "software", the answer to "database" is dropped, because it may no longer fit.
     """
     answer_texts = {**answers.texts, key: text}
-    is_new_software = key == "software" and format_answer(interpret_answers({key: text}), key) != format_answer(
+    software_changed = key == "software" and format_answer(interpret_answers({key: text}), key) != format_answer(
         answers, key
     )
-    if is_new_software and "database" in answer_texts:
+    if software_changed and "database" in answer_texts:
         say(f"  Not used any more: {answer_texts.pop('database')}")
     return interpret_answers(answer_texts)
 

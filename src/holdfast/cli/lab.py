@@ -39,7 +39,7 @@ def lab_up(
     with on_interrupt("run holdfast lab up again to continue, or holdfast lab down to remove the machines"):
         design = open_design(file)
         topology = network or (Topology.PUBLIC if design.spec.wireguard else lab_of(file, design).plan.topology)
-        # Check the topology before the lab is created. Creating it writes the lab's SSH key, and from then on
+        # Check the topology before the lab is created. A new lab writes its SSH key, and from then on
         # commands in this folder can no longer reach real servers.
         check_topology(file, design.spec, topology)
         lab = new_lab(file, design, bare, topology)
@@ -86,9 +86,9 @@ def lab_down(file: FileOption = CLUSTER_FILE) -> None:
 
 def lab_status(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
     """Show which machines are on."""
-    states = lab_of(file, open_design(file)).status()
-    lines = "\n".join(f"{machine.name:<12} {machine.address:<16} {machine.power}" for machine in states)
-    emit(output, {"machines": [to_json_data(machine) for machine in states]}, lines)
+    machines = lab_of(file, open_design(file)).status()
+    lines = "\n".join(f"{machine.name:<12} {machine.address:<16} {machine.power}" for machine in machines)
+    emit(output, {"machines": [to_json_data(machine) for machine in machines]}, lines)
 
 
 def lab_shell(
@@ -120,16 +120,16 @@ def lab_heal(file: FileOption = CLUSTER_FILE) -> None:
 def lab_power_off(names: NamesArgument, file: FileOption = CLUSTER_FILE) -> None:
     """Cut the power of machines at the same moment: like real ones, they lose what they have not flushed to disk."""
     lab_of(file, open_design(file)).power_off(*names)
-    say(f"{_format_sentence_subject(names)} off. Next: holdfast status; holdfast lab power on {' '.join(names)}")
+    say(f"{_join_with_verb(names)} off. Next: holdfast status; holdfast lab power on {' '.join(names)}")
 
 
 def lab_power_on(names: NamesArgument, file: FileOption = CLUSTER_FILE) -> None:
     """Switch machines on again."""
     lab_of(file, open_design(file)).power_on(*names)
-    say(f"{_format_sentence_subject(names)} on. Next: holdfast status")
+    say(f"{_join_with_verb(names)} on. Next: holdfast status")
 
 
-def _format_sentence_subject(names: list[str]) -> str:
+def _join_with_verb(names: list[str]) -> str:
     """Return the names with the matching verb: "a is", or "a, b are"."""
     return f"{', '.join(names)} {'are' if len(names) > 1 else 'is'}"
 

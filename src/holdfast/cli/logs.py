@@ -20,7 +20,7 @@ from holdfast.views.page import Page
 from holdfast.views.terminal import show
 from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
 
-UNITS_OF_TIME = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
+AGE_SUFFIXES = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
 
 
 def logs(
@@ -70,11 +70,11 @@ def logs(
 
 async def _follow(cluster: Cluster, query: LogQuery, output: Format) -> None:
     async with aclosing(cluster.follow_logs(query)) as entries:
-        async for line in entries:
+        async for entry in entries:
             if output is Format.JSON:
-                typer.echo(json.dumps(line.as_json()))
+                typer.echo(json.dumps(entry.as_json()))
             else:
-                show(Page((log_line(line),)))
+                show(Page((log_line(entry),)))
 
 
 def units_of(design: Design, name: str) -> tuple[str, ...]:
@@ -85,7 +85,7 @@ def units_of(design: Design, name: str) -> tuple[str, ...]:
     if not name:
         return ()
     component = design.member_name_for(name) if name in design.spec.layers else name
-    parts = (part for member, parts in design.parts.items() if member.component == component for part in parts)
+    parts = (part for member in design.parts if member.component == component for part in design.parts[member])
     units = tuple(sorted({part.name for part in parts if isinstance(part, Unit) and part.running}))
     if not units:
         known_names = sorted({*design.spec.layers, *(member.component for member in design.members)})
@@ -98,5 +98,5 @@ def _parse_time_or_age(option: str, text: str, now: datetime) -> datetime | None
     if not text:
         return None
     if age_match := re.fullmatch(r"(\d+)([smhdw])", text):
-        return now - timedelta(**{UNITS_OF_TIME[age_match[2]]: int(age_match[1])})
+        return now - timedelta(**{AGE_SUFFIXES[age_match[2]]: int(age_match[1])})
     return parse_time(option, text, now)

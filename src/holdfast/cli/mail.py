@@ -41,17 +41,17 @@ def mail_test(
         _report_test(address, ask_relays(cluster, lambda relays: relays.send_test_mail(address)))
 
 
-def _report_test(address: str, results: Mapping[str, str]) -> None:
+def _report_test(address: str, rejections: Mapping[str, str]) -> None:
     """Print the hosts whose test mail was accepted. Raises RunError if any host's mail was rejected.
 
-    ``results`` has, for each host, the reason why its mail was rejected, or "" if the mail was accepted.
+    ``rejections`` has, for each host, the reason why its mail was rejected, or "" if the mail was accepted.
     """
-    if accepted_hosts := [host for host, reason in results.items() if not reason]:
+    if accepted_hosts := [host for host, reason in rejections.items() if not reason]:
         say(
             f"the mail service accepted a mail from {join_names(accepted_hosts)}; "
             f"look for it at {address}, in the spam folder too"
         )
-    if failures := [f"{host}: the mail was not sent: {reason}" for host, reason in results.items() if reason]:
+    if failures := [f"{host}: the mail was not sent: {reason}" for host, reason in rejections.items() if reason]:
         raise RunError("\n".join(failures))
 
 
@@ -113,7 +113,7 @@ def mail_drop(
     cluster = open_cluster(file, without=without)
     if mails := find_mails(cluster, ids or (), app, held):
         states = [mail.state for _, mail in mails]
-        kinds = join_names([f"{states.count(state)} {state}" for state in MailState if state in states])
-        confirm(f"Delete {counted(len(mails), 'mail')} for good ({kinds})?", yes)
+        state_counts = join_names([f"{states.count(state)} {state}" for state in MailState if state in states])
+        confirm(f"Delete {counted(len(mails), 'mail')} for good ({state_counts})?", yes)
         act_on_mails(cluster, "drop", mails)
     say(f"deleted {counted(len(mails), 'mail')}")

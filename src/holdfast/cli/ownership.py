@@ -34,12 +34,12 @@ def files_owned_by_user() -> Iterator[None]:
     # /tmp, the state folder may rightly belong to root.
     created_paths = {Path(_STATE_FOLDER).absolute()} if Path().stat().st_uid == uid else set()
 
-    def record(event: str, arguments: tuple[Any, ...]) -> None:
+    def record_created_path(event: str, arguments: tuple[Any, ...]) -> None:
         with suppress(OSError):
             if path := _created_path(event, arguments):
                 created_paths.add(next((folder for folder in path.parents if folder.name == _STATE_FOLDER), path))
 
-    sys.addaudithook(record)
+    sys.addaudithook(record_created_path)
     try:
         yield
     finally:
@@ -50,12 +50,12 @@ def files_owned_by_user() -> Iterator[None]:
 
 
 def _new_owner() -> tuple[int, int]:
-    folder = Path().stat()
-    return int(os.environ.get("SUDO_UID") or folder.st_uid), int(os.environ.get("SUDO_GID") or folder.st_gid)
+    cwd_stat = Path().stat()
+    return int(os.environ.get("SUDO_UID") or cwd_stat.st_uid), int(os.environ.get("SUDO_GID") or cwd_stat.st_gid)
 
 
 def _created_path(event: str, arguments: tuple[Any, ...]) -> Path | None:
-    """Return the absolute path that an audit event is about to create, if any."""
+    """Return the absolute path that the audited call is about to create, or None."""
     match event, arguments:
         case "open", (name, _, flags) if flags & os.O_CREAT and not isinstance(name, int):
             folder_fd = -1
@@ -68,19 +68,19 @@ def _created_path(event: str, arguments: tuple[Any, ...]) -> Path | None:
 
 
 def _chown_tree(path: Path, uid: int, gid: int) -> None:
-    """Give a file or tree to a user, provided that the user could have created it there. Follows no symlinks."""
+    """Make ``uid`` the owner of a file or tree, if that user could have created it. Symlinks are not followed."""
 
     def change_owner(name: str, folder_fd: int) -> None:
-        entry = os.stat(name, dir_fd=folder_fd, follow_symlinks=False)
+        file_stat = os.stat(name, dir_fd=folder_fd, follow_symlinks=False)
         # Skip a file that has several hard links, because the user may have linked a system file into the folder.
-        if entry.st_uid == 0 and (stat.S_ISDIR(entry.st_mode) or entry.st_nlink == 1):
+        if file_stat.st_uid == 0 and (stat.S_ISDIR(file_stat.st_mode) or file_stat.st_nlink == 1):
             os.chown(name, uid, gid, dir_fd=folder_fd, follow_symlinks=False)
 
     parent_fd = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        parent = os.fstat(parent_fd)
-        is_shared = parent.st_mode & stat.S_IWOTH
-        if parent.st_uid != uid and not (is_shared and "SUDO_UID" in os.environ):
+        parent_stat = os.fstat(parent_fd)
+        is_world_writable = parent_stat.st_mode & stat.S_IWOTH
+        if parent_stat.st_uid != uid and not (is_world_writable and "SUDO_UID" in os.environ):
             return
         if stat.S_ISDIR(os.stat(path.name, dir_fd=parent_fd, follow_symlinks=False).st_mode):
             for _, folders, names, folder_fd in os.fwalk(path.name, topdown=False, dir_fd=parent_fd):

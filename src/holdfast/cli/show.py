@@ -54,12 +54,12 @@ def show_config(
 def show_console(file: FileOption = CLUSTER_FILE) -> None:
     """Open the web console over SSH. It stays open until Ctrl-C."""
     cluster = open_cluster(file)
-    consoles = cluster.design.hook_results_by_host(lambda engine: engine.monitoring.web_console)
+    consoles = cluster.design.hook_results_by_host(lambda component: component.monitoring.web_console)
     if not consoles:
         raise RunError(NO_CONSOLE_MESSAGE)
     secret_values = cluster.vault.values_for(cluster.design, now())
-    for user, secret in next(iter(consoles.values())).passwords.items():
-        say(f"user {user}, password {secret_values[secret]}")
+    for user, secret_name in next(iter(consoles.values())).passwords.items():
+        say(f"user {user}, password {secret_values[secret_name]}")
     asyncio.run(_open_console(cluster, consoles))
 
 

@@ -39,16 +39,16 @@ def show_design(
     if out and out.suffix not in (HTML, MARKDOWN):
         raise UsageError(f"{out}: give a name that ends in {HTML} or {MARKDOWN}")
     subject = _load_subject(file, answers)
-    day = f"{datetime.now(UTC):%Y-%m-%d}"
+    today = f"{datetime.now(UTC):%Y-%m-%d}"
     if not out:
-        typer.echo(render_description(subject, day), nl=False)
+        typer.echo(render_description(subject, today), nl=False)
         return
     if out.suffix == HTML:
-        out.write_text(render_description_html(subject, day), encoding="utf-8")
+        out.write_text(render_description_html(subject, today), encoding="utf-8")
     else:
-        picture = out.with_suffix(".svg")
-        picture.write_text(topology_svg(subject.design), encoding="utf-8")
-        out.write_text(render_description(subject, day, f"![Topology]({quote(picture.name)})"), encoding="utf-8")
+        svg_file = out.with_suffix(".svg")
+        svg_file.write_text(topology_svg(subject.design), encoding="utf-8")
+        out.write_text(render_description(subject, today, f"![Topology]({quote(svg_file.name)})"), encoding="utf-8")
     say(f"written: {out}")
 
 
@@ -56,7 +56,7 @@ def _load_subject(file: Path, answers_file: Path | None) -> Subject:
     design, answers, run_records = open_design(file), load_answers(file, answers_file), tuple(read_run_records(file))
     apps = design.spec.of_kind("app")
     proposal = assess(answers, load_prices(file), design) if answers and apps else None
-    # Estimate how long it takes to move each application's data in from the old system. The answers to `init` give
+    # Estimate how long it takes to import each application's data from the old system. The answers to `init` give
     # only the total size of the data, so they are not used if there are several applications.
     moves = {app.name: estimate_move(app.name, run_records, answers if len(apps) == 1 else None) for app in apps}
     findings = (*weaknesses(file, design.spec), *source_findings(file, design))

@@ -1,4 +1,4 @@
-"""The ``staging`` commands: manage a copy of an application with its real data, and promote its code to a release."""
+"""The ``staging`` commands: manage a test copy of an application and its data, and release the copy's code."""
 
 import asyncio
 from datetime import UTC, datetime

@@ -101,6 +101,6 @@ def _find_durability_weaknesses(spec: Spec, engine_guarantees: Guarantees) -> It
 
 
 def choose_first_restore_host(contexts: Iterable[Context], readings: Mapping[Member, Reading], leader: str) -> str:
-    """Return the host to restore first: preferably a host that is not the leader and is healthy."""
+    """Return the host to restore first: preferably a healthy one other than the leader."""
     is_unhealthy = {context.host.name: readings[context.member].state is not State.OK for context in contexts}
     return min(is_unhealthy, key=lambda host: (host == leader, is_unhealthy[host], host))

@@ -56,9 +56,9 @@ _FLOOD_UNIT = "holdfast-drill-flood.service"
 _FLOOD_OUTPUT = "/run/holdfast-flood"
 # A file that only takes up space, to make the disk nearly full.
 _BALLAST = "/var/lib/holdfast-ballast"
-# Before a drill floods a disk with writes, it fills the disk to this many percentage points below the limit at which
-# the engine must refuse writes. The margin is small, because under load the flood may need longer than the whole
-# drill to fill one percent.
+# An engine must refuse writes when disk usage reaches a limit. A drill first fills the disk to this many percentage
+# points below that limit, and then floods the engine with writes. The margin is small, because on a busy host the
+# writes may take longer than the whole drill to fill one percent.
 HEADROOM_PERCENT = 0.2
 _ADD_BALLAST = """
 set -eu

@@ -16,8 +16,8 @@ from holdfast.model.parts import Archive, File, Link, Part, Step, Unit, User, ke
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.terms import Terms
 
-# Two members on the same host may not both have the same part of one of these types. As an exception, they may both
-# have a user or a file if they describe it identically. Other parts, such as packages and directories, may be shared.
+# Two members on the same host may not share a part of these types, except for a user or a file that both
+# describe identically. Other parts, such as packages and directories, may be shared.
 _EXCLUSIVE_PARTS = (Archive, File, Link, Step, Unit, User)
 
 Instances = Mapping[str, Instance]
@@ -84,7 +84,7 @@ def declare_members(spec: Spec, instances: Instances) -> Declarations:
 
 
 def bind_needs(spec: Spec, instances: Instances, declarations: Declarations) -> tuple[Binding[Terms], ...]:
-    """Bind every need to all offers that meet it. Raises BindError for a need without offer."""
+    """Bind every need to all offers that meet it. Raises BindError for a need that no offer meets."""
     offers = tuple((server, offer) for server, declaration in declarations.items() for offer in declaration.offers)
     return tuple(
         Binding(client, server, spec.host(server.host), offer, need)
@@ -112,7 +112,6 @@ def _matching_offers(
 
 
 def _at_different_sites(spec: Spec, member: Member, other: Member) -> bool:
-    """Return whether two members are at different sites."""
     return bool(spec.sites) and spec.host(member.host).site != spec.host(other.host).site
 
 
@@ -175,8 +174,10 @@ def start_stages(instances: Instances, bindings: Iterable[Binding[Terms]]) -> tu
 
     System components come first. Raises BindError for a dependency cycle.
     """
-    system = {name for name, instance in instances.items() if instance.component.system}
-    dependencies: dict[str, set[str]] = {name: set() if name in system else set(system) for name in instances}
+    system_names = {name for name, instance in instances.items() if instance.component.system}
+    dependencies: dict[str, set[str]] = {
+        name: set() if name in system_names else set(system_names) for name in instances
+    }
     for binding in bindings:
         if binding.need.starts_first and binding.client.component != binding.server.component:
             dependencies[binding.client.component].add(binding.server.component)

@@ -1,6 +1,6 @@
 """Give each application its own cache, even though the cluster file has a single cache layer.
 
-An application fully trusts its cache, which holds sessions and objects that run code when they are read. An access
+An application fully trusts its cache, which holds sessions, and objects whose loading can run code. An access
 control list cannot separate the applications' keys, because frameworks need to list all keys and to flush the cache.
 Each application therefore gets cache server processes of its own.
 """
@@ -16,14 +16,14 @@ def split_caches(layers: Mapping[str, Layer]) -> dict[str, Layer]:
 
     The cache of the application named ``app`` keeps the name of the cache layer. Every other cache gets the name of
     its application as a suffix, as in ``cache.news``. Adding or removing an application therefore never renames the
-    cache of another one.
+    cache of another application.
     """
     new_layers = (new_layer for layer in layers.values() for new_layer in _split_layer(layer, layers))
     return {layer.name: layer for layer in sorted(new_layers, key=lambda layer: layer.name)}
 
 
 def layers_as_written(layers: Mapping[str, Layer]) -> dict[str, Layer]:
-    """Return the layers by their names in the cluster file. A split cache is represented by one of its parts."""
+    """Return the layers by their names in the cluster file. Only one layer of a split cache is included."""
     return {layer.name_in_file: layer for layer in layers.values()}
 
 

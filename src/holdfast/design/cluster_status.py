@@ -27,8 +27,8 @@ NOT_ASKED = Reading(State.UNKNOWN, reason="not asked")
 class Status:
     """The state of a cluster at one moment, compared with its design.
 
-    - ``serving``: whether everything that customers depend on runs as designed, regardless of the other members.
-    - ``term``: with two sites, the highest term, which names the site in charge.
+    - ``serving``: whether all vital members run as designed, regardless of the other members.
+    - ``term``: with two sites, the `Term` with the highest number. It names the site in charge.
     - ``behind_s``: with two sites, the standby site's lag for each layer.
     - ``violations``: a sentence for each broken safety rule, such as two sites that both take writes. Any violation
       makes the cluster unsafe.
@@ -48,7 +48,7 @@ class Status:
     def is_good_enough_after(self, waited_s: float) -> bool:
         """Return whether a caller that has waited ``waited_s`` for a healthy cluster may stop waiting.
 
-        After `NON_VITAL_WAIT_S`, it is enough that the members on which customers depend are healthy.
+        After `NON_VITAL_WAIT_S`, it is enough that the vital members are healthy.
         """
         return self.health == HEALTHY or (self.serving and waited_s > NON_VITAL_WAIT_S)
 
@@ -125,7 +125,7 @@ def _derive_two_site_status(design: Design, readings: Mapping[Member, Reading]) 
     A problem at the standby site makes the cluster degraded, and a violation there makes it unsafe.
     """
     term = newest_term(readings)
-    # Sort the site in charge first.
+    # The site in charge comes first.
     names = sorted((site.name for site in design.spec.sites), key=lambda name: name != term.site)
     active, standby = (derive_status(design.at(name), readings) for name in names)
     active_writes, standby_writes = (

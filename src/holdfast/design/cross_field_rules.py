@@ -1,4 +1,4 @@
-"""Rules that span fields of ``cluster.yaml``: addresses, layer hosts, promises. Rules for sites are in `sites`."""
+"""Rules that span fields of ``cluster.yaml``: addresses, layer hosts, promises. Rules for sites are in sites.py."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -85,14 +85,14 @@ def _network_hint(is_explicit: bool, addresses: Addresses) -> str:
         return "every host must be inside `network`"
     low, high = min(map(IPv4Address, addresses.values())), max(map(IPv4Address, addresses.values()))
     # The smallest network with both addresses has this many host bits. No network may be larger than a /8.
-    bits = (int(low) ^ int(high)).bit_length()
-    if bits > 24:
+    host_bits = (int(low) ^ int(high)).bit_length()
+    if host_bits > 24:
         return "all hosts must share one network"
-    return f"the default network is a /24; write `network: {IPv4Network((int(low), 32 - bits), strict=False)}`"
+    return f"the default network is a /24; write `network: {IPv4Network((int(low), 32 - host_bits), strict=False)}`"
 
 
 def find_unknown_hosts(layer: str, hosts: tuple[str, ...], known_hosts: frozenset[str]) -> Iterator[FieldProblem]:
-    """Yield an error for each host of a layer that is not defined in the document, or is listed twice."""
+    """Yield an error for each undefined or repeated name in a layer's list of hosts."""
     for index, name in enumerate(hosts):
         path = ("layers", layer, "hosts", index)
         if name not in known_hosts:

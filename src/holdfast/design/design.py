@@ -49,9 +49,9 @@ Args = TypeVarTuple("Args")
 class Design:
     """The members, bindings, flows, start order and parts of a cluster. It contacts no server and holds no secret.
 
-    - ``components``: maps the name in `Member.component` to the component. That name is normally the name of the
-      component. If the user gave the layer a custom name, it is the name of the layer.
-    - ``stages``: those names in groups, in the order in which the groups start.
+    - ``components``: the components, keyed by `Member.component`. The key is the layer's name if the user chose
+      one, and otherwise the component's name.
+    - ``stages``: those keys in groups, in the order in which the groups start.
     - ``registry``: all available components, whether they are used or not.
     """
 
@@ -77,7 +77,7 @@ class Design:
 
     @property
     def name(self) -> str:
-        """The short form of the digest that reports print."""
+        """The short form of the digest, as printed in reports."""
         return self.digest[:12]
 
     def as_json(self) -> dict[str, Any]:
@@ -92,7 +92,7 @@ class Design:
         }
 
     def at(self, site: str) -> "Design":
-        """Return the part of the design that runs at one site, or the whole design if ``site`` is empty."""
+        """Return the design restricted to one site, or the whole design if ``site`` is empty."""
         if not site:
             return self
         contexts = {member: context for member, context in self.contexts.items() if context.host.site == site}
@@ -157,10 +157,12 @@ class Design:
 
     def state_copies(self) -> tuple[StateCopy, ...]:
         """Return the off-site copies of the cluster's state, for all sites."""
-        per_site = {(member.component, context.host.site): context for member, context in self.contexts.items()}
+        context_by_component_and_site = {
+            (member.component, context.host.site): context for member, context in self.contexts.items()
+        }
         copy_groups = (
             self.components[name].backups.state_copies(context.spec, context.layer)
-            for (name, _), context in per_site.items()
+            for (name, _), context in context_by_component_and_site.items()
         )
         return tuple(copy for copies in copy_groups for copy in copies)
 
@@ -168,7 +170,7 @@ class Design:
         return [part for parts in self.parts.values() for part in parts if isinstance(part, part_type)]
 
     def packages(self) -> tuple[str, ...]:
-        """Return the names of the Debian packages that any machine needs for the design, sorted."""
+        """Return the names of the Debian packages in the design, sorted, except ``physical_only`` ones."""
         return tuple(sorted({package.name for package in self._parts_of_type(Package) if not package.physical_only}))
 
     def package_only_commands(self) -> tuple[tuple[str, ...], ...]:
@@ -228,8 +230,8 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
     site_by_host = {host.name: site for site in sites for host in site[0].hosts}
     bindings = bind.bind_needs(spec, instances, declarations)
     flows = bind.derive_flows(spec, declarations, bindings)
-    rules = {host.name: egress_rules(spec, host.name, declarations, bindings) for host in spec.hosts}
-    by_client = group_by_key((binding.client, binding) for binding in bindings)
+    egress_by_host = {host.name: egress_rules(spec, host.name, declarations, bindings) for host in spec.hosts}
+    bindings_by_client = group_by_key((binding.client, binding) for binding in bindings)
     accounts = group_by_key((binding.server, binding.need.account) for binding in bindings if binding.need.account)
     identities = group_by_key(
         (member.host, purpose) for member, declaration in declarations.items() for purpose in declaration.identities
@@ -243,10 +245,10 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
             member=member,
             layer=site_instances[member.component].layer,
             peers=tuple(map(spec.host, site_instances[member.component].hosts)),
-            bindings=tuple(by_client.get(member, ())),
+            bindings=tuple(bindings_by_client.get(member, ())),
             accounts=tuple(sorted(set(accounts.get(member, ())))),
             flows=tuple(flow for flow in flows if flow.target == member.host),
-            egress=rules[member.host],
+            egress=egress_by_host[member.host],
             identities=tuple(sorted(set(identities.get(member.host, ())))),
         )
     stages = bind.start_stages(instances, bindings)

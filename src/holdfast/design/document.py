@@ -16,7 +16,7 @@ from holdfast.model.ssh_keys import parse_public_key
 CLUSTER_NAME = "[a-z][a-z0-9-]{0,30}"
 HOST_NAME = "[a-z]([a-z0-9-]{0,61}[a-z0-9])?"
 LAYER_NAME = "[a-z]([a-z0-9-]{0,22}[a-z0-9])?"
-# Names that every machine's hosts file already defines.
+# These names are already in /etc/hosts on every machine.
 LOCAL_NAMES = {"localhost", "ip6-localhost", "ip6-loopback", "ip6-allnodes", "ip6-allrouters"}
 DURATION = r"([0-9]+(\.[0-9]+)?) *(ms|s|m|h)"
 YEAR_S = 366 * 86400.0
@@ -103,7 +103,7 @@ def _require_positive(reason: str) -> Callable[[float], float]:
     return check
 
 
-def _host_kind(value: Any) -> str:
+def _host_form_tag(value: Any) -> str:
     """Return the tag in `HostForm` for the way a host is written: as a bare address, or as a mapping."""
     return "address" if isinstance(value, str) else "host"
 
@@ -312,7 +312,7 @@ class PatchEntry(Section):
 
 
 HostForm = Annotated[
-    Annotated[HostEntry, Tag("host")] | Annotated[Address, Tag("address")], Discriminator(_host_kind)
+    Annotated[HostEntry, Tag("host")] | Annotated[Address, Tag("address")], Discriminator(_host_form_tag)
 ]
 
 

@@ -90,11 +90,17 @@ def make_draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> 
         site_errors = tuple(find_site_conflicts(spec, document, components))
     # Hosts that have public addresses but no WireGuard tunnel also break the rule that all hosts share one network.
     # Report only the cause, which is the missing tunnel.
-    cross_errors = tuple(find_unencrypted_traffic(document))
-    if not cross_errors:
-        cross_errors = (*site_errors, *find_cross_field_errors(document, data))
+    cross_field_errors = tuple(find_unencrypted_traffic(document))
+    if not cross_field_errors:
+        cross_field_errors = (*site_errors, *find_cross_field_errors(document, data))
     all_errors = drop_consequences(
-        (*field_errors, *layer_errors, *find_tunnel_errors(document, data), *find_vip_in_tunnel(spec), *cross_errors)
+        (
+            *field_errors,
+            *layer_errors,
+            *find_tunnel_errors(document, data),
+            *find_vip_in_tunnel(spec),
+            *cross_field_errors,
+        )
     )
     return Draft(spec, all_errors, frozenset(raw_layers) - frozenset(layers))
 
@@ -149,8 +155,8 @@ def _parse_layer(
 def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> Iterator[FieldProblem]:
     """Yield the errors in a layer's name and kind. The names of kinds and engines are reserved."""
     kinds = catalog.engines
-    # Components that run beside applications do not reserve their names. One of them is "staging", which is also a
-    # common name for an application. That component itself detects a real clash of names with a staging copy.
+    # Components that run beside applications do not reserve their names, so that an application may be called
+    # "staging". The staging component reports a name that clashes with a staging copy.
     reserved_names = [component.name for component in catalog.components.values() if component.beside_kind != "app"]
     engine = catalog.find_engine(kind)
     option = f"engine: {engine.name}" if engine and not engine.default else ""
@@ -249,10 +255,10 @@ def _make_host(name: str, address: str, document: Document) -> Host:
 
 
 def _make_ssh(entry: SshEntry) -> Ssh:
-    # If `ssh.operators` is set, ~/.ssh/config must not override the login user. That option replaces the authorized
-    # keys of one user, and the check that prevents a lockout works only if all operators log in as that user.
-    is_explicit = "user" in entry.model_fields_set or bool(entry.operators)
-    return Ssh(entry.user, entry.port, entry.key, dict(sorted(entry.operators.items())), entry.jump, is_explicit)
+    # If `ssh.operators` is set, ~/.ssh/config must not override the login user. The operators' keys replace the
+    # authorized keys of one user, and the lockout check works only if all operators log in as that user.
+    is_user_set = "user" in entry.model_fields_set or bool(entry.operators)
+    return Ssh(entry.user, entry.port, entry.key, dict(sorted(entry.operators.items())), entry.jump, is_user_set)
 
 
 def _make_promises(entry: PromisesEntry) -> Promises:

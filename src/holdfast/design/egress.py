@@ -62,7 +62,7 @@ def _allowed_ports(
 def _unauthenticated_ports(
     spec: Spec, declarations: Declarations, bindings: Sequence[Binding[Terms]]
 ) -> tuple[UnauthenticatedPort, ...]:
-    """Return the cluster's ports without authentication, each with the users on this host that connect to it."""
+    """Return the cluster's unauthenticated ports, each with the users on this host that connect to it."""
     users: dict[tuple[Member, int], set[str]] = {
         (member, offer.port): set()
         for member, declaration in declarations.items()

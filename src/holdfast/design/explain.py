@@ -57,7 +57,7 @@ def as_json(all_settings: Iterable[Setting]) -> list[dict[str, Any]]:
 
 
 def _list_sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel], dict[str, Any]]]:
-    """Yield every mapping of the file: its path, the model that describes its keys, and their values."""
+    """Yield every section of the cluster file: its path, the model that describes its keys, and their values."""
     top_level: dict[str, Any] = {"name": spec.name, "network": str(spec.network), "wireguard": spec.wireguard}
     if spec.time_servers:
         top_level["time_servers"] = list(spec.time_servers)
@@ -67,9 +67,9 @@ def _list_sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel
         top_level["standby_number"] = spec.standby_number
     yield (), Document, top_level
     for host in spec.hosts:
-        optional = {"public": host.public, "ssh": host.ssh, "host_key": host.host_key, "site": host.site}
-        set_values = {key: value for key, value in optional.items() if value}
-        yield ("hosts", host.name), HostEntry, {"address": host.address, "zone": host.zone, **set_values}
+        optional_values = {"public": host.public, "ssh": host.ssh, "host_key": host.host_key, "site": host.site}
+        given_values = {key: value for key, value in optional_values.items() if value}
+        yield ("hosts", host.name), HostEntry, {"address": host.address, "zone": host.zone, **given_values}
     for site in spec.sites:
         values = {"standby": site.standby, "network": str(site.network), "vip": site.vip or None}
         yield ("sites", site.name), SiteEntry, values

@@ -94,7 +94,7 @@ def double_failures(design: Design) -> Iterator[Failure]:
 
 
 def cost_of(design: Design, failure: Failure) -> Cost:
-    """Return the cost of a failure. Engines are evaluated in dependency order."""
+    """Return the cost of a failure. Components are evaluated in dependency order."""
     lost_kinds: set[str] = set()
     outages: dict[str, Outage] = {}
     for name in (name for stage in design.stages for name in stage):
@@ -115,8 +115,8 @@ def cost_of(design: Design, failure: Failure) -> Cost:
 def failure_findings(design: Design) -> Iterator[Finding]:
     """Yield a finding for each single point of failure in one site, and one if a failover exceeds the `rto`.
 
-    The engines' own rules report particular weaknesses. This function tries the loss of every host and zone in the
-    failure model, so that it also finds the cases for which no engine has a rule.
+    The engines' own rules report particular weaknesses. This function simulates the loss of each host and zone,
+    so it also finds weaknesses for which no engine has a rule.
     """
     costs = [cost_of(design, failure) for failure in single_failures(design) if failure.hosts]
     visible_outages = [(cost.failure, outage) for cost in costs for outage in cost.outages.values() if outage.impact]
@@ -160,7 +160,7 @@ def find_smallest_remedy(spec: Spec) -> str:
 
     Return "" if no change is needed, or if none of the `_candidate_changes` is enough.
     """
-    # With two sites, the first site must survive a failure by itself, because the other takes over only on command.
+    # With two sites, the main site must survive a failure by itself, because the standby takes over only on command.
     main_site = spec.by_site[0]
     hosts = tuple(replace(host, site="") for host in main_site.hosts)
     spec = replace(main_site, hosts=hosts, sites=(), site=None, other_site=None)

@@ -13,9 +13,9 @@ from holdfast.design.yamltext import Path, WrittenFloat, WrittenInt
 
 Model = TypeVar("Model", bound=BaseModel)
 
-# Validation is repeated after each correction of the data. For example, one round converts numbers to text, the
-# second removes an invalid value, and the third removes the section that required that value. Each further round can
-# remove the next enclosing section.
+# Validation is repeated after each correction of the data. For example, the first round converts numbers to text,
+# the second removes an invalid value, and the third removes the section in which the value was required. Each further
+# round can remove the next enclosing section.
 _MAX_ROUNDS = 8
 
 
@@ -26,10 +26,10 @@ def validate(
     known_keys: KeysAtPath,
     placeholders: Mapping[str, Any],
 ) -> tuple[Model | None, list[FieldProblem]]:
-    """Validate data against a model; return the model, built without any invalid parts, and the errors.
+    """Validate data against a model; return an instance, built without any invalid parts, and the errors.
 
     ``path_prefix`` is the data's path in the document. ``placeholders`` has the values that stand in for required
-    top-level keys that are missing or invalid. The model is None if too little valid data is left.
+    top-level keys that are missing or invalid. The instance is None if too little valid data is left.
     """
     remaining_data = deepcopy(dict(data))
     field_errors: list[FieldProblem] = []

@@ -11,10 +11,10 @@ from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.ssh_keys import NEW_KEY_REMEDY, find_key_weakness
 
-# The time from the command to switch sites until the other site accepts writes; see docs/measured.md.
+# How long a site switch takes, from the command to the first accepted write; see docs/measured.md.
 SWITCH_S = 10.0
 # A layer that asks for more memory than this probably has a wrong unit, because few servers have that much.
-_LARGE_GB = 256
+_MAX_PLAUSIBLE_MEMORY_GB = 256
 _LOCALHOST = re.compile(r"localhost|127\.[\d.]+")
 # Each entry has a pattern for package names, the harm that those packages do, and the remedy.
 _HARMFUL_PACKAGES = (
@@ -84,7 +84,7 @@ def general_weaknesses(spec: Spec, components: Mapping[str, Component]) -> Itera
 
 
 def unknown_time_zones(spec: Spec, known_zones: Collection[str]) -> Iterator[Finding]:
-    """Yield a finding for each time zone in the layers' options that does not exist, such as Europe/Munich.
+    """Yield a finding for each unknown time zone in the layers' options, such as Europe/Munich.
 
     Nothing is checked if ``known_zones`` is empty.
     """
@@ -92,10 +92,10 @@ def unknown_time_zones(spec: Spec, known_zones: Collection[str]) -> Iterator[Fin
         return
     for layer in spec.layers.values():
         for path, text in _walk_strings(layer.options.model_dump(exclude_defaults=True)):
-            zone = re.search(r"(?i)(?<!\S)[a-z]+/\S+$", text)
-            if zone and re.fullmatch(r"(?i)at|tz|.*time[_-]?zone", path[-1]) and zone[0] not in known_zones:
+            match = re.search(r"(?i)(?<!\S)[a-z]+/\S+$", text)
+            if match and re.fullmatch(r"(?i)at|tz|.*time[_-]?zone", path[-1]) and match[0] not in known_zones:
                 location = ".".join(("layers", layer.name_in_file, *path))
-                yield Finding(f"unknown time zone {zone[0]}", location, "timedatectl list-timezones lists them")
+                yield Finding(f"unknown time zone {match[0]}", location, "timedatectl list-timezones lists them")
 
 
 def _walk_strings(value: object, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], str]]:
@@ -211,7 +211,7 @@ def _check_logins(spec: Spec) -> Iterator[Finding]:
         if message := find_key_weakness(key):
             yield Finding(message, f"ssh.operators.{names[0]}", NEW_KEY_REMEDY)
     for option in ("ssh", "host_key", "public"):
-        # Hosts behind one NAT may share a public address, provided that their option `ssh` tells them apart.
+        # Hosts behind one NAT may share a public address, provided that they have different `ssh` destinations.
         hosts = (host for host in spec.hosts if option != "public" or not host.ssh)
         for value, names in group_by_key((getattr(host, option), host.name) for host in hosts).items():
             if value and len(names) > 1:
@@ -252,7 +252,9 @@ def _check_implausible_numbers(spec: Spec) -> Iterator[Finding]:
         message = f"a switch to the other site takes up to {SWITCH_S:g} s"
         yield Finding(message, "promises.site.rto", f"promise {SWITCH_S:g}s or more")
     for layer in spec.layers.values():
-        if (size_gb := max(map(layer.options.memory_bytes, layer.hosts), default=0) // 2**30) > _LARGE_GB:
+        if (
+            size_gb := max(map(layer.options.memory_bytes, layer.hosts), default=0) // 2**30
+        ) > _MAX_PLAUSIBLE_MEMORY_GB:
             message = f"this layer takes {size_gb} GB of memory on each of its hosts"
             yield Finding(
                 message, f"layers.{layer.name_in_file}", "check the unit, unless the servers have that much"

@@ -17,11 +17,11 @@ from holdfast.model.mailing import mail_mode_of
 from holdfast.model.spec import Layer, Spec
 
 HEADING = "# Written by holdfast lab copy. The next copy overwrites it.\n"
-# A lab needs none of these keys: it has its own SSH key and a private network, uses the clock of the computer that
-# runs it, and sends no mail.
-_NOT_IN_LAB = ("ssh", "time_servers", "wireguard", "mail")
-# These keys of a host refer to the real server.
-_HOST_KEYS_NOT_IN_LAB = ("public", "ssh", "host_key")
+# A lab needs none of these settings: it has its own SSH key and a private network, uses the clock of the computer
+# that runs it, and sends no mail.
+_OMITTED_FROM_TOP_LEVEL = ("ssh", "time_servers", "wireguard", "mail")
+# These settings of a host refer to the real server.
+_OMITTED_FROM_HOSTS = ("public", "ssh", "host_key")
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class LabCopy:
 def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     """Return a copy of the cluster file at the absolute path ``file``, with its hosts in ``network``.
 
-    A second site gets the network of the same size that follows ``network``. The copy refers by absolute paths to
+    A second site gets the next network of the same size. The copy refers by absolute paths to
     the same source directories and files as the original.
     Raises SpecError for an invalid file, and UsageError if ``network`` is too small or overlaps a real network.
     """
@@ -51,11 +51,11 @@ def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     data["network"] = str(network)
     for site_entry, site_network in zip(spec.sites, networks, strict=False):
         data["sites"][site_entry.name] = (data["sites"][site_entry.name] or {}) | {"network": str(site_network)}
-    omitted_settings = [key for key in _NOT_IN_LAB if data.pop(key, None)]
+    omitted_settings = [key for key in _OMITTED_FROM_TOP_LEVEL if data.pop(key, None)]
     for host in spec.hosts:
         entry = data["hosts"][host.name]
         if isinstance(entry, dict):
-            omitted_settings += [f"hosts.{host.name}.{key}" for key in _HOST_KEYS_NOT_IN_LAB if entry.pop(key, None)]
+            omitted_settings += [f"hosts.{host.name}.{key}" for key in _OMITTED_FROM_HOSTS if entry.pop(key, None)]
             entry["address"] = address_map[host.address]
         else:
             # With WireGuard a bare address is the public one, so `_replace_values` has not replaced it.
@@ -84,9 +84,9 @@ def _map_addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:
     for real_network in (spec.network, *(site.network for site in spec.sites)):
         if network.overlaps(real_network):
             raise UsageError(f"a lab in {network} would hide the servers in {real_network}: choose another --network")
-    old_addresses = filter(None, (*(host.address for host in spec.hosts), spec.edge.vip))
+    real_addresses = filter(None, (*(host.address for host in spec.hosts), spec.edge.vip))
     address_map = {
-        address: str(network[int(IPv4Address(address)) % network.num_addresses]) for address in old_addresses
+        address: str(network[int(IPv4Address(address)) % network.num_addresses]) for address in real_addresses
     }
     if len(set(address_map.values()) - {str(network[0]), str(network[-1])}) < len(address_map):
         raise UsageError(f"{network} is too small for these addresses: choose a --network as large as {spec.network}")
@@ -101,9 +101,9 @@ def _layer_paths(spec: Spec, layer: Layer) -> Iterator[tuple[str, str]]:
         yield option.partition(".")[0], path
 
 
-def _replace_values(data: Any, values: Mapping[str, str]) -> Any:
+def _replace_values(data: Any, replacements: Mapping[str, str]) -> Any:
     if isinstance(data, dict):
-        return {key: _replace_values(item, values) for key, item in data.items()}
+        return {key: _replace_values(item, replacements) for key, item in data.items()}
     if isinstance(data, list):
-        return [_replace_values(item, values) for item in data]
-    return values.get(data, data)
+        return [_replace_values(item, replacements) for item in data]
+    return replacements.get(data, data)

@@ -1,7 +1,7 @@
-"""Find the options in a cluster file that would connect a lab to services outside it, called *exits*.
+"""Find *exits*: options in a cluster file that would connect a lab to an outside service.
 
-Every option of the type `Server` counts as such a service, and so does every file that an option names and that
-contains a URL. A new engine or storage is therefore covered without being listed here. Only the edge needs rules of
+An option refers to a service if its type is `Server`, or if it names a file that contains a URL.
+A new engine or storage is therefore covered without being listed here. Only the edge needs rules of
 its own, because it uses servers that no option names, such as Let's Encrypt.
 """
 
@@ -25,8 +25,8 @@ _SERVER_VALIDATOR = get_args(Server)[1]
 def find_lab_exits(spec: Spec, read: Callable[[str], str], operator_address: str = "") -> Iterator[str]:
     """Yield a message for each option that would reach outside a lab. No message quotes a file's content.
 
-    ``read`` returns the text of a file that the cluster file names. ``operator_address`` is the address that the
-    operator's computer has in a lab that imitates a provider. It counts as part of the lab.
+    ``read`` returns the text of a file that the cluster file names. If the lab imitates a provider,
+    ``operator_address`` is the address of the operator's computer, which then counts as part of the lab.
     """
     yield from _find_edge_exits(spec)
     lab_hosts = {"localhost", "127.0.0.1", operator_address, *(host.name for host in spec.hosts)} - {""}

@@ -49,11 +49,11 @@ def _find_duplicate_layers(spec: Spec, components: Mapping[str, Component]) -> I
 def _find_missing_services(
     spec: Spec, instances: Instances, declarations: Declarations, components: Mapping[str, Component]
 ) -> Iterator[Problem]:
-    offered_kinds = {offer.kind for declaration in declarations.values() for offer in declaration.offers}
+    offered_services = {offer.kind for declaration in declarations.values() for offer in declaration.offers}
     for member, declaration in declarations.items():
         layer = instances[member.component].layer.name
         for need in declaration.needs:
-            if need.optional or need.kind in offered_kinds or layer not in spec.layers:
+            if need.optional or need.kind in offered_services or layer not in spec.layers:
                 continue
             kinds = sorted(_find_providing_kinds(spec, need.kind, components))
             hint = f"add {' or '.join(kinds)} under `layers`" if kinds else f"no engine offers {need.kind}"
@@ -79,13 +79,13 @@ def _find_providing_kinds(spec: Spec, service: str, components: Mapping[str, Com
 def _find_port_conflicts(spec: Spec, instances: Instances, declarations: Declarations) -> Iterator[Problem]:
     """Yield an error for each configurable port that another member on the same host also listens on."""
     owners: dict[tuple[str, int], Member] = {}
-    reported_keys: set[Path] = set()
+    reported_paths: set[Path] = set()
     for member, declaration in declarations.items():
         for port in sorted(declaration.listening_ports):
             other = owners.setdefault((member.host, port), member)
             for path, port_owner in _find_conflicting_options(spec, instances, port, member, other):
-                if path not in reported_keys:
-                    reported_keys.add(path)
+                if path not in reported_paths:
+                    reported_paths.add(path)
                     yield Problem(
                         path,
                         f"port {port} is taken by {port_owner.name}",

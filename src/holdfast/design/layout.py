@@ -26,18 +26,18 @@ class Layout:
 
     - ``layers`` and ``members``: the hosts of each layer, and of each component.
     - ``copies``: for each replicated component, the hosts that have a copy of its data.
-    - ``archives``: for each component that keeps a history, such as backups or logs, the hosts and off-site storages
-      that hold it.
+    - ``archives``: for each component that keeps an archive, such as backups or logs, the hosts and off-site storages
+      that hold the archive.
     - ``unsettled_members``: members that an unfinished apply was adding or removing. Nothing may rely on them.
-    - ``transfers``: unfinished moves of such a history to another host. The target has its first copy and may be in
-      use, but still lacks what the source has received since.
-    - ``standby_site``: the name of the second site, from the moment that its addition begins. ``archives`` and
+    - ``transfers``: unfinished moves of an archive to another host. The initial copy is complete and the target may
+      be in use, but it lacks the data that reached the source afterwards.
+    - ``standby_site``: the second site's name, set as soon as an apply begins to add that site. ``archives`` and
       ``site_number`` then belong to the first site, ``standby_archives`` and ``standby_number`` to the second.
     - ``removed_site``: the name of a site that was removed. It is kept until an apply has turned the remaining site
       into an ordinary cluster.
-    - ``outdated_hosts``: hosts that have missed a change of the layout, because every apply since has left them out.
-    - ``highest_folder_number``: each site's folder of off-site backups is named after the site's number. This is the
-      highest number that a standby site or a ``survivor`` has ever used.
+    - ``outdated_hosts``: hosts that have missed a change of the layout, because the applies have skipped them.
+    - ``highest_folder_number``: the highest site number that a standby site or a ``survivor`` has ever used. A site's
+      folder of off-site backups is named after its number.
     - ``survivor``: the host that continues alone after all other hosts were lost. It is set only while the members
       on that host are being detached from their former peers.
     """
@@ -123,11 +123,11 @@ def layout_of(design: Design) -> Layout:
     layout = Layout(spec.hosts, layers, members, copies, {}, wireguard=spec.wireguard, site_number=spec.site_number)
     if spec.site or not spec.sites:
         return replace(layout, archives=_archive_locations(design))
-    first, second = (_archive_locations(design.at(site.name)) for site in spec.sites)
+    main_archives, standby_archives = (_archive_locations(design.at(site.name)) for site in spec.sites)
     return replace(
         layout,
-        archives=first,
-        standby_archives=second,
+        archives=main_archives,
+        standby_archives=standby_archives,
         standby_site=spec.sites[1].name,
         standby_number=spec.standby_number,
         highest_folder_number=spec.standby_number if offsite_folder_of(spec) else 0,

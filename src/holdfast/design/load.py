@@ -11,7 +11,6 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cache
 from hashlib import file_digest, sha256
-from functools import cache
 from itertools import islice
 from pathlib import Path
 from types import MappingProxyType
@@ -48,8 +47,8 @@ IGNORED_NAMES = frozenset(
     | {".mypy_cache", ".ruff_cache", ".pytest_cache", ".hypothesis"}
 )
 LINK_MODE = stat.S_IFLNK | 0o777
-# The files that no release may contain (see `private_files`) are identified by device and inode, so that they cannot
-# enter a release under another name.
+# Private files (see `private_files`) are identified by device and inode, so that they cannot enter a release under
+# another name.
 FileIds = frozenset[tuple[int, int]]
 # A key in a layer's release file. It is set if the release was selected, but has never been live on all hosts.
 TRIED_KEY = "tried"
@@ -209,7 +208,7 @@ def _check_named_files(path: Path, spec: Spec, components: Components = None) ->
 
 
 def _check_login_key(path: Path, spec: Spec) -> Iterator[Problem | Finding]:
-    """Yield the problems with the SSH login key. A missing key is only a finding: another computer may have it."""
+    """Yield the problems with the SSH login key. A missing key is not an error: another computer may have it."""
     if spec.ssh.key:
         key = path.parent / Path(spec.ssh.key).expanduser()
         try:
@@ -287,7 +286,7 @@ def _missing_file_hint(path: Path) -> str:
 
 
 def _read_vault(folder: Path) -> Mapping[str, str]:
-    """Return the vault's values; none if it is unreadable. Commands that need the vault report that themselves."""
+    """Return the vault's values, or {} if it is unreadable. Commands that need the vault report the error."""
     try:
         return cast("Mapping[str, str]", json.loads((folder / "vault.json").read_text()))
     except (OSError, ValueError):
@@ -300,7 +299,7 @@ def release_file(folder: Path, layer: str) -> Path:
 
 
 def _make_release_reader(path: Path) -> Callable[[str, str], str]:
-    """Return the callback for `parse` that gives a layer's live release, or else `_PLACEHOLDER_DIGEST`."""
+    """Return the `parse` callback, which gives a layer's live release, or else `_PLACEHOLDER_DIGEST`."""
 
     def read(name: str, layer: str) -> str:
         if _URL_MARKER not in name:
@@ -322,26 +321,26 @@ def _require_directory(source: Path) -> None:
         raise SourceError(f"cannot be read: {_describe_error(error)}") from error
 
 
-def _read_live_release(release: Path) -> str:
+def _read_live_release(record_file: Path) -> str:
     """Return the digest of the live release, which overrides the source directory; "" if there is none.
 
     A release that has never been live on all hosts (`TRIED_KEY`) does not count. If that release failed and the
     user has fixed the source directory, the new contents must be deployed.
     """
     try:
-        record = json.loads(release.read_text(encoding="utf-8"))
+        record = json.loads(record_file.read_text(encoding="utf-8"))
         digest = str(record["digest"])
         if record.get(TRIED_KEY):
             return ""
     except FileNotFoundError:
         return ""
     except PermissionError:
-        hint = f'if it was created with sudo: sudo chown -R "$USER" {release.parent}'
-        raise _file_error(release, "you have no permission to read this", hint) from None
+        hint = f'if it was created with sudo: sudo chown -R "$USER" {record_file.parent}'
+        raise _file_error(record_file, "you have no permission to read this", hint) from None
     except (OSError, ValueError, LookupError, TypeError, RecursionError):
         digest = ""
     if not _DIGEST.fullmatch(digest):
-        raise _file_error(release, "this does not name a release", "remove it to deploy the source directory")
+        raise _file_error(record_file, "this does not name a release", "remove it to deploy the source directory")
     return digest
 
 
@@ -351,9 +350,9 @@ def _tree_digest(root: Path, private: FileIds) -> str:
         raise SourceError("is an empty directory", "put the application there, or name another directory")
     tree_hash = sha256()
     for name, path, mode in files:
-        content = sha256(os.fsencode(path.readlink())).hexdigest() if mode == LINK_MODE else _file_digest(path)
+        digest = sha256(os.fsencode(path.readlink())).hexdigest() if mode == LINK_MODE else _file_digest(path)
         # Names end with NUL, which no name can contain, so no two trees give the same bytes.
-        tree_hash.update(os.fsencode(name) + f"\0{mode:o} {content}\n".encode())
+        tree_hash.update(os.fsencode(name) + f"\0{mode:o} {digest}\n".encode())
     return tree_hash.hexdigest()
 
 

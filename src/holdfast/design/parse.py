@@ -16,7 +16,7 @@ from holdfast.model.contract import Component, Instance
 from holdfast.model.fields import quote_input
 from holdfast.model.spec import Layer, Problem, Source, Spec
 
-# Takes a source's path, relative to the cluster file, and the name of its layer. Returns the source's digest.
+# Takes a source directory, relative to the cluster file, and the name of its layer. Returns the source's digest.
 ReadSource = Callable[[str, str], str]
 
 
@@ -40,8 +40,7 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
     draft = make_draft(data, all_components)
     sources, source_errors = _read_sources(draft.spec, all_components, data, read_source)
     sites = draft.spec.by_site
-    # An option of a site, such as `vip`, is passed to an engine as an option of the engine's layer. If that option is
-    # wrong, the engine repeats an error that the draft already has. Such repetitions are dropped.
+    # Both the draft and an engine check some options of a site, such as `vip`. Report each error only once.
     reported_messages = {error.message for error in draft.errors}
     errors = [*draft.errors, *source_errors]
     for site_spec in sites:
@@ -93,12 +92,12 @@ def _can_be_checked(instance: Instance, draft: Draft) -> bool:
     """Return whether to run an engine's own checks; they are skipped if a layer they examine is unparsable."""
     if instance.layer.name in draft.spec.layers:
         return True
-    # The component has no layer in the spec. If it serves a kind of layer, an unparsable layer may be its own.
+    # The component has no layer in the spec. If it is an engine, its layer may be among the unparsed ones.
     return not draft.unparsed_layers or (not instance.component.kind and bool(draft.spec.layers))
 
 
 def _find_engine_errors(draft: Draft, instances: Iterable[Instance]) -> Iterator[Problem]:
-    # Invalid values were removed from a layer before its engine checks it. The engine's errors are dropped if they
+    # Invalid values are removed from a layer before its engine checks it. The engine's errors are dropped if they
     # may merely result from that removal.
     paths_with_errors = {error.path[:2] for error in draft.errors}
     paths_with_invalid_values = {error.path[:2] for error in draft.errors if not error.on_key}
@@ -111,9 +110,9 @@ def _find_engine_errors(draft: Draft, instances: Iterable[Instance]) -> Iterator
 
 
 def _without_other_invalid_layers(spec: Spec, paths_with_invalid_values: Set[Path], layer: Layer) -> Spec:
-    """Return the spec without the other layers of the same kind as ``layer`` that had an invalid value.
+    """Return the spec without the invalid layers of the same kind as ``layer``. ``layer`` itself is kept.
 
-    Such a layer has a default in place of the invalid value, which could cause a false conflict with ``layer``.
+    An invalid layer has defaults in place of its invalid values, which could cause a false conflict with ``layer``.
     """
     excluded_layers = {
         other.name for other in spec.of_kind(layer.kind) if ("layers", other.name) in paths_with_invalid_values
@@ -139,12 +138,12 @@ def _read_sources(
     sources: dict[str, Source] = {}
     errors: list[Problem] = []
     for name, layer in spec.layers.items():
-        if path := components[layer.engine].releases.source(layer):
+        if source_dir := components[layer.engine].releases.source(layer):
             try:
-                sources[name] = Source(name, path, read_source(path, name))
+                sources[name] = Source(name, source_dir, read_source(source_dir, name))
             except SourceError as error:
-                option_path = _find_option_path(data, name, path)
-                message = f"{describe_path(option_path)}: {quote_input(path)} {error.message}"
+                option_path = _find_option_path(data, name, source_dir)
+                message = f"{describe_path(option_path)}: {quote_input(source_dir)} {error.message}"
                 errors.append(Problem(option_path, message, error.hint))
     return sources, errors
 
@@ -152,7 +151,7 @@ def _read_sources(
 def _find_option_path(data: Mapping[str, Any], layer: str, value: str) -> Path:
     """Return the path of the layer's option that has ``value``, or the layer's own path if there is none."""
     for key, option_value in data["layers"][layer].items():
-        # A path that YAML has read as a number keeps its text in `written`.
+        # A directory name that YAML has read as a number keeps its text in `written`.
         if value in (option_value, getattr(option_value, "written", "")):
             return ("layers", layer, key)
     return ("layers", layer)

@@ -9,15 +9,15 @@ _SECRET_NAME = re.compile(
 # Values that are not secrets: booleans, small numbers, paths and references to other variables.
 _HARMLESS_VALUE = re.compile(r"(?i)|true|false|yes|no|on|off|none|null|\d{1,3}|[/$@].*|.*\.(pem|key|json|txt)")
 # The start of a literal value, as opposed to a reference to a variable or file.
-_LITERAL_VALUE = r"""["']?(?![/@-])[\w+/!#.=-]"""
+_LITERAL_START = r"""["']?(?![/@-])[\w+/!#.=-]"""
 _SECRET_IN_TEXT = re.compile(
     "|".join(
         (
             r"://[^/\s:@]*:[^/\s@$]+@",
-            rf"(?i:\bbearer |authorization: *(basic|token) |[\w-](token|api-?key|auth-key): *){_LITERAL_VALUE}{{4}}",
-            rf"(?i:(password|passwd|_pwd|secret|token|(api|secret|access)[_-]?key)=){_LITERAL_VALUE}",
-            rf" --(password|secret|token|api-key) {_LITERAL_VALUE}",
-            rf"\bcurl .*(-u|--user) [^\s:]+:{_LITERAL_VALUE}",
+            rf"(?i:\bbearer |authorization: *(basic|token) |[\w-](token|api-?key|auth-key): *){_LITERAL_START}{{4}}",
+            rf"(?i:(password|passwd|_pwd|secret|token|(api|secret|access)[_-]?key)=){_LITERAL_START}",
+            rf" --(password|secret|token|api-key) {_LITERAL_START}",
+            rf"\bcurl .*(-u|--user) [^\s:]+:{_LITERAL_START}",
             r"\b(mysql|maria)\w* (.* )?-p'?\w",
             r"PRIVATE KEY-----",
             r"\b([sr]k_live_|ghp_|github_pat_|glpat-|xox[bp]-|dop_v1_)\w|hooks\.slack\.com/services/",

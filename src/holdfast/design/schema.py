@@ -54,9 +54,12 @@ def keys_at(root: Mapping[str, Any], path: Path) -> frozenset[str]:
     return frozenset(key for node in nodes for key in node.get("properties", {}))
 
 
-def _require_kind(branch: dict[str, Any]) -> dict[str, Any]:
-    kind = {key: value for key, value in branch["properties"]["kind"].items() if key != "default"}
-    return branch | {"properties": branch["properties"] | {"kind": kind}, "required": ["kind", *branch["required"]]}
+def _require_kind(variant: dict[str, Any]) -> dict[str, Any]:
+    kind = {key: value for key, value in variant["properties"]["kind"].items() if key != "default"}
+    return variant | {
+        "properties": variant["properties"] | {"kind": kind},
+        "required": ["kind", *variant["required"]],
+    }
 
 
 def _engine_schema(

@@ -35,19 +35,21 @@ def site_weaknesses(spec: Spec) -> Iterator[Finding]:
         yield Finding(message, "sites", "set `announce` in the edge layer")
 
 
-def _missing_backup_findings(site: Spec, name: str, other: str) -> Iterator[Finding]:
-    site_repositories = (repository for layer in site.of_kind("backup") for repository in repositories(site, layer))
-    if site.of_kind("database") and not any(
-        repository.offsite or site.host(repository.host).site == name for repository in site_repositories
+def _missing_backup_findings(site_spec: Spec, name: str, other: str) -> Iterator[Finding]:
+    site_repositories = (
+        repository for layer in site_spec.of_kind("backup") for repository in repositories(site_spec, layer)
+    )
+    if site_spec.of_kind("database") and not any(
+        repository.offsite or site_spec.host(repository.host).site == name for repository in site_repositories
     ):
         message = f"without backups of its own, {name} cannot replace {other}: a dropped table is gone at both sites"
         yield Finding(message, f"site {name}", f"add a backup layer with a host at {name}")
 
 
-def _single_server_findings(site: Spec, name: str) -> Iterator[Finding]:
-    if len(site.hosts) == 1:
+def _single_server_findings(site_spec: Spec, name: str) -> Iterator[Finding]:
+    if len(site_spec.hosts) == 1:
         message = (
-            f"one server cannot fail over. While {name} is in charge, {site.hosts[0].name} carries all load, "
+            f"one server cannot fail over. While {name} is in charge, {site_spec.hosts[0].name} carries all load, "
             "each restart interrupts customers, and its failure is the loss of a site"
         )
         yield Finding(
@@ -56,12 +58,12 @@ def _single_server_findings(site: Spec, name: str) -> Iterator[Finding]:
 
 
 def _site_loss_findings(spec: Spec, first: str, second: str) -> Iterator[Finding]:
-    costs = {
+    loss_by_kind = {
         "database": f" Commits that have not reached {second} are lost; the more it lags, the more is lost.",
         "files": " Files uploaded since the last copy are missing.",
         "cache": " Caches start empty, without their sessions and queued jobs.",
     }
-    loss_text = "".join(text for kind, text in costs.items() if spec.of_kind(kind))
+    loss_text = "".join(text for kind, text in loss_by_kind.items() if spec.of_kind(kind))
     yield Finding(
         f"if this site is lost while in charge, nobody is served until you act.{loss_text}",
         f"site {first}",
@@ -79,7 +81,9 @@ def _site_loss_findings(spec: Spec, first: str, second: str) -> Iterator[Finding
 
 def format_cross_site_ports(design: Design) -> str:
     """Return the ports used between the two sites, as a comma-separated list."""
-    sites = {host.name: host.site for host in design.spec.hosts}
-    cross_site_flows = (flow for flow in design.flows if flow.source and sites[flow.source] != sites[flow.target])
+    site_by_host = {host.name: host.site for host in design.spec.hosts}
+    cross_site_flows = (
+        flow for flow in design.flows if flow.source and site_by_host[flow.source] != site_by_host[flow.target]
+    )
     ports = {(flow.port, flow.protocol) for flow in cross_site_flows if flow.outside or not design.spec.wireguard}
     return ", ".join(f"{port}/{protocol}" for port, protocol in sorted(ports))

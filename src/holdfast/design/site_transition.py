@@ -10,7 +10,7 @@ from holdfast.design.transition import Phase, has_same_placement
 from holdfast.model.spec import Site
 from holdfast.model.storage import offsite_folder_of
 
-_UNFINISHED = "an earlier change of hosts is not finished. Apply the previous file first"
+_UNFINISHED_CHANGE_MESSAGE = "an earlier change of hosts is not finished. Apply the previous file first"
 
 
 def site_obstacles(current: Layout, target: Design, excluded_hosts: frozenset[str]) -> Iterator[str]:
@@ -30,11 +30,11 @@ def site_obstacles(current: Layout, target: Design, excluded_hosts: frozenset[st
     elif current.site_number != target.spec.site_number:
         yield _keep_number_message(current)
     elif current.sites:
-        yield from _renaming_obstacles(current, layout_of(target))
+        yield from _site_identity_obstacles(current, layout_of(target))
     elif target.spec.sites:
         first, second = (target.at(site.name) for site in target.spec.sites)
         if current.transfers or not current.unsettled_members.issubset(second.members):
-            yield _UNFINISHED
+            yield _UNFINISHED_CHANGE_MESSAGE
         elif not has_same_placement(current, layout_of(first)):
             yield "adding a site needs its own apply: make the new site the standby, and change other hosts later"
         elif target.spec.standby_number <= current.highest_folder_number:
@@ -46,7 +46,7 @@ def site_obstacles(current: Layout, target: Design, excluded_hosts: frozenset[st
 
 
 def reused_number_obstacles(old_layout: Layout, target: Design, layout_file: str) -> Iterator[str]:
-    """Yield a message for each site of a rebuilt cluster that would reuse the off-site folder of a removed site.
+    """When a cluster is rebuilt, yield a message for each site that would reuse a removed site's off-site folder.
 
     ``old_layout`` is the layout before all servers were lost, and ``layout_file`` the file that it was read from.
     Off-site folders are named after the site's number, so a site that reuses a number also reuses that folder.
@@ -70,14 +70,14 @@ def reused_number_obstacles(old_layout: Layout, target: Design, layout_file: str
         )
 
 
-def _keep_number_message(site: Layout, key: str = "site_number") -> str:
+def _keep_number_message(site_layout: Layout, key: str = "site_number") -> str:
     return (
         "a site keeps its number, which identifies its transactions, its off-site folder and its tunnel addresses. "
-        f"Write `{key}: {site.site_number}` at the top of the file"
+        f"Write `{key}: {site_layout.site_number}` at the top of the file"
     )
 
 
-def _renaming_obstacles(current: Layout, target_layout: Layout) -> Iterator[str]:
+def _site_identity_obstacles(current: Layout, target_layout: Layout) -> Iterator[str]:
     """Refuse to rename or swap the sites, to renumber the standby, or to move a host to the other site."""
     if (current.sites, current.standby_site) != (target_layout.sites, target_layout.standby_site):
         yield (
@@ -88,11 +88,11 @@ def _renaming_obstacles(current: Layout, target_layout: Layout) -> Iterator[str]
         return
     if (standby := current.at(current.standby_site)).site_number != target_layout.standby_number:
         yield _keep_number_message(standby, "standby_number")
-    sites = {host.name: host.site for host in current.hosts}
+    site_by_host = {host.name: host.site for host in current.hosts}
     for host in target_layout.hosts:
-        if sites.get(host.name, host.site) != host.site:
+        if site_by_host.get(host.name, host.site) != host.site:
             yield (
-                f"host {host.name} has the data of site {sites[host.name]}, so it cannot change sites. "
+                f"host {host.name} has the data of site {site_by_host[host.name]}, so it cannot change sites. "
                 f"Remove the host, then add an empty host to site {host.site}"
             )
 
@@ -142,7 +142,7 @@ def remaining_site_layout(removal: Phase) -> Layout:
 
 
 def layout_during_removal(removal: Phase, layout: Layout) -> Layout:
-    """Return the layout to record while a removal is unfinished, from which the next apply can resume it.
+    """Return the layout to record while a removal is unfinished, so that the next apply can resume the removal.
 
     ``layout`` describes the remaining site as a cluster without sites. The result adds the removed site to it.
     """

@@ -13,14 +13,14 @@ from holdfast.model.spec import Host, Layer, Site, SitePromises, Spec
 
 
 def site_of(document: Document, host: str) -> str:
-    """Return a host's site, by default the one that is not the standby; "" in a file without sites."""
+    """Return a host's site; "" in a file without sites. The default is the first (non-standby) site."""
     entry = document.hosts.get(host)
     explicit_site = entry.site if isinstance(entry, HostEntry) else None
     return explicit_site or next((name for name, site in document.sites.items() if not site.standby), "")
 
 
 def site_number_of(document: Document, standby: bool) -> int:
-    """Return the number of the standby site if ``standby`` is set, and otherwise that of the other site."""
+    """Return the number of the standby site if ``standby`` is set, and otherwise that of the first site."""
     return (document.standby_number or document.site_number + 1) if standby else document.site_number
 
 
@@ -61,7 +61,7 @@ def with_sites(spec: Spec, document: Document) -> Spec:
 
 
 def _extend_to_both_sites(layer: Layer, hosts: tuple[Host, ...]) -> Layer:
-    """Return the layer, extended to all hosts of any site in which it names no host."""
+    """Return the layer with hosts at both sites. If it names no host at a site, it gets all of that site's hosts."""
     covered_sites = {host.site for host in hosts if host.name in layer.hosts}
     return replace(
         layer, hosts=tuple(host.name for host in hosts if host.name in layer.hosts or host.site not in covered_sites)

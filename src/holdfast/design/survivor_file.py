@@ -12,7 +12,9 @@ from holdfast.model.storage import offsite_folder_of
 
 
 def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number: int) -> str:
-    """Return ``text``, which parses to ``spec``, rewritten to run everything on one host. Comments are kept.
+    """Return the cluster file ``text``, rewritten to run everything on ``survivor``. Comments are kept.
+
+    ``spec`` is the parsed form of ``text``.
 
     If there are off-site backups, the file gets the site number ``next_site_number``, so that new backups go to a new
     off-site folder. The lost hosts may still be running somewhere. If they shared the off-site folder with the
@@ -46,7 +48,7 @@ def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number:
 
 
 def _move_repositories(destinations: list[dict[str, Any]], survivor: str) -> None:
-    """Replace all repositories on hosts with one on the survivor."""
+    """Replace the backup repositories on the cluster's hosts with a single repository on the survivor."""
     positions = [position for position, destination in enumerate(destinations) if destination.get("hosts")]
     for position in reversed(positions[1:]):
         del destinations[position]

@@ -1,7 +1,8 @@
 """Plan the transfers of history between hosts.
 
 A host's history is the backups, logs or metrics that it has collected. When a layer that keeps a history gets a new
-host, a transfer copies the history there from one of the layer's old hosts.
+host, a transfer copies the history there from one of the layer's old hosts. A layout's ``archives`` list the
+locations of each component's history.
 """
 
 from collections.abc import Iterator, Mapping
@@ -29,8 +30,10 @@ def plan_transfers(
     available_hosts = {host.name for host in current.hosts} - leaving_early
     for component, locations in current.archives.items():
         new_hosts = history_hosts(desired, component)
-        hosts_with_copy = {new_names.get(name, name) for name in locations} | _targets(current.transfers, component)
-        # Prefer departing hosts as sources: each may hold data that the others have missed.
+        hosts_with_copy = {new_names.get(name, name) for name in locations} | _target_hosts(
+            current.transfers, component
+        )
+        # Prefer sources that are leaving the layer: each may hold data that the others have missed.
         sources = sorted((name for name in locations if name in available_hosts), key=lambda name: name in new_hosts)
         targets = (host for host in new_hosts if host not in hosts_with_copy)
         transfers += [Transfer(component, source, target) for source, target in zip(cycle(sources), targets)]
@@ -42,17 +45,17 @@ def history_hosts(layout: Layout, component: str) -> tuple[str, ...]:
     return tuple(host.name for host in layout.hosts if host.name in layout.archives.get(component, ()))
 
 
-def final_hosts(target: Design) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Yield each layer that has a history, with the hosts that store it in ``target``.
+def final_hosts(final_design: Design) -> Iterator[tuple[str, tuple[str, ...]]]:
+    """Yield each layer that has a history, with the hosts that store that history in ``final_design``.
 
-    The intermediate designs on the way to ``target`` must name these hosts explicitly. They have more hosts than
-    ``target``, so a layer that chooses its own hosts could otherwise choose different ones.
+    The intermediate designs must name these hosts explicitly. Those designs have more hosts
+    than ``final_design``, so a layer that chooses its own hosts could otherwise choose different ones.
     """
-    desired = layout_of(target)
+    desired = layout_of(final_design)
     sites = [desired.at(site) for site in sorted(desired.sites)] or [desired]
-    for component in target.components:
+    for component in final_design.components:
         if any(history_hosts(site, component) for site in sites):
-            layer = layer_of(target, component)
+            layer = layer_of(final_design, component)
             hosts = (host for site in sites for host in history_hosts(site, component) or site.layers.get(layer, ()))
             yield layer, tuple(hosts)
 
@@ -78,7 +81,7 @@ def layout_during_transfers(start: Layout, end: Layout, transfers: tuple[Transfe
         return replace(end, archives=first.archives, standby_archives=second.archives, transfers=begun_transfers)
     archives = dict(end.archives)
     for component in {transfer.component for transfer in transfers}:
-        hosts, targets = history_hosts(start, component), _targets(transfers, component)
+        hosts, targets = history_hosts(start, component), _target_hosts(transfers, component)
         # Keep the off-site locations, and those hosts that are still in the cluster.
         old_locations = (name for name in start.archives[component] if name in end.host_names or name not in hosts)
         archives[component] = tuple(
@@ -89,5 +92,5 @@ def layout_during_transfers(start: Layout, end: Layout, transfers: tuple[Transfe
     )
 
 
-def _targets(transfers: tuple[Transfer, ...], component: str) -> set[str]:
+def _target_hosts(transfers: tuple[Transfer, ...], component: str) -> set[str]:
     return {transfer.target for transfer in transfers if transfer.component == component}

@@ -1,8 +1,8 @@
 """Plan the intermediate designs that a running cluster passes through when members change hosts.
 
-The cluster first grows to all old and new members, and then removes the old ones, a minority at a time. Only members
-that cannot wait leave before it grows: those of a dead host, and those of a host whose name or address a new host
-needs. Backups, logs and metrics (the `History`) are copied in the first phase, while their old hosts still exist.
+The cluster first grows to all old and new members, and then removes the old ones, a minority at a time. A member
+leaves before the cluster grows only if its host is dead, or must give up its name or address to a new host.
+Backups, logs and metrics (the `History`) are copied in the first phase, while their old hosts still exist.
 
 With two sites, both take these steps together, but each site has its own quorums, its own copies of the data and its
 own history: see `phases_by_site`.
@@ -50,7 +50,7 @@ class Phase:
         return Phase(self.start.at(site), before, after, leaving, released, joining, transfers) if site else self
 
     def staying_members(self, component: str) -> tuple[Member, ...]:
-        """Return the members of a component that have all of its data throughout this phase."""
+        """Return the component's members that have a complete copy of the data throughout this phase."""
         settled_members = (Member(component, host) for host in self.start.settled_copies(component))
         return tuple(member for member in settled_members if member not in self.leaving)
 
@@ -79,8 +79,8 @@ class Phase:
 def plan_phases(current: Layout, target: Design, excluded_hosts: frozenset[str]) -> tuple[Phase, ...]:
     """Return the phases that lead from the current layout to ``target``; none if no member moves.
 
-    ``excluded_hosts`` are the hosts that the operator has left out with ``--without``. Those of them that ``target``
-    also lacks are considered dead.
+    ``excluded_hosts`` are the hosts that the operator has left out with ``--without``. An excluded host that is not
+    in ``target`` is considered dead.
     """
     final = layout_of(target)
     if not current.unsettled_members and not current.transfers and has_same_placement(current, final):
@@ -92,25 +92,27 @@ def plan_phases(current: Layout, target: Design, excluded_hosts: frozenset[str])
     for site in sorted(current.sites) or [""]:
         transfers += plan_transfers(current.at(site), final.at(site), leaving_early, _renamed_hosts(current, target))
     desired = {name: layer.hosts for name, layer in _layers(target).items()}
-    old_hosts, retained_hosts = _former_hosts(current, target, leaving_early)
+    old_hosts, retained_hosts = _old_and_retained_hosts(current, target, leaving_early)
     current_hosts = {host.name: host for host in current.hosts}
     target_hosts = {host.name: host for host in target.spec.hosts}
     # The options in the cluster file may name any host of `target`, so every intermediate design has all these hosts.
     before = _intermediate_design(target, (target_hosts | current_hosts).values(), desired | old_hosts)
-    hosts = {name: tuple(sorted({*desired[name], *retained_hosts.get(name, ())})) for name in desired}
-    if hosts == desired | old_hosts and not leaving_early and not current.unsettled_members and not transfers:
+    placement = {name: tuple(sorted({*desired[name], *retained_hosts.get(name, ())})) for name in desired}
+    if placement == desired | old_hosts and not leaving_early and not current.unsettled_members and not transfers:
         # No layer has to grow, so the first phase already removes members.
-        hosts = _shrink(hosts, desired, current_hosts | target_hosts)
+        placement = _shrink(placement, desired, current_hosts | target_hosts)
     phases = []
-    while hosts != desired or transfers:
-        used_names = {name for layer_hosts in hosts.values() for name in layer_hosts}
+    while placement != desired or transfers:
+        used_names = {name for layer_hosts in placement.values() for name in layer_hosts}
         used_hosts = {name: host for name, host in current_hosts.items() if name in used_names}
         if transfers:
             used_hosts |= {name: host for name, host in current_hosts.items() if name not in leaving_early}
-        after = _intermediate_design(target, (used_hosts | target_hosts).values(), hosts | dict(final_hosts(target)))
+        after = _intermediate_design(
+            target, (used_hosts | target_hosts).values(), placement | dict(final_hosts(target))
+        )
         phases.append(_with_transfers(_make_phase(current, before, after), transfers))
         current, before = layout_of(after), after
-        hosts, transfers = _shrink(hosts, desired, current_hosts | target_hosts), ()
+        placement, transfers = _shrink(placement, desired, current_hosts | target_hosts), ()
     return (*phases, _make_phase(current, before, target))
 
 
@@ -166,14 +168,14 @@ def _layers(design: Design) -> dict[str, Layer]:
     return dict(sorted(layers.items()))
 
 
-def _former_hosts(
+def _old_and_retained_hosts(
     current: Layout, target: Design, leaving_early: set[str]
 ) -> tuple[dict[str, tuple[str, ...]], Locations]:
-    """Return each layer's current hosts, and the subset that it keeps while the cluster grows."""
+    """Return two mappings by layer: the current hosts, and those that are retained while the cluster grows."""
     old_hosts, retained_hosts = {}, {}
-    # Retain only hosts with a settled member, which is one that no unfinished apply was adding or removing. A layer
-    # may name a host on which its engine has no member. Without this check, the layer would retain that host even if
-    # the host is already leaving.
+    # Retain only hosts with a settled member. (A member is unsettled if an unfinished apply was adding or removing
+    # it.) A layer may name a host on which its engine has no member. Without this check, the layer would retain such
+    # a host even if the host is already leaving.
     settled_hosts = {
         host
         for name, hosts in current.members.items()
@@ -192,13 +194,15 @@ def _former_hosts(
     return old_hosts, retained_hosts
 
 
-def _shrink(hosts: Locations, desired: Locations, hosts_by_name: Mapping[str, Host]) -> dict[str, tuple[str, ...]]:
+def _shrink(
+    placement: Locations, desired: Locations, hosts_by_name: Mapping[str, Host]
+) -> dict[str, tuple[str, ...]]:
     """Remove surplus hosts from each layer, but only a minority of each site at a time.
 
     A stopped member counts for the quorum until it is expelled, so stopping a majority would stop the group.
     """
     shrunk_layers = {}
-    for name, layer_hosts in hosts.items():
+    for name, layer_hosts in placement.items():
         remaining = set(layer_hosts)
         for group in group_by_key((hosts_by_name[host].site, host) for host in layer_hosts).values():
             surplus = [host for host in group if host not in desired[name]]
@@ -217,7 +221,7 @@ def _intermediate_design(target: Design, hosts: Iterable[Host], hosts_by_layer: 
 def _make_phase(start: Layout, before: Design, after: Design) -> Phase:
     end = layout_of(after)
     released = tuple(host for host in start.hosts if (host.name, host.address) not in _host_identities(end.hosts))
-    # The members of a host that changes its address both leave and join, under the same name.
+    # If a host changes its address, its members leave and then join again under the same names.
     departing_members = {member for host in released for member in before.members_on(host.name)}
     returning_members = {member for host in released for member in after.members_on(host.name)}
     leaving = (start.members_missing_from(end) | departing_members).intersection(before.members)
@@ -232,15 +236,17 @@ def _make_phase(start: Layout, before: Design, after: Design) -> Phase:
 def _with_transfers(phase: Phase, transfers: tuple[Transfer, ...]) -> Phase:
     """Return the phase with ``transfers`` added.
 
-    The old members of a layer whose history moves are taken out of ``leaving``, unless their host is released. They
+    If a layer's history moves, its old members are taken out of ``leaving``, unless their host is released. They
     must run until the new members have caught up.
     """
     layers = {layer_of(phase.after, transfer.component) for transfer in transfers}
     released_names = {host.name for host in phase.released}
-    retained_members = {member for member in phase.leaving if phase.before.contexts[member].layer.name in layers}
+    members_of_moving_layers = {
+        member for member in phase.leaving if phase.before.contexts[member].layer.name in layers
+    }
     return replace(
         phase,
-        leaving=phase.leaving - {member for member in retained_members if member.host not in released_names},
+        leaving=phase.leaving - {member for member in members_of_moving_layers if member.host not in released_names},
         transfers=transfers,
     )
 
@@ -254,7 +260,7 @@ def transition_obstacles(phases: tuple[Phase, ...], excluded_hosts: frozenset[st
         reasons += _simultaneous_absence_obstacles(displaced_hosts(current, target), dead_names)
         reasons += _last_copy_obstacles(site_phases[0], dead_names)
         reasons += _last_archive_obstacles(site_phases, dead_names)
-        reasons += _left_out_obstacles(site_phases, excluded_hosts - dead_names)
+        reasons += _excluded_host_obstacles(site_phases, excluded_hosts - dead_names)
     return tuple(dict.fromkeys(reasons))
 
 
@@ -280,7 +286,7 @@ def _last_copy_obstacles(phase: Phase, dead_names: set[str]) -> Iterator[str]:
 
 
 def surviving_archives(phases: tuple[Phase, ...], component: str) -> set[str]:
-    """Return the hosts and storages whose history of a component survives all phases, in place or as a copy."""
+    """Return the locations of a component's history whose data survives all phases, in place or as a copy."""
     first, target = phases[0], phases[-1].after
     final, new_names = layout_of(target).archives.get(component, ()), _renamed_hosts(first.start, target)
     copied = {
@@ -305,15 +311,15 @@ def _last_archive_obstacles(phases: tuple[Phase, ...], dead_names: set[str]) -> 
                 "History can be copied only from host to host, and the source must keep its name and address. "
                 "List an old location with the new ones, and remove it when the new ones have enough history"
             )
-        elif seeded_hosts := transfer_targets - dead_names:
+        elif live_transfer_targets := transfer_targets - dead_names:
             yield (
                 f"the last copy of the history of layer {layer_of(target, component)} is on "
-                f"{_join_names(seeded_hosts)}, where an earlier apply was moving it. "
+                f"{_join_names(live_transfer_targets)}, where an earlier apply was moving it. "
                 "Finish that move first, then make this change"
             )
 
 
-def _left_out_obstacles(phases: tuple[Phase, ...], absent_hosts: frozenset[str]) -> Iterator[str]:
+def _excluded_host_obstacles(phases: tuple[Phase, ...], absent_hosts: frozenset[str]) -> Iterator[str]:
     for phase in phases:
         voters = (member for component in phase.regrouped_components for member in phase.after.members_of(component))
         needed_hosts = {member.host for member in (*voters, *phase.leaving, *phase.joining)}
@@ -333,13 +339,13 @@ def describe_transition(phases: tuple[Phase, ...], excluded_hosts: frozenset[str
 
 
 def _describe_departures(phase: Phase, excluded_hosts: frozenset[str]) -> Iterator[str]:
-    engines, replacements = phase.before.components, displaced_hosts(phase.start, phase.after)
+    components, replacements = phase.before.components, displaced_hosts(phase.start, phase.after)
     for host, members in _group_by_host(phase.before, phase.leaving).items():
         names = _join_names(member.component for member in members)
         if host in excluded_hosts:
             yield f"{host} is dead and leaves {names}. Never start it again in this network"
             continue
-        may_lead = any(engines[member.component].leading.roles for member in members)
+        may_lead = any(components[member.component].leading.roles for member in members)
         data_folders = _join_names(
             folder for member in members for folder in _retained_data_folders(phase.before, member)
         )

@@ -54,7 +54,7 @@ def _site_network(document: Document, host: str) -> IPv4Network:
     """Return the tunnel network of a host's site.
 
     A network that the cluster file sets takes precedence. Otherwise the default network of the site is used. But if
-    the file gives the site's hosts addresses that all lie outside that default, the /24 of those addresses is used.
+    the site's hosts have explicit addresses, all outside that default, the /24 of those addresses is used.
     """
     name = site_of(document, host)
     site = document.sites.get(name)
@@ -100,10 +100,10 @@ def find_vip_in_tunnel(spec: Spec) -> Iterator[FieldProblem]:
     """Yield an error for a floating address inside the tunnel."""
     if not spec.wireguard:
         return
-    for site in spec.by_site:
-        if (vip := site.edge.vip) and IPv4Address(vip) in site.network:
-            standby = site.site if site.site and site.site.standby else None
-            parent_path = ("sites", standby.name) if standby else ("layers", site.of_kind("edge")[0].name)
+    for site_spec in spec.by_site:
+        if (vip := site_spec.edge.vip) and IPv4Address(vip) in site_spec.network:
+            standby = site_spec.site if site_spec.site and site_spec.site.standby else None
+            parent_path = ("sites", standby.name) if standby else ("layers", site_spec.of_kind("edge")[0].name)
             message = f"vip {vip} lies inside the tunnel, where visitors cannot reach it"
             yield FieldProblem(
                 (*parent_path, "vip"), message, "use a public address that your provider moves, and set `announce`"
@@ -112,10 +112,10 @@ def find_vip_in_tunnel(spec: Spec) -> Iterator[FieldProblem]:
 
 def find_unencrypted_traffic(document: Document) -> Iterator[FieldProblem]:
     """Yield an error if hosts would communicate across the internet without WireGuard."""
-    public = sorted(name for name, address in addresses_of(document).items() if is_public(address))
-    if not document.wireguard and (len(public) > 1 or (public and document.sites)):
+    names = sorted(name for name, address in addresses_of(document).items() if is_public(address))
+    if not document.wireguard and (len(names) > 1 or (names and document.sites)):
         yield FieldProblem(
-            ("hosts", public[0], "address"),
-            f"{', '.join(public)} would talk over public addresses, and not all traffic between hosts is encrypted",
+            ("hosts", names[0], "address"),
+            f"{', '.join(names)} would talk over public addresses, and not all traffic between hosts is encrypted",
             "write `wireguard: true`, or give each host a private `address` and move its public one to `public`",
         )

@@ -18,7 +18,7 @@ ReadText = Callable[[str], str]
 def check_user_files(
     spec: Spec, components: Mapping[str, Component], read: ReadText, now: datetime
 ) -> Iterator[Problem | Finding]:
-    """Yield the problems and findings for the files that a valid spec names; ``read`` raises SourceError."""
+    """Yield the problems and findings for the files named in a valid spec. ``read`` may raise SourceError."""
     yield from _mail_file_problems(spec, read)
     for layer in spec.layers.values():
         component = components[layer.engine]
@@ -54,7 +54,7 @@ def _unreadable_file_message(option: str, path: str, error: SourceError) -> tupl
 
 
 def source_folder_findings(source: Source, folder: PurePath, cluster_file: PurePath) -> Iterator[Finding]:
-    """Yield a finding if a source directory holds more than the application. Both paths must be resolved."""
+    """Yield a finding if the source folder holds more than the application. Both paths must be resolved."""
     location, remedy = f"layers.{source.name}.source", "give the application a folder of its own"
     if cluster_file.is_relative_to(folder):
         message = f"{quote_input(source.path)} is also the folder of this file: everything in it goes to the servers"

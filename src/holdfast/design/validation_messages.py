@@ -24,7 +24,7 @@ _EXPECTED_TYPES = {
     "tuple_type": "a list",
     "none_required": "empty",
 }
-_NUMBERS = {"a whole number", "a number"}
+_NUMERIC_TYPES = {"a whole number", "a number"}
 
 # Examples for the places that users often get wrong: (section, depth) → example.
 _EXAMPLES = {
@@ -35,7 +35,7 @@ _EXAMPLES = {
 }
 
 # Keys that can never be omitted.
-_REQUIRED = {"name", "address", "hosts"}
+_REQUIRED_KEYS = {"name", "address", "hosts"}
 # Keys whose meaning depends on where they appear. If one of them is misplaced, the hint suggests no other section.
 _AMBIGUOUS_KEYS = {
     "port",
@@ -91,7 +91,9 @@ def drop_consequences(errors: Iterable[FieldProblem]) -> tuple[FieldProblem, ...
     """Drop the errors that merely result from another one, so that each cause is reported once."""
     all_errors = tuple(errors)
     bad_keys = {error.path for error in all_errors if error.on_key}
-    empty_parents = {error.path[:-1] for error in all_errors if error.is_empty_section and error.path not in bad_keys}
+    parents_of_empty_sections = {
+        error.path[:-1] for error in all_errors if error.is_empty_section and error.path not in bad_keys
+    }
 
     def is_consequence(error: FieldProblem) -> bool:
         enclosing_path = error.path[:-1] if error.on_key else error.path
@@ -102,7 +104,7 @@ def drop_consequences(errors: Iterable[FieldProblem]) -> tuple[FieldProblem, ...
         # The next two cases indicate wrong indentation: a missing key that appears elsewhere, and an unknown key
         # that is a sibling of an empty section.
         is_misplaced = any(path[-1] == error.missing_key for path in bad_keys)
-        is_beside_empty = error.path in bad_keys and error.path[:-1] in empty_parents
+        is_beside_empty = error.path in bad_keys and error.path[:-1] in parents_of_empty_sections
         return is_below_bad_key or is_beside_empty or bool(error.missing_key and (is_misspelt or is_misplaced))
 
     first_by_undefined_name = {error.undefined_name: error for error in reversed(all_errors) if error.undefined_name}
@@ -173,7 +175,7 @@ def _value_errors(errors_by_path: Mapping[Path, list[Any]]) -> list[FieldProblem
 
 def _no_value_error(path: Path, expected: str) -> FieldProblem:
     example = _EXAMPLES.get((str(path[0]), len(path)))
-    omit_hint = "" if example or path[-1] in _REQUIRED or isinstance(path[-1], int) else ", or leave it out"
+    omit_hint = "" if example or path[-1] in _REQUIRED_KEYS or isinstance(path[-1], int) else ", or leave it out"
     if expected == "a mapping of keys":
         hint = f"indent its keys below it{omit_hint}" + (f", for example {example}" if example else "")
         return FieldProblem(path, f"{describe_path(path)} has no value", hint, is_empty_section=True)
@@ -181,16 +183,16 @@ def _no_value_error(path: Path, expected: str) -> FieldProblem:
 
 
 def _value_error(path: Path, errors: list[Any]) -> FieldProblem:
-    kinds = [_EXPECTED_TYPES[error["type"]] for error in errors if error["type"] in _EXPECTED_TYPES]
-    if not kinds and all(error["input"] is None for error in errors):
+    expected_types = [_EXPECTED_TYPES[error["type"]] for error in errors if error["type"] in _EXPECTED_TYPES]
+    if not expected_types and all(error["input"] is None for error in errors):
         return _no_value_error(path, "")
-    if len(kinds) == len(errors):
-        return _wrong_type_error(path, list(dict.fromkeys(kinds)), errors[0]["input"])
+    if len(expected_types) == len(errors):
+        return _wrong_type_error(path, list(dict.fromkeys(expected_types)), errors[0]["input"])
     # A value that may have several types gets one error for each of them.
-    choices = sorted({_error_text(error) for error in errors if error["type"] not in _EXPECTED_TYPES})
-    if len(choices) + len(kinds) > 1 and all(text.startswith("must be ") for text in choices):
-        return FieldProblem(path, f"{describe_path(path)} {' or '.join([*choices, *dict.fromkeys(kinds)])}")
-    text, hint = choices[0], next(filter(None, map(_hint, errors)), "")
+    texts = sorted({_error_text(error) for error in errors if error["type"] not in _EXPECTED_TYPES})
+    if len(texts) + len(expected_types) > 1 and all(text.startswith("must be ") for text in texts):
+        return FieldProblem(path, f"{describe_path(path)} {' or '.join([*texts, *dict.fromkeys(expected_types)])}")
+    text, hint = texts[0], next(filter(None, map(_hint, errors)), "")
     separator = "" if text.startswith(("must ", "cannot ")) else ":"
     return FieldProblem(path, f"{describe_path(path)}{separator} {text}", hint)
 
@@ -227,7 +229,7 @@ def _type_hint(path: Path, expected: list[str], value: Any) -> str:
         if value is True:
             return "it is not a boolean option (see docs/reference/cluster-yaml.md); for the word itself, use quotes"
         return "leave it out" if value is False else "write it in quotes"
-    if _NUMBERS & set(expected) and isinstance(value, str):
+    if _NUMERIC_TYPES & set(expected) and isinstance(value, str):
         return "write it without quotes" if value.strip().isdecimal() else ""
     if "true or false" in expected and isinstance(value, str):
         return "write true or false, without quotes; in YAML 1.2, yes, no, on and off are text"
@@ -237,20 +239,20 @@ def _type_hint(path: Path, expected: list[str], value: Any) -> str:
 
 
 def _error_text(error: Any) -> str:
-    kind, context = error["type"], error.get("ctx", {})
-    if kind in {"value_error", "assertion_error"}:
+    error_type, context = error["type"], error.get("ctx", {})
+    if error_type in {"value_error", "assertion_error"}:
         return str(context.get("error", error["msg"]))
-    if kind in {"literal_error", "enum"}:
+    if error_type in {"literal_error", "enum"}:
         return f"must be {context['expected']}" + _choice_suggestion(error["input"], context["expected"])
-    if kind == "string_pattern_mismatch":
+    if error_type == "string_pattern_mismatch":
         return f"must have the form {context['pattern']}"
-    if kind == "too_short":
+    if error_type == "too_short":
         noun = "item" if context["min_length"] == 1 else "items"
         return f"must have at least {context['min_length']} {noun}"
-    return _rephrase_library_message(error["msg"])
+    return _rephrase_pydantic_message(error["msg"])
 
 
-def _rephrase_library_message(message: str) -> str:
+def _rephrase_pydantic_message(message: str) -> str:
     message = message.replace("greater than or equal to", "at least").replace("less than or equal to", "at most")
     return re.sub("^(Input|String|Value|List|Tuple|Dictionary) should ", "must ", message).removesuffix(".")
 

@@ -1,4 +1,4 @@
-"""Complete a spec with the facts that commands record in the vault instead of the cluster file."""
+"""Complete a spec with the values that are stored in the vault rather than in the cluster file."""
 
 from collections.abc import Mapping
 from dataclasses import replace

@@ -36,16 +36,16 @@ _INT = re.compile(r"[-+]?[0-9]{1,18}")
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]{1,2})?")
 _NULLS = {"", "~", "null", "Null", "NULL"}
 _BOOLEANS = {"true": True, "True": True, "TRUE": True, "false": False, "False": False, "FALSE": False}
-_TAB = re.compile(r" *\t")
+_TAB_INDENT = re.compile(r" *\t")
 _SURROGATE_PAIR = re.compile("[\ud800-\udbff][\udc00-\udfff]")
-_SEPARATOR = re.compile("[\x85\u2028\u2029]")
+_UNICODE_LINE_BREAK = re.compile("[\x85\u2028\u2029]")
 _CONTENT_LINE = re.compile(" *[^ #]")
 _KEY_WITHOUT_SPACE = re.compile(r" *(- +)?[A-Za-z_][\w-]*:(?=[^\s:/])")
 _STRUCTURED_LINE = re.compile(r":( |$)|^ *(- |[\[\]{}#]|---)|,$")
-_NO_SPACE = ("a space is missing after ':'", "write 'key: value'")
+_MISSING_SPACE_ERROR = ("a space is missing after ':'", "write 'key: value'")
 # Characters forbidden in values: control characters except tab and line feed, lone surrogates, and Unicode
 # noncharacters.
-_FORBIDDEN = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff\ufdd0-\ufdef\ufeff\ufffe\uffff]")
+_FORBIDDEN_CHARACTER = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff\ufdd0-\ufdef\ufeff\ufffe\uffff]")
 
 # (fragment of the parser's message, our message, hint)
 _PARSER_MESSAGES = (
@@ -81,7 +81,7 @@ class WrittenFloat(float):
     written: str
 
 
-# Messages of the parser whose real cause may be in an earlier line; see `_find_root_cause`.
+# Parser messages whose real cause may be in an earlier line; see `_find_root_cause`.
 _MESSAGES_AFTER_MISREAD_LINE = {"mapping values are not allowed", "could not find expected ':'"}
 
 
@@ -128,8 +128,8 @@ class _FatalSyntaxError(Exception):
 def read(text: str, file: str) -> tuple[Node | None, tuple[LocatedError, ...]]:
     """Return the root node (None if there is none or parsing fails) and all syntax errors.
 
-    The parser is slow, and a command often reads one text several times. So callers share the nodes, and must not
-    change them.
+    The parser is slow, and a command often reads one text several times. The result is therefore cached, and
+    callers must not change the nodes.
     """
     try:
         _reject_unsafe_characters(text)
@@ -202,13 +202,13 @@ def _reject_unsafe_characters(text: str) -> None:
         raise _FatalSyntaxError(
             _mark_at_offset(text, offset), "a NUL byte: this is a binary file, not a cluster file"
         )
-    if match := _SEPARATOR.search(text):
+    if match := _UNICODE_LINE_BREAK.search(text):
         message = f"the character U+{ord(match[0]):04X} ends a line for some programs and not for others"
         raise _FatalSyntaxError(_mark_at_offset(text, match.start()), message, "remove it")
 
 
 def _tab_errors(text: str, file: str) -> tuple[LocatedError, ...]:
-    matches = ((number, _TAB.match(line)) for number, line in enumerate(text.splitlines(), start=1))
+    matches = ((number, _TAB_INDENT.match(line)) for number, line in enumerate(text.splitlines(), start=1))
     marks = [Mark(number, tab.end()) for number, tab in matches if tab]
     hint = "YAML allows spaces only: use two spaces"
     return tuple(at.to_error(file, f"line {at.line} is indented by a tab", hint) for at in marks)
@@ -227,13 +227,13 @@ def _find_root_cause(text: str, error: _FatalSyntaxError) -> tuple[Mark, str, st
     YAML reads a line without "key: value" as a string that continues on the next line, where the error then appears.
     """
     at, lines = error.at, text.splitlines()
-    content_lines = [number for number, line in enumerate(lines[: at.line - 1], 1) if _CONTENT_LINE.match(line)]
-    for number in (*content_lines[-1:], *([at.line] if at.line <= len(lines) else [])):
+    line_numbers = [number for number, line in enumerate(lines[: at.line - 1], 1) if _CONTENT_LINE.match(line)]
+    for number in (*line_numbers[-1:], *([at.line] if at.line <= len(lines) else [])):
         if match := _KEY_WITHOUT_SPACE.match(lines[number - 1]):
-            return (Mark(number, match.end()), *_NO_SPACE)
-    previous_line = lines[content_lines[-1] - 1] if content_lines else ""
+            return (Mark(number, match.end()), *_MISSING_SPACE_ERROR)
+    previous_line = lines[line_numbers[-1] - 1] if line_numbers else ""
     if error.follows_misread_line and previous_line and not _STRUCTURED_LINE.search(previous_line):
-        mark = Mark(content_lines[-1], len(previous_line) - len(previous_line.lstrip()) + 1)
+        mark = Mark(line_numbers[-1], len(previous_line) - len(previous_line.lstrip()) + 1)
         return mark, "this line is not 'key: value'", "put a colon and a space after each key"
     return None
 
@@ -334,7 +334,7 @@ class _Builder:
 
     def _read_scalar(self, event: ScalarEvent, at: Mark) -> Node:
         text = _join_surrogates(event.value)
-        if match := _FORBIDDEN.search(text):
+        if match := _FORBIDDEN_CHARACTER.search(text):
             self.errors.append((at, f"the character U+{ord(match[0]):04X} is not allowed in a value", "remove it"))
             return Node(at, "")
         return Node(at, parse_scalar(text) if event.style is None else text)
@@ -354,19 +354,19 @@ class _Builder:
         if not isinstance(event, ScalarEvent):
             hint = "quote text that begins with '*', '{' or '['"
             raise _FatalSyntaxError(at, "a key must be plain text, not a list, mapping or alias", hint)
-        # A key is always text. Reading it as a scalar reports any forbidden character, and then gives "".
+        # A key is always text. If it has a forbidden character, `_read_scalar` records an error and gives "".
         name = "" if self._read_scalar(event, at).value == "" else _join_surrogates(event.value)
         node = self._read_node(next(self._events), depth + 1)
         if name == "<<" and event.style is None:
             hint = "to reuse a value, give it an anchor (&name) and refer to it with an alias (*name)"
             self.errors.append((at, "YAML 1.2 has no merge keys (<<)", hint))
         if node.value is None and event.style is None and (match := _KEY_WITHOUT_SPACE.match(name)):
-            self.errors.append((Mark(at.line, at.column + match.end() - 1), *_NO_SPACE))
+            self.errors.append((Mark(at.line, at.column + match.end() - 1), *_MISSING_SPACE_ERROR))
             name, node = name[: match.end() - 1], Node(at, parse_scalar(name[match.end() :]))
         if name in entries:
-            first = entries[name].at.line
+            first_line = entries[name].at.line
             self.errors.append(
-                (at, f"duplicate key {quote_input(name)}, first given in line {first}", "keep one of them")
+                (at, f"duplicate key {quote_input(name)}, first given in line {first_line}", "keep one of them")
             )
         entries.setdefault(name, Entry(at, node))
 
@@ -376,9 +376,9 @@ class _Builder:
     def _read_alias(self, event: AliasEvent, at: Mark) -> Node:
         anchored_node = self._anchors.get(event.anchor)
         if anchored_node is None:
-            written = quote_input(f"*{event.anchor}")
-            hint = f"a wildcard needs quotes: write {written}" if event.anchor.startswith(".") else ""
-            raise _FatalSyntaxError(at, f"the alias {written} refers to no complete, earlier anchor", hint)
+            alias = quote_input(f"*{event.anchor}")
+            hint = f"a wildcard needs quotes: write {alias}" if event.anchor.startswith(".") else ""
+            raise _FatalSyntaxError(at, f"the alias {alias} refers to no complete, earlier anchor", hint)
         self._count_nodes(at, anchored_node.size)
         return replace(anchored_node, at=at)
 

@@ -1,4 +1,4 @@
-"""Connections to hosts that are opened on first use, and reopened after a fault has broken them."""
+"""Connections to hosts. Each is opened on first use, and reopened after a fault has broken it."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -9,12 +9,12 @@ from holdfast.runner.fleet import Connect
 from holdfast.wire.base import Wire, WireError
 
 CLOSE_TIMEOUT_S = 2.0
-# A broken connection cannot close cleanly, and a longer wait for that would delay reconnecting.
+# A broken connection cannot close cleanly, and waiting longer would delay reconnecting.
 DISCARD_TIMEOUT_S = 0.5
 
 
 class HostConnections:
-    """Keeps one connection to each host, which all callers share. ``connect`` opens a connection."""
+    """Keeps one shared connection to each host. ``connect`` opens a connection."""
 
     def __init__(self, connect: Connect) -> None:
         self._connect = connect

@@ -25,9 +25,9 @@ from holdfast.drills.statistics import is_keeping_up, is_steady, success_times
 from holdfast.model.fault import HYPERVISOR, Injection, Targets
 from holdfast.runner.errors import RunError
 
-# The types of request ("paths") by which a drill measures an outage. Writes on WRITE_PATHS must never be lost.
+# The types of request (`Request.path`) by which a drill measures an outage. Writes in WRITE_PATHS must never be lost.
 WRITE_PATHS, CACHE_PATHS, READ_PATHS = ("write order", "sql write"), ("cache write",), ("read page",)
-# The longest pause between two successful requests that counts as normal. Before the first fault, it is also the
+# The longest normal pause between two successful requests. Before the first fault, it is also the
 # longest latency at which a client counts as served in time.
 PAUSE_MAX_S = 1.0
 # How long the clients run before the first fault, and after the cluster has recovered.
@@ -116,7 +116,7 @@ class _Drill:
         )
 
     def _is_healthy(self, status: Status, since_s: float) -> bool:
-        """Return whether the cluster is healthy enough for a caller that has been waiting since ``since_s``.
+        """Return whether the cluster is healthy enough. ``since_s`` is the time at which the wait began.
 
         After a while, only the members that customers need must be healthy, unless the drill uses both sites.
         """
@@ -125,7 +125,7 @@ class _Drill:
         return status.is_good_enough_after(self.clock() - since_s)
 
     async def prepare(self) -> None:
-        """Wait for a healthy cluster, and for clients that are served in time. Raises DrillError."""
+        """Wait for a healthy cluster, start the clients, and wait until they keep up. Raises DrillError."""
         await self.injector.open([HYPERVISOR] if self.environment.hypervisor else [])
         await self._wait_healthy()
         try:
@@ -152,13 +152,15 @@ class _Drill:
     async def _wait_served(self) -> None:
         """Wait until clients are served in time, so that gaps caused by overload are not blamed on the fault."""
         begun_s, window_s = self.clock(), WARMUP_S / 2
-        while slow_paths := [
-            path
-            for path, history in self._histories(*WRITE_PATHS, *READ_PATHS).items()
+        while slow_request_types := [
+            request_type
+            for request_type, history in self._histories(*WRITE_PATHS, *READ_PATHS).items()
             if not is_keeping_up(history, self.clock(), window_s, PAUSE_MAX_S)
         ]:
             if self.clock() - begun_s > READY_TIMEOUT_S:
-                reason = f"clients are not served in time although nothing is broken ({', '.join(slow_paths)})"
+                reason = (
+                    f"clients are not served in time although nothing is broken ({', '.join(slow_request_types)})"
+                )
                 raise DrillError(f"{reason}: the load is too high. For heavy pages, lower `drills.pages_per_second`")
             await self._show_progress(POLL_S, "waiting until clients are served in time")
 
@@ -262,7 +264,7 @@ class _Drill:
         evidence = await self.injector.wait_for_evidence(injections, until_s, self.stop_event)
         if hold_s:
             await self._sleep_until(from_s + hold_s)
-            # Collect the evidence again at the end, when counters such as that of dropped packets are highest.
+            # Collect the evidence again at the end, when counters (of dropped packets, for example) are highest.
             evidence = (
                 await self.injector.wait_for_evidence(injections, until_s=0.0, stop=self.stop_event) or evidence
             )
@@ -363,19 +365,23 @@ class _Drill:
             await self.injector.close()
             await self.loads.close()
 
-    def _histories(self, *paths: str) -> dict[str, History]:
-        """Return the histories of the given paths, for every application. Paths without requests are omitted."""
-        return {name: history for name, history in self.loads.histories.items() if without_application(name) in paths}
+    def _histories(self, *request_types: str) -> dict[str, History]:
+        """Return the histories of the given request types, for every application. Empty histories are omitted."""
+        return {
+            name: history
+            for name, history in self.loads.histories.items()
+            if without_application(name) in request_types
+        }
 
     async def _show_progress(self, duration_s: float, activity: str) -> None:
         """Wait for ``duration_s`` while showing ``activity`` and the clients' progress in the status line."""
         begun_s = self.clock()
         while (remaining_s := begun_s + duration_s - self.clock()) > 0:
             now_s, gaps = self.clock(), ""
-            for path, history in self._histories(*WRITE_PATHS, *READ_PATHS).items():
+            for request_type, history in self._histories(*WRITE_PATHS, *READ_PATHS).items():
                 gap_s = now_s - max(_last_success_s(history), self.loads.begun_s)
                 if gap_s > PAUSE_MAX_S:
-                    gaps += f"; no {path} for {gap_s:.0f} s"
+                    gaps += f"; no {request_type} for {gap_s:.0f} s"
             request_count = sum(map(len, self.loads.histories.values()))
             self.environment.show_status(f"{now_s:6.1f} s  {activity} ({request_count} requests{gaps})")
             await asyncio.sleep(min(POLL_S, remaining_s))

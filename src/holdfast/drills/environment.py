@@ -19,7 +19,7 @@ class Environment:
     - ``connect``: opens a connection to a host.
     - ``hypervisor``: None unless Holdfast controls the machines, as it does in a lab.
     - ``secrets``: the vault's secrets, by name.
-    - ``secret_names``: maps each secret's value to the name that replaces it in saved journals.
+    - ``secret_names``: maps each secret's value to the name that replaces it in saved logs.
     - ``ca``: the CA's certificate file.
     - ``say``: prints a line that stays on the screen.
     - ``show_status``: shows a status line, which the next call replaces.

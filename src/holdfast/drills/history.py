@@ -28,9 +28,9 @@ class Request:
     """One request of a client; times are seconds of one monotonic clock.
 
     - ``path``: the type of the request, such as ``sql write`` or ``read page``.
-    - ``intended_s``: the scheduled start. Latency counts from here, so it includes the time for which a request
-      had to wait before the client could send it.
-    - ``tries``: how often the request was sent. Retries use the same ``key`` and must take effect only once.
+    - ``intended_s``: the scheduled start. Latency counts from here, so it includes any time that the request
+      waited before the client could send it.
+    - ``tries``: how many times the request was sent. Retries use the same ``key`` and must take effect only once.
     - ``order``: the number of the order that the request placed in the sample shop application, or 0.
     - ``host``: the host that answered.
     - ``reason``: why the first try failed.
@@ -54,7 +54,7 @@ class Request:
 
     @property
     def ok(self) -> bool:
-        """Whether it was acknowledged."""
+        """Whether the request was acknowledged."""
         return self.outcome is Outcome.OK
 
     @property
@@ -66,14 +66,14 @@ class Request:
 History = tuple[Request, ...]
 
 
-def qualify_path(path: str, application: str) -> str:
-    """Qualify a path with its application, as in ``read page of news``. Pass "" if there is only one application."""
-    return f"{path} of {application}" if application else path
+def qualify_path(request_type: str, application: str) -> str:
+    """Append the application, if not empty, to a request type: ``read page`` becomes ``read page of news``."""
+    return f"{request_type} of {application}" if application else request_type
 
 
-def without_application(path: str) -> str:
-    """Strip the application from a path: ``read page of news`` becomes ``read page``."""
-    return path.partition(" of ")[0]
+def without_application(request_type: str) -> str:
+    """Strip the application from a request type: ``read page of news`` becomes ``read page``."""
+    return request_type.partition(" of ")[0]
 
 
 def requests_of_kind(history: Iterable[Request], kind: RequestKind) -> History:

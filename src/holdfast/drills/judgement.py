@@ -40,7 +40,7 @@ CACHE_BOUND_S = 3.5
 # Holdfast's own time limits were measured on an idle computer; a busy one may take twice as long. Limits from the
 # cluster file are applied exactly.
 BUSY_COMPUTER_FACTOR = 2.0
-H = TypeVar("H")
+HistoryT = TypeVar("HistoryT")
 
 
 def build_record(drill: DrillRun, design: Design, start_time: str, repeat_command: str) -> DrillRecord:
@@ -66,8 +66,8 @@ def build_record(drill: DrillRun, design: Design, start_time: str, repeat_comman
         paths=paths,
         moments=collect_moments(drill),
         points=latency_points(drill),
-        # A planned switch of sites has no election, so it has no failover phases. Any phases in the journals would
-        # come from undoing the switch.
+        # A planned switch of sites has no election, so it has no failover phases. Any phases in the system logs
+        # would come from undoing the switch.
         phases_s={} if is_planned_switch else dict(drill.observations.phases_s),
         old_leader_acked_s=measure_old_leader_acks_s(drill),
         healthy_after_s=drill.recovery_s,
@@ -105,7 +105,7 @@ def _judge_promises(
 
 def all_checks(drill: DrillRun) -> tuple[CheckResult, ...]:
     """Return the results of all checkers, and an unknown result for each source that could not be read back."""
-    loads, failures_s = drill.loads, tuple((fault.from_s, fault.to_s) for fault in drill.faults)
+    loads, fault_periods_s = drill.loads, tuple((fault.from_s, fault.to_s) for fault in drill.faults)
     ledgers = _ledgers(drill)
     if drill.site_lost_s is not None:
         ledgers = {name: without_tail(ledger, drill.site_lost_s) for name, ledger in ledgers.items()}
@@ -113,7 +113,9 @@ def all_checks(drill: DrillRun) -> tuple[CheckResult, ...]:
         *(result for name, ledger in ledgers.items() for result in _run_checker(name, ledger, check_ledger)),
         *_run_checker("registers", loads.registers.history if loads.registers else None, check_register),
         *_run_checker("bank", loads.bank.history if loads.bank else None, check_bank),
-        *_run_checker("cache", loads.cache.history(CACHE_BOUND_S, failures_s) if loads.cache else None, check_cache),
+        *_run_checker(
+            "cache", loads.cache.history(CACHE_BOUND_S, fault_periods_s) if loads.cache else None, check_cache
+        ),
         *_run_checker("files", loads.files.history if loads.files else None, check_files),
     )
     read_failures = tuple(
@@ -130,7 +132,7 @@ def _ledgers(drill: DrillRun) -> dict[str, LedgerHistory]:
 
 
 def _run_checker(
-    name: str, history: H | None, check: Callable[[H], tuple[CheckResult, ...]]
+    name: str, history: HistoryT | None, check: Callable[[HistoryT], tuple[CheckResult, ...]]
 ) -> tuple[CheckResult, ...]:
     if history is None:
         return ()
@@ -151,8 +153,8 @@ def judge_safety(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verd
     is_confirmed, keys_by_path = all(fault.is_confirmed for fault in drill.faults), drill.loads.final_keys
     if not keys_by_path:
         return judge_read_only(reads, is_confirmed, has_clients=bool(drill.loads.active_loads))
-    # The data must have been read back at the end of the drill. A cache may lose writes, so this is required of the
-    # cache only if clients write nowhere else.
+    # The data must have been read back at the end of the drill. A cache may lose writes, so its data is required
+    # only if clients write nowhere else.
     durable_keys = [keys for path, keys in keys_by_path.items() if without_application(path) in WRITE_PATHS]
     final_keys = durable_keys or list(keys_by_path.values())
     return overall_verdict(
@@ -232,7 +234,7 @@ def judge_writes_stop(drill: DrillRun, paths: Sequence[PathStatistics]) -> tuple
 
 def judge_failed_requests(requests: Mapping[str, History]) -> tuple[Promise, ...]:
     """Check that no request at the edge failed. A try that a customer had to repeat counts as failed."""
-    failed, total = _edge_tries(requests)
+    failed, total = _count_edge_tries(requests)
     if failed:
         verdict = Verdict.BROKEN
     else:
@@ -240,8 +242,8 @@ def judge_failed_requests(requests: Mapping[str, History]) -> tuple[Promise, ...
     return (Promise("no request fails", "0 failed", f"{failed} failed of {total}", verdict),)
 
 
-def _edge_tries(requests: Mapping[str, History]) -> tuple[int, int]:
-    """Return how many requests at the edge failed, and how many were made."""
+def _count_edge_tries(requests: Mapping[str, History]) -> tuple[int, int]:
+    """Return the number of failed tries at the edge, and the total number of tries there."""
     edge_paths = ("write order", *READ_PATHS)
     histories = [history for path, history in requests.items() if without_application(path) in edge_paths]
     failed = sum(request.failed_tries for history in histories for request in history)
@@ -265,7 +267,7 @@ def judge_no_loss(paths: Sequence[PathStatistics], safety: Verdict) -> tuple[Pro
 def judge_recovery_point(
     ledgers: Collection[LedgerHistory], site_lost_s: float, rpo_s: float, safety: Verdict
 ) -> tuple[Promise, ...]:
-    """Check that a failed site lost at most its last ``rpo_s`` of writes. If so, the verdict is ``safety``."""
+    """Check that a failed site lost at most ``rpo_s`` seconds of writes. If so, use ``safety`` as the verdict."""
     if not ledgers:
         return ()
     lost = sum(write.ok for ledger in ledgers for write in lost_tail(ledger, site_lost_s))
@@ -293,7 +295,7 @@ def report_vip_overlaps(
         return ()
     length_s = sum((overlap.until_s or overlap.at_s) - overlap.at_s for overlap in overlaps)
     gap_s = max((path.longest_gap_s for path in _served_paths(paths, READ_PATHS)), default=0.0)
-    failed, total = _edge_tries(requests)
+    failed, total = _count_edge_tries(requests)
     measured = (
         f"{length_s:.1f} s with two holders; {failed} of {total} requests failed, "
         f"no page was served for up to {gap_s:.1f} s"
@@ -350,12 +352,12 @@ def judge_no_failover(writes: History, fault_s: float) -> tuple[Promise, ...]:
 
 
 def judge_self_healing(drill: DrillRun) -> Promise:
-    """Judge whether the cluster healed itself after the faults were undone."""
-    limit = f"healthy within {drill.scenario.settle_s:g} s after the faults are undone"
+    """Judge whether the cluster recovered by itself after the faults were undone."""
+    target = f"healthy within {drill.scenario.settle_s:g} s after the faults are undone"
     if drill.recovery_s is None:
-        return Promise("the cluster recovers by itself", limit, drill.stop_reason or "not recovered", Verdict.BROKEN)
+        return Promise("the cluster recovers by itself", target, drill.stop_reason or "not recovered", Verdict.BROKEN)
     verdict = Verdict.KEPT if drill.recovery_s <= drill.scenario.settle_s else Verdict.BROKEN
-    return Promise("the cluster recovers by itself", limit, f"{drill.recovery_s:.1f} s", verdict)
+    return Promise("the cluster recovers by itself", target, f"{drill.recovery_s:.1f} s", verdict)
 
 
 def describe_first_unkept(promises: Iterable[Promise]) -> str:
@@ -367,7 +369,7 @@ def describe_first_unkept(promises: Iterable[Promise]) -> str:
 
 
 def collect_moments(drill: DrillRun) -> tuple[Moment, ...]:
-    """Return all observed events, sorted by time."""
+    """Return all moments of the drill, sorted by time."""
     maintenance = (Moment(drill.fault_s, "maintenance", drill.maintenance.text),) if drill.maintenance.text else ()
     moments = (*drill.observations.moments, *drill.observations.violations, *maintenance)
     return tuple(sorted(moments, key=lambda moment: moment.at_s))

@@ -29,7 +29,7 @@ class MaintenanceResult:
     - ``text``: a sentence that describes the outcome.
     - ``has_failed``: whether the operation did not finish.
     - ``has_begun``: whether it had started to make changes.
-    - ``undo_error``: why undoing the operation failed, or "" if that did not fail.
+    - ``undo_error``: why undoing the operation failed, or "" if there was no error.
     """
 
     text: str = ""
@@ -41,11 +41,11 @@ class MaintenanceResult:
 class MaintenanceRun:
     """A maintenance operation in progress. Does nothing if ``maintenance`` is None.
 
-    When the operation makes its first change, ``on_change`` is called and the event ``under_way`` is set. If it makes
-    no change, the event is set when it ends.
+    When the operation makes its first change, ``on_change`` is called and the event ``under_way`` is set. At the
+    latest, the event is set when the operation ends.
     """
 
-    def __init__(self, name: str, maintenance: Maintenance | None, on_change: Callable[[], None]) -> None:
+    def __init__(self, name: str, maintenance: Maintenance | None, on_change: ChangeCallback) -> None:
         self.under_way = asyncio.Event()
         self.result = MaintenanceResult()
         self._name = name
@@ -61,16 +61,16 @@ class MaintenanceRun:
     async def _perform(self) -> None:
         if self._maintenance is None:
             return
-        begun_s = time.monotonic()
+        started_s = time.monotonic()
         try:
             outcome = await self._maintenance.perform(self._report_change)
         except Exception as error:
             # Failure is expected under a fault, so it is recorded as an outcome.
-            text = f"the {self._name} failed after {time.monotonic() - begun_s:.1f} s: {error}"
+            text = f"the {self._name} failed after {time.monotonic() - started_s:.1f} s: {error}"
             self.result = MaintenanceResult(text, has_failed=True, has_begun=self.under_way.is_set())
         else:
             detail = f": {outcome}" if isinstance(outcome, str) else ""
-            self.result = MaintenanceResult(f"the {self._name} took {time.monotonic() - begun_s:.1f} s{detail}")
+            self.result = MaintenanceResult(f"the {self._name} took {time.monotonic() - started_s:.1f} s{detail}")
         finally:
             self.under_way.set()
 

@@ -1,4 +1,4 @@
-"""Give the drill's clients CPU priority: a starved client would measure gaps that the cluster never had."""
+"""Raise the CPU priority of the drill's clients. A starved client would report outages that never happened."""
 
 import os
 from collections.abc import Iterator
@@ -15,8 +15,8 @@ AUTOGROUP = Path("/proc/self/autogroup")
 def raise_priority(autogroup: Path = AUTOGROUP) -> bool:
     """Raise the priority of the calling thread and its session. Returns False if that is not permitted.
 
-    The clients need this in a lab, where they share CPUs with the servers that they measure. Threads and processes
-    that the calling thread starts do not inherit its priority.
+    The clients need this in a lab, where they share CPUs with the servers that they measure. New threads and
+    processes do not inherit the priority of the calling thread.
     """
     try:
         os.sched_setscheduler(0, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))

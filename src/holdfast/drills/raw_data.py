@@ -1,4 +1,4 @@
-"""The raw data that a drill hands over to be judged."""
+"""The raw data collected during a drill."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -14,9 +14,9 @@ from holdfast.drills.scenario import Scenario
 class DrillRun:
     """The raw data of a drill, from which its verdict is derived. Times are on the drill's clock.
 
-    - ``fault_s``, ``healed_s``: when the faults began, and when the last one was undone (the *healing*).
+    - ``fault_s``, ``healed_s``: when the faults began, and when the last one was undone.
     - ``diagnoses``: for each fault, a sentence that says what an operator should have concluded.
-    - ``recovery_s``: the time from healing to recovery, or None if the cluster did not recover.
+    - ``recovery_s``: the time from ``healed_s`` to recovery, or None if the cluster did not recover.
     - ``stop_reason``: why the drill was stopped early, or "".
     - ``read_errors``: the error for each source whose data could not be read back.
     - ``site_lost_s``: when the failover to the other site began, or None if no site was abandoned.

@@ -31,7 +31,7 @@ class InjectedFault:
 
     - ``target``: the name by which the scenario selects the hosts to hit, such as ``leader``.
     - ``hosts``: the hosts that the target referred to when the fault was injected.
-    - ``evidence``: sentences that show that the fault took effect.
+    - ``evidence``: sentences showing that the fault took effect.
     - ``undone_by_timer``: whether the undo timer on the machine (a dead man's switch) undid the fault before the
       drill did.
     """
@@ -71,8 +71,8 @@ class PathStatistics:
     """The statistics of one type of request (``read page``, ``write order``, ``sql write``, ``cache write``, …).
 
     - ``acknowledged``, ``failed``, ``indeterminate``: the number of requests with each outcome.
-    - ``took_effect``: the number of indeterminate writes that were present in the end.
-    - ``lost``: the number of acknowledged writes that were missing in the end; None if nothing could be read back.
+    - ``took_effect``: the number of indeterminate writes that were present at the end.
+    - ``lost``: the number of acknowledged writes that were missing at the end; None if nothing could be read back.
     - ``gap_from_s``: when the longest gap between two successes began.
     - ``recovered_s``: the time from the first fault to the first success after the longest gap; None if there was no
       fault or no such success.
@@ -95,7 +95,7 @@ class PathStatistics:
 
 @dataclass(frozen=True, slots=True)
 class CheckResult:
-    """The result of checking one rule. ``text`` has the counts, ``examples`` the keys or times of violations."""
+    """The result of checking one rule. ``text`` has the counts. ``examples`` has keys or times of violations."""
 
     rule: str
     verdict: Verdict
@@ -110,7 +110,7 @@ class CheckResult:
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """A promise, its target and the measured value."""
+    """A promise, with the promised value (``target``) and the measured value."""
 
     sentence: str
     target: str
@@ -120,7 +120,7 @@ class Promise:
 
 @dataclass(frozen=True, slots=True)
 class LatencyPoint:
-    """One request in the latency plot: its intended start, its duration and its outcome."""
+    """One request in the latency plot: its type (``path``), scheduled start, duration and outcome."""
 
     path: str
     at_s: float

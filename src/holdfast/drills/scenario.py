@@ -1,4 +1,4 @@
-"""Scenarios: which faults are injected when and where, and what must hold. Values only."""
+"""Scenarios: which faults are injected when and where, and what the cluster promises. Data only."""
 
 import random
 from dataclasses import dataclass
@@ -44,7 +44,7 @@ class Scenario:
     """The definition of a drill: its faults, and optional maintenance that runs at the same time.
 
     - ``codes``: the codes of the known disasters that the drill simulates; see `faults.catalogue`.
-    - ``promise``: the condition that must hold.
+    - ``promise``: the condition that the cluster must meet.
     - ``maintenance``: the maintenance operation during which the faults are injected, such as `SWITCHOVER`; "" for
       none.
     - ``settle_s``: how long the cluster may take to become healthy after the last fault is undone.
@@ -52,8 +52,8 @@ class Scenario:
     - ``must_refuse_writes``: whether the database must refuse writes while the faults last. The promised recovery
       time then counts from the moment at which the last fault is undone.
     - ``must_keep_leader``: whether the database's leader must remain the same.
-    - ``max_pause_s``: the longest pause that maintenance may cause for clients. If it is not 0, it replaces a longer
-      promised recovery time, and no request at the edge may fail.
+    - ``max_pause_s``: the longest pause that maintenance may cause for clients. 0 means no separate limit.
+      Otherwise it caps the promised recovery time, and no request at the edge may fail.
     - ``uses_both_sites``: whether the drill needs two sites and has clients at both. Targets refer to the site in
       charge.
     - ``keeps_targets``: whether targets keep referring to the hosts that they matched at the start, even if roles

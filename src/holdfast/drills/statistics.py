@@ -33,38 +33,34 @@ def success_times(history: Iterable[Request], kind: RequestKind) -> tuple[float,
     return tuple(sorted(request.ended_s for request in requests_of_kind(history, kind) if request.ok))
 
 
-def longest_gap(moments_s: Iterable[float], begin_s: float, end_s: float) -> Gap:
-    """Return the longest gap between the times ``moments_s`` in the interval from ``begin_s`` to ``end_s``.
+def longest_gap(success_times_s: Iterable[float], begin_s: float, end_s: float) -> Gap:
+    """Return the longest gap between successes in the interval from ``begin_s`` to ``end_s``.
 
-    The gaps before the first time and after the last one count too. Times outside the interval are ignored, and the
+    The gaps before the first success and after the last one count too. Times outside the interval are ignored. The
     first gap wins a tie. Raises ValueError if the interval ends before it begins.
     """
     if end_s < begin_s:
         raise ValueError(f"the interval ends at {end_s}, before it begins at {begin_s}")
-    times_s = [begin_s, *sorted(moment_s for moment_s in moments_s if begin_s <= moment_s <= end_s), end_s]
-    gaps = (Gap(before, after) for before, after in pairwise(times_s))
+    boundaries_s = [begin_s, *sorted(time_s for time_s in success_times_s if begin_s <= time_s <= end_s), end_s]
+    gaps = (Gap(before, after) for before, after in pairwise(boundaries_s))
     return max(gaps, key=lambda gap: gap.length_s)
 
 
-def is_steady(moments_s: Iterable[float], now_s: float, window_s: float, gap_max_s: float) -> bool:
-    """Return whether no gap between successes exceeded ``gap_max_s`` in the last ``window_s`` seconds.
-
-    ``moments_s`` are the times of the successes.
-    """
-    return longest_gap(moments_s, now_s - window_s, now_s).length_s <= gap_max_s
+def is_steady(success_times_s: Iterable[float], now_s: float, window_s: float, gap_max_s: float) -> bool:
+    """Return whether no gap between successes exceeded ``gap_max_s`` in the last ``window_s`` seconds."""
+    return longest_gap(success_times_s, now_s - window_s, now_s).length_s <= gap_max_s
 
 
 def is_keeping_up(history: Iterable[Request], now_s: float, window_s: float, late_s: float) -> bool:
     """Return whether the cluster keeps up with the load, completing requests within ``late_s``.
 
-    The examined period lasts ``window_s`` and ends ``late_s`` before now, so any request from it that has not
-    finished is late. Individual requests may be late or fail, but the gap between two timely requests must not exceed
-    ``late_s``.
+    The examined period lasts ``window_s`` and ends ``late_s`` before now, so all its unfinished requests are late.
+    Individual requests may be late or fail, but the gap between two timely requests must not exceed ``late_s``.
     """
-    on_time_s = [
+    timely_starts_s = [
         request.intended_s for request in history if request.ok and request.ended_s - request.intended_s <= late_s
     ]
-    return is_steady(on_time_s, now_s - late_s, window_s, late_s)
+    return is_steady(timely_starts_s, now_s - late_s, window_s, late_s)
 
 
 def percentile(values: Sequence[float], percent: float) -> float | None:
@@ -104,8 +100,8 @@ def path_statistics(
     """
     outcomes = Counter(request.outcome for request in requests)
     latencies_s = [request.ended_s - request.intended_s for request in requests if request.ok]
-    moments_s = tuple(sorted(request.ended_s for request in requests if request.ok))
-    gap = longest_gap(moments_s, begin_s, end_s)
+    success_times_s = tuple(sorted(request.ended_s for request in requests if request.ok))
+    gap = longest_gap(success_times_s, begin_s, end_s)
     took_effect = lost = None
     if final_keys is not None:
         writes = requests_of_kind(requests, RequestKind.WRITE)
@@ -120,7 +116,7 @@ def path_statistics(
         lost=lost,
         longest_gap_s=round_up(gap.length_s, DIGITS),
         gap_from_s=gap.from_s,
-        recovered_s=recovery_time_s(moments_s, begin_s, first_fault_s, end_s),
+        recovered_s=recovery_time_s(success_times_s, begin_s, first_fault_s, end_s),
         p50_s=_round_up_optional(percentile(latencies_s, 50)),
         p99_s=_round_up_optional(percentile(latencies_s, 99)),
         p999_s=_round_up_optional(percentile(latencies_s, 99.9)),
@@ -132,18 +128,17 @@ def _round_up_optional(value: float | None) -> float | None:
 
 
 def recovery_time_s(
-    moments_s: tuple[float, ...], begin_s: float, first_fault_s: float | None, end_s: float
+    success_times_s: tuple[float, ...], begin_s: float, first_fault_s: float | None, end_s: float
 ) -> float | None:
     """Return the time from the first fault to the success that ended the longest gap after that fault.
 
-    ``moments_s`` are the times of the successes. Returns 0 if the gap does not count as an interruption, because it
-    lasted at most `UNINTERRUPTED_S`, or at most twice as long as the longest gap before the fault. Returns None if
-    there was no fault, or no success after the gap.
+    Returns 0 if the gap is too short to count as an interruption: at most `UNINTERRUPTED_S`, or at most twice the
+    longest gap before the fault. Returns None if there was no fault, or no success after the gap.
     """
     if first_fault_s is None or not begin_s <= first_fault_s <= end_s:
         return None
-    gap = longest_gap(moments_s, first_fault_s, end_s)
-    baseline_gap_s = longest_gap(moments_s, begin_s, first_fault_s).length_s
+    gap = longest_gap(success_times_s, first_fault_s, end_s)
+    baseline_gap_s = longest_gap(success_times_s, begin_s, first_fault_s).length_s
     if gap.length_s <= max(UNINTERRUPTED_S, 2 * baseline_gap_s):
         return 0.0
-    return round_up(gap.to_s - first_fault_s, DIGITS) if gap.to_s in moments_s else None
+    return round_up(gap.to_s - first_fault_s, DIGITS) if gap.to_s in success_times_s else None

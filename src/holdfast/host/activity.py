@@ -1,4 +1,4 @@
-"""Measure the activity of processes from the kernel's counters, to distinguish work from waiting."""
+"""Measure the activity of processes with the kernel's counters, to distinguish work from waiting."""
 
 import os
 import time
@@ -16,7 +16,7 @@ class Activity(NamedTuple):
     - ``written_bytes``: the bytes written to files, pipes and sockets.
     - ``disk_bytes``: the bytes read from and written to disks.
     - ``processor_s``: the processor time used.
-    - ``wakeups``: the voluntary context switches. A process that walks through a network file system raises only this
+    - ``wakeups``: the voluntary context switches. A process that traverses a network file system increases only this
       counter, because it mostly waits for one round trip after another.
     """
 
@@ -110,9 +110,9 @@ def measure_activity(pids: Iterable[int]) -> Activity:
             ticks += sum(map(int, _read_stat_fields(folder)[11:15]))
             for thread in (folder / "task").iterdir():
                 wakeups += _read_counters(thread / "status").get(b"voluntary_ctxt_switches", 0)
-        traffic = _read_counters(folder / "io")
-        written_bytes += traffic.get(b"wchar", 0)
-        disk_bytes += traffic.get(b"read_bytes", 0) + traffic.get(b"write_bytes", 0)
+        io_counters = _read_counters(folder / "io")
+        written_bytes += io_counters.get(b"wchar", 0)
+        disk_bytes += io_counters.get(b"read_bytes", 0) + io_counters.get(b"write_bytes", 0)
     return Activity(written_bytes, disk_bytes, ticks / os.sysconf("SC_CLK_TCK"), wakeups)
 
 

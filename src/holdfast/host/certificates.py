@@ -14,7 +14,7 @@ from holdfast.host.errors import HostError
 LIFETIME = timedelta(days=90)
 # A server renews a certificate this long before it expires. If less time is left, the renewal is overdue.
 RENEW_BEFORE = timedelta(days=30)
-# A certificate is valid from this long before it was issued, because the verifier's clock may be behind.
+# The start of a certificate's validity is backdated by this much, because the verifier's clock may be behind.
 BACKDATE = timedelta(hours=1)
 FOLDER = Path("/var/lib/holdfast/certificates")
 _PEM_BLOCK = re.compile(r"-----BEGIN ([A-Z ]+)-----.+?-----END \1-----\n", re.DOTALL)

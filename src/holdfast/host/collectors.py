@@ -26,7 +26,7 @@ from holdfast.host.waiting import FOREVER
 
 Data = dict[str, Any]
 _EMPTY: Mapping[str, Any] = MappingProxyType({})
-# A time in DER, as UTCTime or as GeneralizedTime. A certificate's first two times are the limits of its validity.
+# A DER timestamp (UTCTime or GeneralizedTime). The first two in a certificate are the start and end of its validity.
 _DER_TIME = re.compile(rb"(?:\x17\x0d|\x18\x0f(\d\d))(\d{6})(\d{6})Z")
 
 
@@ -50,7 +50,7 @@ def read_unit_states(*units: str) -> list[str]:
 
 
 def read_text(path: str) -> str | None:
-    """Return the stripped text of a file; None if it is missing. Raises OSError for a link that a service made."""
+    """Return the stripped text of a file; None if it is missing. Raises OSError for a service's symlink."""
     try:
         with files.open_for_reading(Path(path)) as file:
             return file.read().decode(errors="replace").strip()
@@ -89,12 +89,12 @@ def read_host_state(
     - ``listings``: a pattern for `read_mtimes`.
     - ``outputs``: a command for `run_command`.
     """
-    answer: Data = {"units": read_unit_states(*units)} if units else {}
-    answer |= {key: read_text(path) for key, path in texts.items()}
-    answer |= {key: read_json(path) for key, path in documents.items()}
-    answer |= {key: read_mtimes(pattern) for key, pattern in listings.items()}
-    answer |= {key: run_command(argv) for key, argv in outputs.items()}
-    return answer | {"now": time.time()}
+    host_state: Data = {"units": read_unit_states(*units)} if units else {}
+    host_state |= {key: read_text(path) for key, path in texts.items()}
+    host_state |= {key: read_json(path) for key, path in documents.items()}
+    host_state |= {key: read_mtimes(pattern) for key, pattern in listings.items()}
+    host_state |= {key: run_command(argv) for key, argv in outputs.items()}
+    return host_state | {"now": time.time()}
 
 
 def parse_validity(certificate_der: bytes) -> list[str]:
@@ -106,7 +106,7 @@ def parse_validity(certificate_der: bytes) -> list[str]:
     times = _DER_TIME.findall(certificate_der)[:2]
     if len(times) < 2:
         raise HostError("the certificate is malformed")
-    return [(b"%s%sT%sZ" % (century or b"20", day, clock)).decode() for century, day, clock in times]
+    return [(b"%s%sT%sZ" % (century or b"20", day, time_of_day)).decode() for century, day, time_of_day in times]
 
 
 def request_http(
@@ -125,23 +125,23 @@ def request_http(
 
     Returns ``status``, ``headers`` (in lower case) and ``body``; for HTTPS also the certificate's ``validity``.
     """
-    parts = urlsplit(url)
-    target = quote(f"{parts.path}?{parts.query}" if parts.query else parts.path, safe=punctuation)
-    fields = {"Host": parts.netloc, "User-Agent": "holdfast", "Accept": "*/*", **headers}
+    url_parts = urlsplit(url)
+    target = quote(f"{url_parts.path}?{url_parts.query}" if url_parts.query else url_parts.path, safe=punctuation)
+    request_headers = {"Host": url_parts.netloc, "User-Agent": "holdfast", "Accept": "*/*", **headers}
     if body:
-        fields["Content-Length"] = str(len(body.encode()))
-    header_lines = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
+        request_headers["Content-Length"] = str(len(body.encode()))
+    header_lines = "".join(f"{name}: {value}\r\n" for name, value in request_headers.items())
     request = f"{'POST' if body else 'GET'} {target} HTTP/1.1\r\n{header_lines}\r\n{body}".encode()
-    is_unix_socket, port = address.startswith("/"), parts.port or (80 if parts.scheme == "http" else 443)
+    is_unix_socket, port = address.startswith("/"), url_parts.port or (80 if url_parts.scheme == "http" else 443)
     with socket.socket(socket.AF_UNIX if is_unix_socket else socket.AF_INET) as connection:
         try:
-            connection.connect(address if is_unix_socket else (address or parts.hostname, port))
+            connection.connect(address if is_unix_socket else (address or url_parts.hostname, port))
         except (ConnectionRefusedError, FileNotFoundError):
             raise HostError(f"nothing listens on {address if is_unix_socket else f'port {port}'}") from None
-        if parts.scheme == "http":
+        if url_parts.scheme == "http":
             return _exchange(connection, request)
         context = _make_tls_context(ca_file, identity)
-        with context.wrap_socket(connection, server_hostname=parts.hostname) as tls_socket:
+        with context.wrap_socket(connection, server_hostname=url_parts.hostname) as tls_socket:
             validity = parse_validity(tls_socket.getpeercert(binary_form=True) or b"")
             return _exchange(tls_socket, request) | {"validity": validity}
 
@@ -166,7 +166,7 @@ def _exchange(connection: socket.socket, request: bytes) -> Data:
     with http.client.HTTPResponse(connection) as response:
         try:
             response.begin()
-            # http.client would take an interim response, such as 103 Early Hints, for the final one.
+            # http.client would mistake an interim response, such as 103 Early Hints, for the final one.
             while response.status < http.client.OK:
                 response.headers = None  # type: ignore[assignment]
                 response.begin()

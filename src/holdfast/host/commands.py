@@ -22,14 +22,14 @@ from typing import IO, Any, NamedTuple, TypedDict, Unpack
 from holdfast.host.activity import Stall, StallWatch, process_tree
 from holdfast.host.errors import HostError, TimedOutError
 
-# The exit codes that timeout(1) uses for a timeout, and the shell for a missing command.
+# These exit codes follow the conventions of timeout(1) and of the shell.
 TIMED_OUT, NOT_FOUND = 124, 127
 PIPE, DEVNULL, STDOUT = subprocess.PIPE, subprocess.DEVNULL, subprocess.STDOUT
 # A generous bound on Python's startup time on a server of normal speed.
 USUAL_START_S = 0.05
 # The largest factor by which a timeout is extended on a slow server, so that every wait ends.
 MAX_SLOWNESS = 20.0
-# How long to wait for a killed process to exit. One that hangs on a dead disk or mount survives even SIGKILL.
+# How long to wait for a killed process to exit. A process that hangs on a dead disk or mount survives even SIGKILL.
 REAP_TIMEOUT_S = 2.0
 # The environment that makes systemctl wait for systemd's answer. By default systemctl gives up after 25 s, however
 # slow the server is, and exits as if the answer were negative.
@@ -150,16 +150,18 @@ def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options])
 
     ``env`` and ``cwd`` apply to both. Raises TimedOutError, and OSError if the source cannot start.
     """
-    # The source's stderr goes to an in-memory file. Unlike tempfile, that works on a full disk and needs no import,
-    # which would slow down every probe.
+    # The source's stderr goes to an in-memory file. The tempfile module would fail on a full disk, and importing it
+    # would slow down every probe.
     with os.fdopen(os.memfd_create("stderr"), "w+b") as stderr_file:
-        with spawn(source, timeout_s, stderr=stderr_file, env=options.get("env"), cwd=options.get("cwd")) as producer:
-            assert producer.stdout
-            options["stdin"] = producer.stdout
+        with spawn(
+            source, timeout_s, stderr=stderr_file, env=options.get("env"), cwd=options.get("cwd")
+        ) as source_process:
+            assert source_process.stdout
+            options["stdin"] = source_process.stdout
             sink_result = run(sink, timeout_s, **options)
             # Otherwise the source would block on the pipe forever once the sink has exited.
-            producer.stdout.close()
-            exit_code = producer.wait()
+            source_process.stdout.close()
+            exit_code = source_process.wait()
         stderr_file.seek(0)
         source_result = Result(Path(source[0]).name, exit_code, stderr=_decode(stderr_file.read()))
     if sink_result.ok:
@@ -177,14 +179,14 @@ def follow_output(process: "subprocess.Popen[bytes]", silence_s: float) -> Itera
     assert process.stdout
     partial_line, has_ended, due_s = b"", False, time.monotonic() + silence_s
     while not has_ended:
-        texts = []
+        decoded_lines = []
         if select.select([process.stdout], [], [], max(due_s - time.monotonic(), 0))[0]:
             data = os.read(process.stdout.fileno(), 65536)
             has_ended = not data
             *lines, partial_line = (partial_line + (data or b"\n")).replace(b"\r", b"\n").split(b"\n")
-            texts = [text for line in lines if (text := _decode(line).rstrip())]
-        if texts or time.monotonic() >= due_s:
-            yield from texts or [""]
+            decoded_lines = [text for line in lines if (text := _decode(line).rstrip())]
+        if decoded_lines or time.monotonic() >= due_s:
+            yield from decoded_lines or [""]
             due_s = time.monotonic() + silence_s
 
 
@@ -215,8 +217,8 @@ def measure_slowness() -> float:
 
 
 def _spawn(argv: Argv, options: Options) -> "subprocess.Popen[bytes]":
-    streams: dict[str, Any] = {"stdin": DEVNULL, "stdout": PIPE, "stderr": PIPE, **options}
-    return subprocess.Popen(argv, **streams)
+    popen_options: dict[str, Any] = {"stdin": DEVNULL, "stdout": PIPE, "stderr": PIPE, **options}
+    return subprocess.Popen(argv, **popen_options)
 
 
 def _wait_with_timeout(
@@ -263,16 +265,16 @@ def _write_and_close(stream: IO[bytes], data: bytes) -> None:
 @contextmanager
 def _enforce_limit(process: "subprocess.Popen[bytes]", limit: Limit) -> Iterator[threading.Event]:
     """Kill a command that reaches its limit while the block runs; yield an event that is set in that case."""
-    ended, expired = threading.Event(), threading.Event()
+    block_ended, expired = threading.Event(), threading.Event()
 
     def enforce() -> None:
         if isinstance(limit, Stall):
             watch = StallWatch(process.pid, limit)
-            while not ended.wait(watch.interval_s) and not watch.has_stalled():
+            while not block_ended.wait(watch.interval_s) and not watch.has_stalled():
                 pass
         else:
-            ended.wait(limit)
-        if not ended.is_set() and process.poll() is None:
+            block_ended.wait(limit)
+        if not block_ended.is_set() and process.poll() is None:
             expired.set()
             _kill(process)
 
@@ -281,7 +283,7 @@ def _enforce_limit(process: "subprocess.Popen[bytes]", limit: Limit) -> Iterator
     try:
         yield expired
     finally:
-        ended.set()
+        block_ended.set()
 
 
 def _describe_expiry(limit: Limit) -> str:

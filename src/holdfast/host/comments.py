@@ -13,9 +13,9 @@ _HEADER = re.compile(r"(?:#!.*\n|<\?php\n)?(#|--|//|;) Written by Holdfast\.")
 # A line break, unless a backslash continues the line.
 _LINE_END = re.compile(r"(?<!\\)\n")
 # A line in which every opening quote is closed. The apostrophe in a word such as "host's" is not a quote.
-_CLOSED_LINE = re.compile(r"""(?:[^"'`\\]++|\\.|(?<=[a-z])'(?=s )|"(?:[^"\\]|\\.)*+"|'[^']*+')*+""", re.DOTALL)
+_BALANCED_QUOTES = re.compile(r"""(?:[^"'`\\]++|\\.|(?<=[a-z])'(?=s )|"(?:[^"\\]|\\.)*+"|'[^']*+')*+""", re.DOTALL)
 # The start of a here-document, of a long string in Lua, or of a block of text in YAML.
-_TEXT_BLOCK = re.compile(r"<<|\[=*\[(?![ :])|[:-] +[|>][-+0-9]*\s*$")
+_TEXT_BLOCK_START = re.compile(r"<<|\[=*\[(?![ :])|[:-] +[|>][-+0-9]*\s*$")
 
 
 def settings_digest(text: str) -> str:
@@ -27,8 +27,8 @@ def strip_comment_lines(text: str) -> str:
     """Remove blank lines and comment lines, up to the first line that may begin a value of several lines.
 
     From that line on, everything is kept, because what looks like a comment may be part of the value. A file without
-    Holdfast's header is returned unchanged. A line counts as a comment only if no text directly follows the comment
-    marker, because lines such as ``#!`` and ``#include`` have a meaning.
+    Holdfast's header is returned unchanged. A line counts as a comment only if the comment marker is a word of its
+    own, because lines such as ``#!`` and ``#include`` have a meaning.
     """
     header = _HEADER.match(text)
     if not header:
@@ -39,7 +39,7 @@ def strip_comment_lines(text: str) -> str:
         is_comment = line.strip().partition(" ")[0] == comment_marker and "\n" not in line
         if is_comment or not line.strip():
             continue
-        if _TEXT_BLOCK.search(line) or not _CLOSED_LINE.fullmatch(line):
+        if _TEXT_BLOCK_START.search(line) or not _BALANCED_QUOTES.fullmatch(line):
             return "\n".join((*kept_lines, *lines[index:]))
         kept_lines.append(line)
     return "\n".join(kept_lines)

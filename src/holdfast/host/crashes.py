@@ -11,33 +11,39 @@ from typing import Any
 
 from holdfast.host import commands
 
-# Output from more than this many seconds before the exit is unrelated to it.
+# Output from more than this many seconds before the exit is unrelated to the exit.
 LAST_OUTPUT_S = 5
 JOURNAL_TIMEOUT_S = 120.0
 MAX_RECORDS = 1000
 
 
 def read_fatal_output(unit: str, since_s: float = 0.0) -> list[str]:
-    """Return the last lines of a unit's previous run, if its main process exited with an error.
+    """Return the last lines of a unit's previous invocation, if its main process exited with an error.
 
     The result is empty if the process was stopped or killed, or if the journal has no record of its exit. Exits
     before this boot, or before the Unix time ``since_s``, are ignored.
 
     Call this from the unit's ExecStartPre. Raises TimedOutError.
     """
-    current_run = os.environ.get("INVOCATION_ID")
-    events = _read_journal(since_s, "_PID=1", f"UNIT={unit}")
-    events = [event for event in events if event.get("INVOCATION_ID") not in (None, current_run)]
-    for event in events:
-        if event["INVOCATION_ID"] == events[-1]["INVOCATION_ID"] and _is_error_exit(event):
-            exited_s = int(event["__REALTIME_TIMESTAMP"]) / 1e6
-            output = _read_journal(exited_s - LAST_OUTPUT_S, f"_SYSTEMD_INVOCATION_ID={event['INVOCATION_ID']}")
-            return [str(record.get("MESSAGE")) for record in output]
+    current_invocation_id = os.environ.get("INVOCATION_ID")
+    unit_records = _read_journal(since_s, "_PID=1", f"UNIT={unit}")
+    unit_records = [
+        record for record in unit_records if record.get("INVOCATION_ID") not in (None, current_invocation_id)
+    ]
+    for record in unit_records:
+        if record["INVOCATION_ID"] == unit_records[-1]["INVOCATION_ID"] and _is_error_exit(record):
+            exited_s = int(record["__REALTIME_TIMESTAMP"]) / 1e6
+            output_records = _read_journal(
+                exited_s - LAST_OUTPUT_S, f"_SYSTEMD_INVOCATION_ID={record['INVOCATION_ID']}"
+            )
+            return [str(output_record.get("MESSAGE")) for output_record in output_records]
     return []
 
 
-def _is_error_exit(event: dict[str, Any]) -> bool:
-    return event.get("COMMAND") == "ExecStart" and event.get("EXIT_CODE") == "exited" and event["EXIT_STATUS"] != "0"
+def _is_error_exit(record: dict[str, Any]) -> bool:
+    return (
+        record.get("COMMAND") == "ExecStart" and record.get("EXIT_CODE") == "exited" and record["EXIT_STATUS"] != "0"
+    )
 
 
 def _read_journal(since_s: float, *matches: str) -> list[dict[str, Any]]:

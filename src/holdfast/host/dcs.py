@@ -56,7 +56,7 @@ def move_leader(send_request: SendRequest, leader_url: str, leader_id: str, othe
 
 
 class DcsGateway:
-    """A client that tries the dcs members in turn, moving one that fails to the end of the list. Not thread-safe.
+    """A client that tries the dcs members in turn. A member that fails moves to the end of the list. Not thread-safe.
 
     - ``endpoints``: the members as host:port, the nearest first.
     - ``path``: the gateway's URL prefix.

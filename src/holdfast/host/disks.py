@@ -33,7 +33,7 @@ SUSPECT_AFTER_S, STALLED_AFTER_S = 4.0, 7.0
 # The most that one `DiskMonitor.tick` adds to the time without a quick write. The limit keeps a pause of the whole
 # machine from being mistaken for a slow disk.
 MAX_TICK_S = 1.0
-# How often a repository's disk is checked while a backup runs.
+# How often the backup disk is checked while a backup runs.
 BACKUP_WATCH_INTERVAL_S = 0.5
 BACKUPS_REFUSED_MESSAGE = (
     f"the backup disk is over {BACKUPS_REFUSED_PERCENT} % full, and the rest is kept for databases: free some space"
@@ -61,7 +61,7 @@ def describe_full_disk(folder: Path, min_free_mib: int = START_FREE_MIB) -> str:
 
 
 def find_backup_obstacle(folder: Path, limit_percent: float = BACKUPS_REFUSED_PERCENT) -> str:
-    """Return the reason why a folder accepts no backups, or "" if it does. Raises OSError."""
+    """Return the reason why a folder cannot accept a backup, or "" if it can. Raises OSError."""
     return BACKUPS_REFUSED_MESSAGE if used_percent(folder) >= limit_percent else ""
 
 
@@ -89,12 +89,12 @@ def run_backup(
 
     ``find_obstacle`` is polled, and returns the reason to stop or "". Raises BackupSpaceError with that reason.
     """
-    ended, reason = threading.Event(), find_obstacle()
+    backup_ended, reason = threading.Event(), find_obstacle()
 
     def watch(pid: int) -> None:
         nonlocal reason
-        while not ended.wait(BACKUP_WATCH_INTERVAL_S):
-            if (new_reason := find_obstacle()) and not ended.is_set():
+        while not backup_ended.wait(BACKUP_WATCH_INTERVAL_S):
+            if (new_reason := find_obstacle()) and not backup_ended.is_set():
                 reason = new_reason
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGTERM)
@@ -102,7 +102,7 @@ def run_backup(
 
     if not reason:
         result = commands.run(argv, timeout_s, on_start=lambda pid: run_in_background(watch, pid), **options)
-        ended.set()
+        backup_ended.set()
         if result.ok or not reason:
             return result
     raise BackupSpaceError(reason)
@@ -121,17 +121,17 @@ class DiskMonitor:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._ticked_s = math.inf
+        self._last_tick_s = math.inf
         self.slow_for_s = 0.0
 
     def start(self) -> None:
         """Start the writer thread."""
-        run_in_background(self._write)
+        run_in_background(self._write_forever)
 
     def tick(self, now_s: float) -> None:
         """Add the time since the last tick to ``slow_for_s``. ``now_s`` comes from the monotonic clock."""
-        self.slow_for_s += min(max(0.0, now_s - self._ticked_s), MAX_TICK_S)
-        self._ticked_s = now_s
+        self.slow_for_s += min(max(0.0, now_s - self._last_tick_s), MAX_TICK_S)
+        self._last_tick_s = now_s
 
     def describe_fault(self, after_s: float = STALLED_AFTER_S) -> str:
         """Return a message if the disk is full, failing, or has been slow for ``after_s``; else ""."""
@@ -142,19 +142,19 @@ class DiskMonitor:
         except OSError as error:
             return f"its disk fails: {error.strerror}"
 
-    def _write(self) -> None:
+    def _write_forever(self) -> None:
         # A full disk has no space for the file, and a failed disk rejects writes. In both cases, recreate the file.
         for _ in polls(FOREVER, WRITE_EVERY_S):
             try:
                 with tempfile.TemporaryFile(dir=_find_existing_ancestor(self._folder), buffering=0) as file:
-                    self._overwrite(file.fileno())
+                    self._overwrite_forever(file.fileno())
             except OSError as error:
                 # After EIO or EROFS, the time without a quick write keeps growing. Other errors, such as a full
                 # disk, do not indicate a slow disk.
                 if error.errno not in (errno.EIO, errno.EROFS):
                     self.slow_for_s = 0.0
 
-    def _overwrite(self, descriptor: int) -> None:
+    def _overwrite_forever(self, descriptor: int) -> None:
         # Overwrite in place, so that the flush waits only for the disk and not for the file system's journal.
         for _ in polls(FOREVER, WRITE_EVERY_S):
             started_s = time.monotonic()

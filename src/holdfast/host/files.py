@@ -48,7 +48,7 @@ class UnsafePathError(HostError, OSError):
 
 @contextmanager
 def open_path(path: Path, create_folders: bool = False) -> Iterator[int]:
-    """Yield an O_PATH descriptor, which can neither read nor write, for a file of any type.
+    """Yield an O_PATH descriptor for a file of any type. The descriptor allows neither reading nor writing.
 
     With ``create_folders``, missing folders are created. Raises FileNotFoundError, or UnsafePathError if the path
     leads through an untrusted link.
@@ -83,22 +83,22 @@ def open_path(path: Path, create_folders: bool = False) -> Iterator[int]:
         os.close(current_fd)
 
 
-def _open_child(folder: int, name: str, create_folders: bool) -> int:
+def _open_child(folder_fd: int, name: str, create_folders: bool) -> int:
     flags = _PATH_FLAGS | os.O_NOFOLLOW
     try:
-        return os.open(name, flags, dir_fd=folder)
+        return os.open(name, flags, dir_fd=folder_fd)
     except FileNotFoundError:
         if not create_folders:
             raise
     with suppress(FileExistsError):
-        os.mkdir(name, 0o755, dir_fd=folder)
-        _fsync_folder(folder)
-    return os.open(name, flags, dir_fd=folder)
+        os.mkdir(name, 0o755, dir_fd=folder_fd)
+        _fsync_folder(folder_fd)
+    return os.open(name, flags, dir_fd=folder_fd)
 
 
-def _is_trusted_folder(folder: int) -> bool:
+def _is_trusted_folder(folder_fd: int) -> bool:
     """Return whether root or the caller owns a folder, and nobody else can write to it."""
-    metadata = os.fstat(folder)
+    metadata = os.fstat(folder_fd)
     return metadata.st_uid in (0, os.geteuid()) and not metadata.st_mode & 0o022
 
 
@@ -137,7 +137,7 @@ def is_file(path: Path) -> bool:
 
 
 def is_folder(path: Path) -> bool:
-    """Return whether the path is a directory. Raises UnsafePathError, see `open_path`."""
+    """Return whether the path is a folder. Raises UnsafePathError, see `open_path`."""
     metadata = stat_path(path)
     return metadata is not None and stat.S_ISDIR(metadata.st_mode)
 
@@ -160,8 +160,8 @@ def open_for_reading(path: Path) -> BufferedReader:
 def digest_of(path: Path) -> str:
     """Return the SHA-256 of a file, the text "link to TARGET" for a link, or "" if the path is neither."""
     try:
-        with open_path(path.parent) as folder, suppress(OSError):
-            return link_mark(os.readlink(path.name, dir_fd=folder))
+        with open_path(path.parent) as folder_fd, suppress(OSError):
+            return link_mark(os.readlink(path.name, dir_fd=folder_fd))
         with open_for_reading(path) as file:
             return hashlib.file_digest(file, "sha256").hexdigest()
     except (FileNotFoundError, IsADirectoryError, NotADirectoryError, UnsafePathError):
@@ -169,21 +169,21 @@ def digest_of(path: Path) -> str:
 
 
 def link_mark(target: str) -> str:
-    """Return the text that stands for a link instead of a digest, as in the server's ledger (`host/ledger.py`)."""
+    """Return the text that takes the place of a link's digest in the server's ledger (`host/ledger.py`)."""
     return f"link to {target}"
 
 
 def make_folder(path: Path, mode: int = 0o755, owner: int = -1, group: int = -1) -> None:
-    """Create a directory if it is missing, and set its owner and mode. Raises UnsafePathError for other types."""
-    with open_path(path.parent, create_folders=True) as parent, suppress(FileExistsError):
-        os.mkdir(path.name, 0o700, dir_fd=parent)
-        _fsync_folder(parent)
+    """Create a folder if it is missing, and set its owner and mode. Raises UnsafePathError for other types."""
+    with open_path(path.parent, create_folders=True) as parent_fd, suppress(FileExistsError):
+        os.mkdir(path.name, 0o700, dir_fd=parent_fd)
+        _fsync_folder(parent_fd)
     with open_path(path) as descriptor:
         if not stat.S_ISDIR(os.fstat(descriptor).st_mode):
             raise UnsafePathError(f"{path} is not a directory: move it away, and run this again")
-        with _open_readable(descriptor) as folder:
-            os.fchown(folder, owner, group)
-            os.fchmod(folder, mode)
+        with _open_readable(descriptor) as folder_fd:
+            os.fchown(folder_fd, owner, group)
+            os.fchmod(folder_fd, mode)
         _fsync_folder(descriptor)
 
 
@@ -196,14 +196,14 @@ def replace(path: Path, data: bytes | str, mode: int = 0o644, owner: int = -1, g
 @contextmanager
 def replacing(path: Path, mode: int = 0o644, owner: int = -1, group: int = -1) -> Iterator[IO[bytes]]:
     """Yield a file that replaces ``path`` if the block succeeds. With several writers, the last one wins."""
-    with open_path(path.parent, create_folders=True) as folder, _reserve_draft(folder) as draft:
-        with os.fdopen(os.open(draft, _CREATE_FLAGS, 0o600, dir_fd=folder), "wb") as file:
+    with open_path(path.parent, create_folders=True) as folder_fd, _reserve_draft(folder_fd) as draft:
+        with os.fdopen(os.open(draft, _CREATE_FLAGS, 0o600, dir_fd=folder_fd), "wb") as file:
             os.fchown(file.fileno(), owner, group)
             os.fchmod(file.fileno(), mode)
             yield file
             file.flush()
             os.fsync(file.fileno())
-        _rename(folder, draft, folder, path.name)
+        _rename(folder_fd, draft, folder_fd, path.name)
 
 
 def copy(source: Path, target: Path) -> None:
@@ -219,33 +219,33 @@ def copy(source: Path, target: Path) -> None:
 
 def link(path: Path, target: str) -> None:
     """Create or replace a symbolic link atomically."""
-    with open_path(path.parent, create_folders=True) as folder, _reserve_draft(folder) as draft:
-        os.symlink(target, draft, dir_fd=folder)
-        _rename(folder, draft, folder, path.name)
+    with open_path(path.parent, create_folders=True) as folder_fd, _reserve_draft(folder_fd) as draft:
+        os.symlink(target, draft, dir_fd=folder_fd)
+        _rename(folder_fd, draft, folder_fd, path.name)
 
 
 def hard_link(path: Path, source: Path) -> None:
     """Create a hard link to a regular file atomically. Raises UnsafePathError for other file types."""
     with (
-        open_path(path.parent, create_folders=True) as folder,
-        open_path(source.parent) as source_folder,
-        _reserve_draft(folder) as draft,
+        open_path(path.parent, create_folders=True) as folder_fd,
+        open_path(source.parent) as source_folder_fd,
+        _reserve_draft(folder_fd) as draft,
     ):
-        if not stat.S_ISREG(os.stat(source.name, dir_fd=source_folder, follow_symlinks=False).st_mode):
+        if not stat.S_ISREG(os.stat(source.name, dir_fd=source_folder_fd, follow_symlinks=False).st_mode):
             raise UnsafePathError(f"{source} is not a regular file")
-        os.link(source.name, draft, src_dir_fd=source_folder, dst_dir_fd=folder, follow_symlinks=False)
-        _rename(folder, draft, folder, path.name)
+        os.link(source.name, draft, src_dir_fd=source_folder_fd, dst_dir_fd=folder_fd, follow_symlinks=False)
+        _rename(folder_fd, draft, folder_fd, path.name)
 
 
 def remove(path: Path) -> None:
-    """Remove a path recursively. A link is removed itself; its target is not touched.
+    """Remove a path recursively. Links are removed, not followed.
 
-    A power cut can leave a directory partly removed. If the remains could be mistaken for the complete directory,
+    A power cut can leave a folder partly removed. If the remains could be mistaken for the complete folder,
     `move` it to another name first.
     """
-    with suppress(FileNotFoundError, NotADirectoryError), open_path(path.parent) as folder:
-        _remove(folder, path.name)
-        _fsync_folder(folder)
+    with suppress(FileNotFoundError, NotADirectoryError), open_path(path.parent) as folder_fd:
+        _remove(folder_fd, path.name)
+        _fsync_folder(folder_fd)
 
 
 def discard(path: Path) -> None:
@@ -253,47 +253,47 @@ def discard(path: Path) -> None:
 
     This is much faster when thousands of files are removed.
     """
-    with suppress(FileNotFoundError, NotADirectoryError), open_path(path.parent) as folder:
-        _remove(folder, path.name)
+    with suppress(FileNotFoundError, NotADirectoryError), open_path(path.parent) as folder_fd:
+        _remove(folder_fd, path.name)
 
 
 def remove_empty_folder(folder: Path) -> None:
-    """Remove a directory if it is empty."""
-    with suppress(FileNotFoundError), open_path(folder.parent) as parent, suppress(OSError):
-        os.rmdir(folder.name, dir_fd=parent)
-        _fsync_folder(parent)
+    """Remove a folder if it is empty."""
+    with suppress(FileNotFoundError), open_path(folder.parent) as parent_fd, suppress(OSError):
+        os.rmdir(folder.name, dir_fd=parent_fd)
+        _fsync_folder(parent_fd)
 
 
 def move(path: Path, target: Path) -> None:
-    """Flush a file or directory, then rename it to ``target``, which must be on the same file system.
+    """Flush a file or folder, then rename it to ``target``, which must be on the same file system.
 
-    A file or an empty directory at ``target`` is replaced.
+    A file or an empty folder at ``target`` is replaced.
     """
-    with open_path(path.parent) as folder, open_path(target.parent) as target_folder:
-        if stat.S_ISREG(os.stat(path.name, dir_fd=folder, follow_symlinks=False).st_mode):
-            with os.fdopen(os.open(path.name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder)) as file:
+    with open_path(path.parent) as folder_fd, open_path(target.parent) as target_folder_fd:
+        if stat.S_ISREG(os.stat(path.name, dir_fd=folder_fd, follow_symlinks=False).st_mode):
+            with os.fdopen(os.open(path.name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder_fd)) as file:
                 os.fsync(file.fileno())
         else:
-            _flush_disk(folder)
-        _rename(folder, path.name, target_folder, target.name)
+            _flush_file_system(folder_fd)
+        _rename(folder_fd, path.name, target_folder_fd, target.name)
 
 
 def flush(*folders: Path) -> None:
-    """Flush the file systems that hold these directories. Links are followed, since flushing changes nothing.
+    """Flush the file systems that hold these folders. Links are followed, since flushing changes nothing.
 
     Call this after another program has written data, and before recording that the data is complete.
     """
     for folder in {path.stat().st_dev: path for path in folders if path.is_dir()}.values():
         descriptor = os.open(folder, _PATH_FLAGS | os.O_DIRECTORY)
         try:
-            _flush_disk(descriptor)
+            _flush_file_system(descriptor)
         finally:
             os.close(descriptor)
 
 
 @contextmanager
 def temporary_folder(folder: Path) -> Iterator[Path]:
-    """Yield a new directory in ``folder``, and remove it afterwards unless it was moved away."""
+    """Yield a new subfolder of ``folder``, and remove it afterwards unless it was moved away."""
     with open_path(folder, create_folders=True) as descriptor, _reserve_draft(descriptor) as draft:
         os.mkdir(draft, 0o700, dir_fd=descriptor)
         yield folder / draft
@@ -302,54 +302,56 @@ def temporary_folder(folder: Path) -> Iterator[Path]:
 @contextmanager
 def open_lock_file(path: Path) -> Iterator[TextIO]:
     """Yield an open lock file, created if it is missing. The caller must still acquire the lock."""
-    with open_path(path.parent, create_folders=True) as folder:
-        descriptor = os.open(path.name, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600, dir_fd=folder)
+    with open_path(path.parent, create_folders=True) as folder_fd:
+        descriptor = os.open(
+            path.name, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600, dir_fd=folder_fd
+        )
     with os.fdopen(descriptor, "r+") as file:
         yield file
 
 
 @contextmanager
-def _reserve_draft(folder: int) -> Iterator[str]:
+def _reserve_draft(folder_fd: int) -> Iterator[str]:
     """Remove abandoned drafts and yield an unused name in a folder; remove any file with that name afterwards."""
-    with _open_readable(folder) as readable_fd, os.scandir(readable_fd) as entries:
+    with _open_readable(folder_fd) as readable_fd, os.scandir(readable_fd) as entries:
         drafts = [entry.name for entry in entries if DRAFT_NAME.fullmatch(entry.name)]
     for name in drafts:
         with suppress(OSError):
-            if time.time() - os.stat(name, dir_fd=folder, follow_symlinks=False).st_ctime > ABANDONED_AFTER_S:
-                _remove(folder, name)
+            if time.time() - os.stat(name, dir_fd=folder_fd, follow_symlinks=False).st_ctime > ABANDONED_AFTER_S:
+                _remove(folder_fd, name)
     name = f".holdfast-{os.urandom(6).hex()}"
     try:
         yield name
     finally:
         with suppress(FileNotFoundError):
-            _remove(folder, name)
+            _remove(folder_fd, name)
 
 
-def _remove(folder: int, name: str) -> None:
-    if stat.S_ISDIR(os.stat(name, dir_fd=folder, follow_symlinks=False).st_mode):
-        shutil.rmtree(name, dir_fd=folder)
+def _remove(folder_fd: int, name: str) -> None:
+    if stat.S_ISDIR(os.stat(name, dir_fd=folder_fd, follow_symlinks=False).st_mode):
+        shutil.rmtree(name, dir_fd=folder_fd)
     else:
-        os.unlink(name, dir_fd=folder)
+        os.unlink(name, dir_fd=folder_fd)
 
 
-def _rename(folder: int, name: str, target_folder: int, new_name: str) -> None:
-    os.rename(name, new_name, src_dir_fd=folder, dst_dir_fd=target_folder)
-    for descriptor in {target_folder, folder}:
+def _rename(folder_fd: int, name: str, target_folder_fd: int, new_name: str) -> None:
+    os.rename(name, new_name, src_dir_fd=folder_fd, dst_dir_fd=target_folder_fd)
+    for descriptor in {target_folder_fd, folder_fd}:
         _fsync_folder(descriptor)
 
 
 @contextmanager
-def _open_readable(folder: int) -> Iterator[int]:
+def _open_readable(folder_fd: int) -> Iterator[int]:
     """Reopen a folder as a descriptor that can be listed and flushed, unlike a descriptor from `open_path`."""
-    readable_fd = os.open(".", os.O_RDONLY | os.O_DIRECTORY, dir_fd=folder)
+    readable_fd = os.open(".", os.O_RDONLY | os.O_DIRECTORY, dir_fd=folder_fd)
     try:
         yield readable_fd
     finally:
         os.close(readable_fd)
 
 
-def _fsync_folder(folder: int) -> None:
-    with _open_readable(folder) as readable_fd:
+def _fsync_folder(folder_fd: int) -> None:
+    with _open_readable(folder_fd) as readable_fd:
         try:
             os.fsync(readable_fd)
         except OSError as error:
@@ -358,10 +360,10 @@ def _fsync_folder(folder: int) -> None:
                 raise
 
 
-def _flush_disk(folder: int) -> None:
+def _flush_file_system(folder_fd: int) -> None:
     """Flush a whole file system with syncfs(2). Falls back to sync(2), which waits for every mount."""
     syncfs = getattr(ctypes.CDLL(None, use_errno=True), "syncfs", None)
-    with _open_readable(folder) as readable_fd:
+    with _open_readable(folder_fd) as readable_fd:
         if syncfs is None:
             os.sync()
         elif syncfs(readable_fd):

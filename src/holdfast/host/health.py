@@ -25,13 +25,13 @@ def collect_readings(probes: Sequence[Mapping[str, Any]], *, scale_timeout: bool
         for probe in probes
         if answers[probe["key"]] == TIMED_OUT
     ]
-    # Retry all at once, so that the caller gets an answer in time however many probes hang.
+    # Retry all at once, so that the caller gets an answer in time even if many probes hang.
     answers |= run_probes(retries, scale_timeout=scale_timeout, max_parallel=len(retries))
-    by_member: dict[str, list[Reading]] = {}
+    readings_by_member: dict[str, list[Reading]] = {}
     for entry in probes:
         probe = Probe(entry["probe"], Call(**entry["collect"]), load_function(entry["read"]), tuple(entry["units"]))
-        by_member.setdefault(entry["member"], []).append(reading_of(probe, answers[entry["key"]]))
-    return {member: merge_readings(tuple(readings)) for member, readings in by_member.items()}
+        readings_by_member.setdefault(entry["member"], []).append(reading_of(probe, answers[entry["key"]]))
+    return {member: merge_readings(tuple(readings)) for member, readings in readings_by_member.items()}
 
 
 def main(probes_path: str = PROBES_FILE) -> None:

@@ -8,6 +8,6 @@ def masked_last_line(output: str, key: str) -> str:
 
     ``key`` is the content of the key file that the command received. Each of its long words counts as a secret.
     """
-    for token in re.findall(r"[\w+/.-]{12,}", key):
-        output = output.replace(token, "***")
+    for secret in re.findall(r"[\w+/.-]{12,}", key):
+        output = output.replace(secret, "***")
     return output.strip().rpartition("\n")[2][:300]

@@ -15,7 +15,7 @@ from pathlib import Path
 from holdfast.host.waiting import holds_within
 
 # The main process is suspended before it is killed. That takes effect at once, unless the process hangs in disk I/O.
-# SUSPEND_TIMEOUT_S is short, so that a process that hangs does not delay the kill.
+# SUSPEND_TIMEOUT_S is short, so that a hung process does not delay the kill.
 SUSPEND_TIMEOUT_S, KILL_TIMEOUT_S = 0.3, 5.0
 
 
@@ -28,7 +28,7 @@ def describe_debugger(pid: int) -> str:
 def kill_with_children(pid: int, pid_file: Path, wait_s: float = KILL_TIMEOUT_S) -> str:
     """Kill a database process and its children, and return a sentence that describes the outcome.
 
-    ``pid_file`` is the database's pid file, which lies in its data directory. Nothing is killed unless that folder is
+    ``pid_file`` is the database's pid file, in the data directory. Nothing is killed unless the data directory is
     the process's working directory, because ``pid`` may have been reused by another program.
     """
     try:
@@ -52,7 +52,7 @@ def kill_with_children(pid: int, pid_file: Path, wait_s: float = KILL_TIMEOUT_S)
 
 
 def has_working_directory(pid: int, folder: Path) -> bool:
-    """Return whether a process has ``folder`` as its working directory. A database works in its data directory."""
+    """Return whether a process has ``folder`` as its working directory."""
     try:
         return Path(f"/proc/{pid}/cwd").samefile(folder)
     except OSError:
@@ -103,10 +103,10 @@ def _send_signal(pidfd: int, signal_number: signal.Signals) -> None:
         signal.pidfd_send_signal(pidfd, signal_number)
 
 
-def _wait_for_exit(processes: dict[int, int], wait_s: float) -> list[int]:
+def _wait_for_exit(pidfds: dict[int, int], wait_s: float) -> list[int]:
     """Wait for processes to exit; return the pids that are still alive after ``wait_s``."""
-    deadline, survivors = time.monotonic() + wait_s, dict(processes)
-    while survivors and (remaining_s := deadline - time.monotonic()) > 0:
+    deadline_s, survivors = time.monotonic() + wait_s, dict(pidfds)
+    while survivors and (remaining_s := deadline_s - time.monotonic()) > 0:
         poll = select.poll()
         for pidfd in survivors.values():
             poll.register(pidfd, select.POLLIN)

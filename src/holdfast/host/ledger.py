@@ -8,8 +8,8 @@ from typing import Any, NotRequired, TypedDict, cast
 from holdfast.host.files import digest_of, hard_link, replace
 
 LEDGER = Path("/var/lib/holdfast/ledger.json")
-# Every process that changes this server holds this lock. An operator's command also writes into the lock file who is
-# using the server, and for which command.
+# Every process that changes this server holds this lock. An operator's command also records the operator and the
+# command in the lock file.
 APPLY_LOCK = Path("/run/holdfast-apply.lock")
 # The file beside the ledger that holds its previous version.
 PREVIOUS_LEDGER_NAME = "ledger-before.json"
@@ -52,7 +52,7 @@ class Ledger(TypedDict):
 
 
 def read_ledger() -> Ledger:
-    """Return the ledger, which is empty on a machine that Holdfast has never changed.
+    """Return the ledger, which is empty on a server that Holdfast has never changed.
 
     A damaged ledger is replaced by its previous version; changes made since then show as drift.
     """
@@ -75,9 +75,9 @@ def write_ledger(ledger: Ledger) -> None:
     if LEDGER.exists():
         hard_link(LEDGER.with_name(PREVIOUS_LEDGER_NAME), LEDGER)
     replace(LEDGER, json.dumps(ledger, indent=1, sort_keys=True).encode(), 0o600)
-    names = "".join(f"{name}\n" for name in sorted(ledger["units"]))
-    if digest_of(LEDGER.with_name(UNITS_FILE_NAME)) != text_digest(names):
-        replace(LEDGER.with_name(UNITS_FILE_NAME), names.encode(), 0o644)
+    unit_list = "".join(f"{name}\n" for name in sorted(ledger["units"]))
+    if digest_of(LEDGER.with_name(UNITS_FILE_NAME)) != text_digest(unit_list):
+        replace(LEDGER.with_name(UNITS_FILE_NAME), unit_list.encode(), 0o644)
 
 
 def text_digest(text: str) -> str:

@@ -12,14 +12,14 @@ from holdfast.host import records
 from holdfast.model.memory_budget import CLAIMS_FILE, LIMIT_FILE, Claim, divide_memory
 
 MEMINFO = Path("/proc/meminfo")
-# The files that may hold a memory limit, each with the unit of its value in bytes. Inside a container, the root of
+# The files that may hold a memory limit, each with its conversion factor to bytes. Inside a container, the root of
 # /sys/fs/cgroup (version 2 or 1) is the container's own cgroup.
 LIMIT_FILES = {
     Path("/sys/fs/cgroup/memory.max"): 1,
     Path("/sys/fs/cgroup/memory/memory.limit_in_bytes"): 1,
     Path(LIMIT_FILE): 2**20,
 }
-# The share of a layer that `CLAIMS_FILE` does not list. Hosts that Holdfast 1.0.0 set up have no such file, and that
+# The share of a layer that `CLAIMS_FILE` does not list. Hosts set up by Holdfast 1.0.0 have no such file, and that
 # version gave this much to every engine.
 FALLBACK_MB = 256
 

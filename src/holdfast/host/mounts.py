@@ -22,13 +22,13 @@ def parse_file_systems(mounts_text: str) -> dict[str, str]:
 
 
 def parse_mount_points(mounts_text: str) -> dict[str, str]:
-    """Return the file system type of each mount point, including the bind mounts that `parse_file_systems` omits.
+    """Return the file system type of each mount point, including bind mounts.
 
-    Such a bind mount is still omitted if it has the option ``nosymfollow``.
+    A mount is omitted only if `parse_file_systems` omits it and it has the option ``nosymfollow``.
     """
-    real_mounts, lines = parse_file_systems(mounts_text), (line.split() for line in mounts_text.splitlines())
+    file_systems, lines = parse_file_systems(mounts_text), (line.split() for line in mounts_text.splitlines())
     return {
         mount_point: fs_type
         for _, mount_point, fs_type, options, *_ in lines
-        if mount_point in real_mounts or "nosymfollow" not in options
+        if mount_point in file_systems or "nosymfollow" not in options
     }

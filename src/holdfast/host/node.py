@@ -18,13 +18,13 @@ ROOT = Path(__file__).parents[2]
 # `main` adds this folder to the import path itself, because Python is started without the module `site`. That module
 # is slow, and would also add packages that Debian did not install.
 DEBIAN_PACKAGES = "/usr/lib/python3/dist-packages"
-# Maps the former name of a module to its current name. The operator's side still uses the former names, because hosts
-# that run version 1.0 know only those.
+# Maps the former name of a module to its current name. The operator's commands still use the former names, because
+# hosts that run version 1.0 know only those.
 FORMER_NAMES = {"handover": "switchover"}
 
 
 def main(argv: list[str]) -> None:
-    """Run the subcommand with which ``argv`` begins. If it does not exist, exit with a list of subcommands."""
+    """Run the subcommand named at the start of ``argv``. If it does not exist, exit with a list of subcommands."""
     component, module_name = [*argv, "", ""][:2]
     if module := find_module(component, FORMER_NAMES.get(module_name, module_name)):
         sys.argv[1:] = argv[2:]
@@ -76,7 +76,7 @@ def _service_folder(component: str) -> str:
 
 
 def mark_version_in_use() -> None:
-    """Hold a shared lock on this version's folder until the process ends, so that an apply does not remove it."""
+    """Hold a shared lock on this version's folder until the process ends, so that `apply` keeps the folder."""
     # Any user could hold an exclusive lock on the folder. That must neither delay nor prevent the start of a job, so
     # the lock is tried only once, and a failure is ignored.
     with suppress(OSError):

@@ -1,4 +1,4 @@
-"""Packing a shared folder with tar while applications use it."""
+"""Retry tar when applications delete files from the shared folder that is being packed."""
 
 import re
 from collections.abc import Callable
@@ -15,7 +15,7 @@ def retry_on_deleted_files(pack: Callable[[], T], error_class: type[Exception]) 
     """Call ``pack`` and return its result, retrying if a file was deleted while tar read it.
 
     That error cannot simply be ignored, because tar has then packed the file as zeros. ``error_class`` is the
-    exception that ``pack`` raises when tar fails; it is passed on for other errors and after the last attempt.
+    exception that ``pack`` raises when tar fails; it is re-raised for other errors and after the last attempt.
     """
     for _ in range(MAX_ATTEMPTS - 1):
         try:

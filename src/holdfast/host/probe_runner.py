@@ -1,6 +1,6 @@
 """Run the collectors of probes, each in a process of its own and under its timeout.
 
-A probe is a health check of a member. Its *collector* gathers data on the server, and its *reader* interprets them.
+A probe is a health check of a member. Its *collector* gathers data on the server, and its *reader* interprets it.
 
 A probe is given as JSON data with the keys ``key``, ``collect`` (a `Call` of `model/probes.py`) and ``timeout_s``.
 Its answer is the collector's result, or one of these:
@@ -75,7 +75,7 @@ class ForkedCall:
             raise HostError("a child process ended without a result") from None
 
     def abandon(self) -> None:
-        """Kill the child and its descendants. It is not awaited: one that hangs on a dead disk survives SIGKILL."""
+        """Kill the child and its descendants without waiting: a process stuck on a dead disk survives SIGKILL."""
         commands.kill_tree(self.pid)
         os.close(self._read_fd)
         _abandoned_pids.add(self.pid)
@@ -94,7 +94,7 @@ def _reap_abandoned_children() -> None:
 
 
 def _keep_only_stdout(stdout_fd: int) -> None:
-    """Close the parent's descriptors in a child, so that a child that hangs holds no lock and no connection."""
+    """Close the parent's descriptors in a child, so that a hung child holds no lock and no connection."""
     # Keep the garbage collector away from objects inherited from the parent. Collecting a file object would close its
     # descriptor, whose number the child may have reused by then.
     gc.freeze()
@@ -160,7 +160,7 @@ def load_function(call: Mapping[str, Any]) -> Callable[..., Any]:
 
 
 def _collect(call: Mapping[str, Any]) -> Data:
-    # In a process group of its own, a probe's background processes are killed with it.
+    # Start a new process group, so that killing the probe also kills its background processes.
     os.setpgid(0, 0)
     os.environ.update(commands.NO_BUS_TIMEOUT)
     try:

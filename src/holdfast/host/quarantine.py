@@ -1,6 +1,6 @@
-"""Quarantines: folders that keep the data that a repair has replaced, in case the repair was wrong.
+"""A quarantine is a folder that keeps the old data after a repair, in case the repair was wrong.
 
-A quarantine lies on the same file system as the data. Each repair adds one *entry*, a numbered folder. When one is
+A quarantine is on the same file system as the data. Each repair adds one *entry*, a numbered folder. When one is
 added, the oldest entries are deleted until the rest fit the limits below. The newest entry always stays, so a
 quarantine exceeds `MAX_DISK_PERCENT` of its disk only if that entry alone is larger.
 """
@@ -26,24 +26,24 @@ class NoSpaceError(HostError):
     """The disk cannot hold both the old data and its replacement."""
 
 
-def default_path(data: Path) -> Path:
+def default_path(data_path: Path) -> Path:
     """Return the usual quarantine of a data directory."""
-    return data.with_name(f"{data.name}.damaged")
+    return data_path.with_name(f"{data_path.name}.damaged")
 
 
-def move_in(data: Path, quarantine: Path) -> Path:
+def move_in(data_path: Path, quarantine: Path) -> Path:
     """Move a file or directory into a new entry of a quarantine, and return its new path.
 
     The repair is expected to write a replacement of the same size. If that replacement would not fit on the disk even
     after all older entries were deleted, this raises NoSpaceError and changes nothing. Raises OSError if the data
     cannot be moved.
     """
-    needed_bytes = disk_usage_bytes(data)
+    needed_bytes = disk_usage_bytes(data_path)
     reclaimable_bytes = sum(disk_usage_bytes(entry) for entry in list_entries(quarantine))
     if refusal := disks.find_copy_obstacle(quarantine, needed_bytes - reclaimable_bytes):
-        raise NoSpaceError(f"cannot keep a copy of {data} during the repair: {refusal}")
-    target = add_entry(quarantine) / data.name
-    files.move(data, target)
+        raise NoSpaceError(f"cannot keep a copy of {data_path} during the repair: {refusal}")
+    target = add_entry(quarantine) / data_path.name
+    files.move(data_path, target)
     trim(quarantine, needed_bytes)
     return target
 
@@ -58,7 +58,7 @@ def add_entry(quarantine: Path) -> Path:
 
 
 def list_entries(quarantine: Path) -> list[Path]:
-    """Return the entries of a quarantine, oldest first. Anything else in the folder is left alone."""
+    """Return the entries of a quarantine, oldest first. Anything else in the folder is ignored."""
     return sorted(path for path in quarantine.glob("*") if _ENTRY_NAME.fullmatch(path.name))
 
 
@@ -68,7 +68,7 @@ def limit_bytes(quarantine: Path) -> int:
 
 
 def trim(quarantine: Path, needed_bytes: int = 0) -> None:
-    """Delete the oldest entries until the limits hold and the disk can take ``needed_bytes`` more. Raises OSError."""
+    """Delete the oldest entries to meet the limits and to make room for ``needed_bytes``. Raises OSError."""
     sizes = {entry: disk_usage_bytes(entry) for entry in list_entries(quarantine)}
     for entry in list(sizes)[:-1]:
         within_limits = len(sizes) <= MAX_ENTRIES and sum(sizes.values()) <= limit_bytes(quarantine)

@@ -21,11 +21,11 @@ T = TypeVar("T")
 
 
 class MalformedError(HostError, ValueError):
-    """Data does not have the shape of its record; the message names the field, never its value."""
+    """Data does not match the expected type; the message names the field, never its value."""
 
 
 def load(kind: type[T], data: object) -> T:
-    """Convert JSON data to ``kind``: a record, enum, path, literal, union, scalar, or a container of those.
+    """Convert JSON data to the type ``kind``: a record, enum, path, literal, union, scalar, or a container of those.
 
     Raises MalformedError.
     """
@@ -85,8 +85,8 @@ def write(path: Path, value: object, mode: int = 0o644, owner: int = -1, group: 
 def _fields(kind: type) -> list[tuple[str, str, Any]]:
     """Return the name, the JSON key and the type of each field of a record."""
     names = [field.name for field in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else kind._fields  # type: ignore[attr-defined]
-    hints = get_type_hints(kind)
-    return [(name, find_stored_key(kind, name), hints[name]) for name in names]
+    field_types = get_type_hints(kind)
+    return [(name, find_stored_key(kind, name), field_types[name]) for name in names]
 
 
 def _load(kind: Any, data: Any, location: str) -> Any:
@@ -140,7 +140,11 @@ def _load_union(kinds: tuple[Any, ...], data: Any, location: str) -> Any:
 def _load_record(kind: Any, data: Any, location: str) -> Any:
     if not isinstance(data, dict):
         raise MalformedError(f"{location}: expected an object, found {type(data).__name__}")
-    values = {name: _load(hint, data[key], f"{location}.{key}") for name, key, hint in _fields(kind) if key in data}
+    values = {
+        name: _load(field_type, data[key], f"{location}.{key}")
+        for name, key, field_type in _fields(kind)
+        if key in data
+    }
     try:
         return kind(**values)
     except TypeError as error:

@@ -1,7 +1,7 @@
-"""A loopback relay that adds TLS to the database sessions of clients that do not support it.
+"""A loopback relay that adds TLS to the database sessions of clients without TLS support.
 
 Databases negotiate TLS inside their own protocols, so a plain TLS tunnel does not work. Each engine provides the
-`Handshake` of its protocol; after it, bytes are forwarded unparsed. The relay knows no passwords:
+`Handshake` of its protocol; after the handshake, bytes are forwarded unparsed. The relay knows no passwords:
 clients log in to the database themselves.
 """
 
@@ -59,15 +59,15 @@ class PlaintextUpstream:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         # Read the CA file for each session, because a rotation of the CA replaces it.
         context.load_verify_locations(self._ca_file)
-        return self._stream(
+        return self._make_stream(
             *await asyncio.open_connection(sock=self._connection, ssl=context, server_hostname=LOOPBACK)
         )
 
     async def pass_through(self) -> Stream:
         """Return the connection as a plain stream, for a client that negotiates TLS itself."""
-        return self._stream(*await asyncio.open_connection(sock=self._connection))
+        return self._make_stream(*await asyncio.open_connection(sock=self._connection))
 
-    def _stream(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Stream:
+    def _make_stream(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Stream:
         # The asyncio transport now owns the socket, so the cleanup must close the writer instead of the socket.
         self._cleanup.pop_all()
         self._cleanup.callback(writer.close)
@@ -75,22 +75,22 @@ class PlaintextUpstream:
 
 
 # A function that exchanges the first messages of the protocol with the client and with the server. All later bytes
-# can be forwarded unchanged. It returns the server's stream, or raises HostError.
+# can be forwarded unchanged. The function returns the server's stream, or raises HostError.
 Handshake = Callable[[Stream, PlaintextUpstream], Awaitable[Stream]]
 
 
 def main(handshake: Handshake, ca_file: str, *routes: str) -> None:
-    """Serve forever. ``ca_file`` is the path of the CA file. Each route is ``LISTEN_PORT:ROUTER_PORT``."""
+    """Serve forever. Each route is ``LISTEN_PORT:ROUTER_PORT``."""
     asyncio.run(_serve(handshake, ca_file, routes))
 
 
 async def _serve(handshake: Handshake, ca_file: str, routes: tuple[str, ...]) -> None:
-    servers = []
+    listeners = []
     for listen_port, router_port in (route.split(":") for route in routes):
         relay = partial(relay_session, handshake, ca_file, int(router_port))
-        servers.append(await asyncio.start_server(relay, LOOPBACK, int(listen_port), backlog=BACKLOG))
+        listeners.append(await asyncio.start_server(relay, LOOPBACK, int(listen_port), backlog=BACKLOG))
     notify("READY=1")
-    await asyncio.gather(*(server.serve_forever() for server in servers))
+    await asyncio.gather(*(listener.serve_forever() for listener in listeners))
 
 
 async def relay_session(
@@ -98,15 +98,17 @@ async def relay_session(
 ) -> None:
     """Relay one client's session to a local port, until either side closes its connection."""
     client = Stream(reader, writer)
-    with ExitStack() as cleanup, ExitStack() as upstream:
-        cleanup.callback(writer.close)
+    with ExitStack() as client_cleanup, ExitStack() as upstream_cleanup:
+        client_cleanup.callback(writer.close)
         # asyncio turns Nagle's algorithm off only if the socket is created with IPPROTO_TCP.
-        connection = upstream.enter_context(socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP))
+        connection = upstream_cleanup.enter_context(
+            socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+        )
         connection.setblocking(False)
         try:
             async with asyncio.timeout(HANDSHAKE_TIMEOUT_S):
                 await asyncio.get_running_loop().sock_connect(connection, (LOOPBACK, port))
-                server = await handshake(client, PlaintextUpstream(connection, ca_file, upstream))
+                server = await handshake(client, PlaintextUpstream(connection, ca_file, upstream_cleanup))
         except (EOFError, ConnectionError):
             # The client disconnected, or the router has no leader and reports that itself.
             return

@@ -15,7 +15,7 @@ from holdfast.model.stored_keys import stored_keys
 NO_REPOSITORY = "0"
 ON_LEADER_MESSAGE = "this host is the leader, so the backups are tested on a replica instead"
 NO_BACKUP_YET = "there is no backup to test yet"
-# A defect of a backup. The text completes the sentence "backup LABEL …".
+# A fault of a backup. The text completes the sentence "backup LABEL …".
 FAILED_TEST = "failed its restore test"
 
 
@@ -37,7 +37,7 @@ class RestoreTest:
 
 
 def least_recently_tested(repositories: Iterable[str], last_tests: Mapping[str, RestoreTest]) -> str:
-    """Return the repository whose last test is the oldest, or that was never tested."""
+    """Return the repository whose last test is the oldest. Untested repositories come first."""
     return min(repositories, key=lambda name: last_tests.get(name, RestoreTest()).started_at)
 
 
@@ -74,7 +74,7 @@ def repository_fault(label: str, fault: str, tests: Sequence[bool] = ()) -> str:
     """Return why the newest backup in a repository cannot be relied on, or "" if it can.
 
     While there is such a reason, no older backup is expired. ``label`` names the newest backup, and ``fault`` is its
-    known defect or "". ``tests`` lists whether each restore test passed, oldest first.
+    known fault or "". ``tests`` lists whether each restore test passed, oldest first.
     """
     if fault:
         return f"backup {label} {fault}"
@@ -86,9 +86,9 @@ def run_next_test(
 ) -> dict[str, RestoreTest]:
     """Test the least recently tested of ``repositories``; return the last test of every repository.
 
-    ``repositories`` are those that may have a backup. If there are none, a failure is recorded. The exception is a
-    cluster in which no repository has ever been tested: its first backup may still be running, and a failure would be
-    reported until the next weekly test.
+    ``repositories`` are those that may have a backup. If there are none, a failure is recorded, unless no repository
+    has ever been tested. In that case the first backup may still be running, and the false alarm would last
+    until the next weekly test.
     """
     if not repositories and last_tests.keys() <= {NO_REPOSITORY}:
         print(NO_BACKUP_YET)
@@ -103,7 +103,7 @@ def run_next_test(
 def print_results(results: Iterable[tuple[str, RestoreTest]], since_s: float) -> bool:
     """Print the result of each test started at or after ``since_s``; return whether none failed.
 
-    Each entry of ``results`` is a label that says what was tested, and the record of the test.
+    Each entry of ``results`` is a pair: the subject of a test, and its record.
     """
     new_results = [(subject, result) for subject, result in results if result.started_at >= since_s]
     for subject, result in new_results:

@@ -101,7 +101,7 @@ class RestoredCopy:
     ) -> Iterator[Path]:
         """Yield the folder as `restoring` does, and start a database server on the copy after the block.
 
-        The command ``server`` runs in the transient systemd unit ``unit``, with the additional unit ``properties``.
+        ``server`` is the command. It runs in the transient systemd unit ``unit``, with additional ``properties``.
         The copy is removed when that unit ends.
         """
         commands.systemctl("stop", unit, timeout_s=STOP_TIMEOUT_S)
@@ -114,7 +114,7 @@ class RestoredCopy:
 
 
 class OutdatedError(HostError):
-    """The other site has, or may have, newer backups than those from which this site would restore its database."""
+    """The other site has, or may have, newer backups than this site."""
 
     EXIT_CODE = 3
 
@@ -125,8 +125,8 @@ def refuse_outdated(local_end_s: float, other_end_s: float, folder: str, storage
     A newer backup means that the other site was in charge more recently, so this site's backups lack data.
 
     ``local_end_s`` and ``other_end_s`` are the Unix times at which each site's newest backup ended. ``folder`` holds
-    the other site's backups. The error is also raised if a storage could not be read, as listed in
-    ``storage_errors``, because that storage may have a newer backup.
+    the other site's backups. OutdatedError is also raised if there are ``storage_errors``, because an unreadable
+    storage may hold a newer backup.
     """
     advice = 'see "When both sites are lost" in docs/how-to/second-site.md'
     if other_end_s > local_end_s:

@@ -1,4 +1,4 @@
-"""Let programs on a server find out which site is in charge, and tell the other site the state of their data."""
+"""Find out which site is in charge, and report the state of this host's data to the other site."""
 
 import time
 from pathlib import Path

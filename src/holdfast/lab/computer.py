@@ -35,7 +35,7 @@ PRIVATE_MOUNTS = ("unshare", "--mount", "--propagation", "private", "--")
 
 # The start of a script that runs in a private mount namespace. It mounts cgroup v2 at /sys/fs/cgroup, because some
 # computers mount it elsewhere or not at all. Mount options such as nsdelegate apply to the whole system, so the
-# script repeats the options of an existing cgroup v2 mount, in order not to change them.
+# script keeps the options of any existing cgroup v2 mount.
 MOUNT_CGROUPS = """
 set -eu
 if [ ! -w /sys/fs/cgroup/cgroup.subtree_control ]; then
@@ -118,7 +118,7 @@ def module_argv(module: str, *arguments: str) -> tuple[str, ...]:
 
 
 def run_main(main: Callable[[Sequence[str]], str | None]) -> None:
-    """Run the ``main`` of a lab module: print its result, or exit with the message of its LabError."""
+    """Run the ``main`` function of a lab module: print its result, or exit with the message of its LabError."""
     try:
         print(main(sys.argv[1:]) or "", end="")
     except LabError as error:
@@ -139,9 +139,9 @@ def lab_obstacle() -> str | None:
     """Return the reason why this computer cannot run a lab, or None if it can."""
     if os.geteuid() != 0:
         return "a lab needs root: run the same command with sudo"
-    missing = sorted({PROGRAMS[name] for name in PROGRAMS if not find_program(name)})
-    if missing:
-        return f"programs are missing: run apt-get install {' '.join(missing)}"
+    missing_packages = sorted({PROGRAMS[name] for name in PROGRAMS if not find_program(name)})
+    if missing_packages:
+        return f"programs are missing: run apt-get install {' '.join(missing_packages)}"
     if not KEYRING.exists():
         return "Debian's signing keys are missing: run apt-get install debian-archive-keyring"
     probe = run_unchecked([*PRIVATE_MOUNTS, "true"])

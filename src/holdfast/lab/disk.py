@@ -57,7 +57,7 @@ exec "$@"
 
 
 def unsupported_reason() -> str:
-    """Return the reason why this computer cannot give machines disk images, or "" if it can."""
+    """Return the reason why this computer cannot use disk images, or "" if it can."""
     if not find_program("mkfs.ext4"):
         return "this computer has no `mkfs.ext4` command: run apt-get install e2fsprogs"
     if not Path("/dev/loop-control").exists():
@@ -93,9 +93,9 @@ def overlay_dirs(machine_dir: Path) -> tuple[Path, Path]:
 
 
 def plain_dir(machine_dir: Path) -> Path:
-    """Return the directory that holds those folders of a machine that bypass the overlay.
+    """Return the directory for a machine's data outside the overlay.
 
-    Such folders are needed because some engines cannot keep their data on an overlay file system.
+    Some engines cannot keep their data on an overlay file system.
     """
     return overlay_dirs(machine_dir)[0].parent
 
@@ -106,14 +106,14 @@ def mount_prefix(machine_dir: Path) -> tuple[str, ...]:
 
 
 @contextmanager
-def open_mount(machine_dir: Path, supervisor: int) -> Iterator[int | None]:
+def open_mount(machine_dir: Path, nspawn_pid: int) -> Iterator[int | None]:
     """Open the mount point of a machine's disk, in the mount namespace of the machine's nspawn process.
 
-    ``supervisor`` is the PID of that process. Yields a file descriptor, or None if that process has just exited.
+    Yields a file descriptor, or None if that process has just exited.
     """
     try:
         descriptor = os.open(
-            f"/proc/{supervisor}/root{machine_dir / MOUNT}", os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+            f"/proc/{nspawn_pid}/root{machine_dir / MOUNT}", os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
         )
     except (FileNotFoundError, ProcessLookupError):
         yield None
@@ -148,12 +148,12 @@ def _is_on_machine_disk(descriptor: int, machine_dir: Path) -> bool:
 
 
 def snapshot(machine_dir: Path) -> None:
-    """Save the disk of a machine that is off, replacing its previous snapshot. Raises LabError."""
+    """Save a stopped machine's disk, replacing the previous snapshot. Raises LabError."""
     _copy_image(machine_dir, IMAGE, SNAPSHOT)
 
 
 def revert(machine_dir: Path) -> None:
-    """Reset the disk of a machine that is off to its snapshot, keeping the snapshot. Raises LabError."""
+    """Restore a stopped machine's disk from its snapshot, and keep the snapshot. Raises LabError."""
     _copy_image(machine_dir, SNAPSHOT, IMAGE)
 
 

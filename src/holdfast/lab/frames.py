@@ -22,11 +22,11 @@ BUFFER_BYTES = 8 * 2**20
 MAX_QUEUED_FRAMES = 10_000
 # The number of frames read from one interface before the other has its turn.
 BATCH_FRAMES = 64
-# The interface is down or was deleted.
+# These errors mean that the interface is down or was deleted.
 LINK_DOWN_ERRNOS = {errno.ENETDOWN, errno.ENXIO, errno.ENODEV}
 
 
-def open_tap(link: str) -> socket.socket:
+def open_tap(interface: str) -> socket.socket:
     """Open a packet socket for an interface's incoming frames, each with its virtio-net header.
 
     The header describes pending checksum and segmentation work, so offloading can stay enabled.
@@ -37,7 +37,7 @@ def open_tap(link: str) -> socket.socket:
         packet_socket.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
         packet_socket.setsockopt(SOL_PACKET, PACKET_IGNORE_OUTGOING, 1)
         packet_socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
-        packet_socket.bind((link, ETH_P_ALL))
+        packet_socket.bind((interface, ETH_P_ALL))
         packet_socket.setblocking(False)
     except BaseException:
         packet_socket.close()
@@ -52,14 +52,14 @@ class DelayQueue:
         self.delay_s, self.jitter_s = delay_s, jitter_s
         # A heap of (due time, sequence number, frame, target).
         self._frames: list[tuple[float, int, bytes, socket.socket]] = []
-        self._count = itertools.count()
+        self._sequence_numbers = itertools.count()
         self._random = random.Random(seed)  # noqa: S311
 
     def push(self, frame: bytes, target: socket.socket, now_s: float) -> None:
         """Queue a frame until it is due, or drop it if the queue is full."""
         if len(self._frames) < MAX_QUEUED_FRAMES:
             due_s = now_s + self.delay_s + self._random.uniform(-self.jitter_s, self.jitter_s)
-            heapq.heappush(self._frames, (due_s, next(self._count), frame, target))
+            heapq.heappush(self._frames, (due_s, next(self._sequence_numbers), frame, target))
 
     def pop_due(self, now_s: float) -> list[tuple[bytes, socket.socket]]:
         """Remove and return the frames that are due, in order."""

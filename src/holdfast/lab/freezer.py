@@ -40,8 +40,8 @@ def unsupported_reason() -> str:
 
 def run_freezer(verb: str, lab: str, host: str) -> str:
     """Freeze, thaw or query a machine. Returns its freezer state, or "" if it is off. Raises LabError."""
-    group = machine_cgroup(lab, host)
-    return run(isolated_argv(FREEZE, group, FREEZE_VALUES[verb])) if group else ""
+    cgroup = machine_cgroup(lab, host)
+    return run(isolated_argv(FREEZE, cgroup, FREEZE_VALUES[verb])) if cgroup else ""
 
 
 def thaw_all(lab: str, hosts: Sequence[str]) -> list[str]:
@@ -67,8 +67,8 @@ def machine_cgroup(lab: str, host: str) -> str:
 def parse_machine_cgroup(text: str) -> str:
     """Return a machine's top-level cgroup, given the contents of /proc/PID/cgroup of its nspawn process."""
     lines = [line.removeprefix("0::/") for line in text.splitlines() if line.startswith("0::/")]
-    group = Path(lines[0]) if lines else Path()
-    return str(group.parent if group.name in NSPAWN_SUBGROUPS else group)
+    cgroup = Path(lines[0]) if lines else Path()
+    return str(cgroup.parent if cgroup.name in NSPAWN_SUBGROUPS else cgroup)
 
 
 def main(arguments: Sequence[str]) -> str:

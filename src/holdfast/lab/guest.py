@@ -10,7 +10,7 @@ PACKAGES = ("cloud-init", "ifupdown", "netplan.io")
 IFUPDOWN_TOPOLOGIES = (Topology.ROUTED, Topology.LAYER2)
 CLOUD_INIT_UNITS = ("cloud-init-main", "cloud-init-local", "cloud-init-network", "cloud-config", "cloud-final")
 CLOUD_INIT_SEED_DIR = "var/lib/cloud/seed/nocloud"
-# Only those cloud-init modules are enabled that change a server at every boot. The lab itself sets up keys, users,
+# Enable only the cloud-init modules that change a server at every boot. The lab itself sets up keys, users,
 # interfaces and disks.
 CLOUD_CONFIG = """\
 datasource_list: [NoCloud]
@@ -25,10 +25,10 @@ def guest_files(plan: LabPlan, machine: MachinePlan) -> dict[str, str]:
     """Return the contents of each file, by path relative to the machine's root."""
     interfaces = machine_interfaces(plan, machine)
     if plan.topology in IFUPDOWN_TOPOLOGIES:
-        network = {"etc/network/interfaces.d/50-cloud-init": "\n".join(map(render_stanza, interfaces))}
+        network_files = {"etc/network/interfaces.d/50-cloud-init": "\n".join(map(render_stanza, interfaces))}
     else:
-        network = {"etc/netplan/50-cloud-init.yaml": render_netplan(interfaces)}
-    return network | {
+        network_files = {"etc/netplan/50-cloud-init.yaml": render_netplan(interfaces)}
+    return network_files | {
         "etc/cloud/cloud.cfg.d/99-lab.cfg": CLOUD_CONFIG,
         f"{CLOUD_INIT_SEED_DIR}/meta-data": f'instance-id: "{machine.name}"\nlocal-hostname: "{machine.name}"\n',
         # User data takes precedence over all configuration files on the server.

@@ -24,7 +24,7 @@ class LabHypervisor:
         self._obstacles: dict[str, str] = {}
 
     def unavailable_reason(self, capability: str) -> str:
-        """Return the reason why this computer lacks a capability, or "" if it has it. The result is cached."""
+        """Return the reason why this computer lacks a capability, or "" if it is available. The result is cached."""
         if capability not in _OBSTACLE_FINDERS:
             return f"the lab does not support {capability!r}"
         if capability not in self._obstacles:
@@ -40,11 +40,11 @@ class LabHypervisor:
         return _make_injection(self._argv("power", "off", *hosts), heal, evidence)
 
     def snapshot(self, host: str) -> Injection:
-        """Cut a machine's power, and save its disk; healing starts it again."""
+        """Cut a machine's power, and save its disk; healing restarts the machine."""
         return replace(self.power_off(host), inject=(self._argv("power", "snapshot", host),))
 
     def revert(self, host: str) -> Injection:
-        """Cut a machine's power, and reset its disk to the last snapshot; healing starts it again."""
+        """Cut a machine's power, and reset its disk to the last snapshot; healing restarts the machine."""
         return replace(self.power_off(host), inject=(self._argv("power", "revert", host),))
 
     def freeze(self, host: str) -> Injection:
@@ -61,13 +61,13 @@ class LabHypervisor:
     def cut(self, directions: tuple[tuple[str, str], ...]) -> Injection:
         """Drop all frames from the first host of each pair to the second. "" stands for all other hosts and clients.
 
-        SSH between this computer and a machine's own address always passes.
+        SSH between this computer and a machine's own address is never blocked.
         """
-        return _cut_injection(partitions.cut_links(self.plan, directions))
+        return _make_drop_injection(partitions.cut_links(self.plan, directions))
 
     def drop_frames(self, hosts: Sequence[str], percent: int) -> Injection:
         """Drop a random ``percent`` of all frames to and from ``hosts``."""
-        return _cut_injection(partitions.drop_random_frames(self.plan, hosts, percent))
+        return _make_drop_injection(partitions.drop_random_frames(self.plan, hosts, percent))
 
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
         """Delay every frame to and from a host by ``delay_ms``, plus or minus up to ``jitter_ms``.
@@ -104,8 +104,8 @@ def _make_injection(inject: tuple[str, ...], heal: tuple[str, ...], evidence: Ev
     return Injection(HYPERVISOR, (inject,), (heal,), (evidence,))
 
 
-def _cut_injection(cut: DropTable) -> Injection:
-    return _make_injection(cut.inject, cut.heal, cut.evidence)
+def _make_drop_injection(table: DropTable) -> Injection:
+    return _make_injection(table.inject, table.heal, table.evidence)
 
 
 def _expect_stdout(expected_stdout: str, sentence: str) -> Callable[[Output], str]:

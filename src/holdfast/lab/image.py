@@ -145,7 +145,7 @@ ISOLATION_PREFIX = (
     *("setpriv", "--pdeathsig", "KILL", "--"),
     *("unshare", "--mount", "--pid", "--fork", "--kill-child=KILL", "--mount-proc", "--"),
 )
-# Part of every image name, so images built with other scripts are never reused.
+# Every image name depends on this digest, so images are rebuilt when the scripts change.
 RECIPE_DIGEST = hashlib.sha256(json.dumps([MMDEBSTRAP, LAYER_SCRIPT]).encode()).hexdigest()
 
 
@@ -174,7 +174,7 @@ def required_contents(plan: LabPlan) -> ImageContents:
 def choose_parent(target: ImageContents, built: Iterable[ImageContents]) -> ImageContents:
     """Return the largest built image whose contents are a subset of ``target``.
 
-    An image with more packages will not do: it would hide that a component forgot to declare one of them.
+    An image with more packages will not do: it would hide a component's undeclared dependency.
     """
     candidates = [image for image in built if image.packages <= target.packages and image.commands <= target.commands]
     return max(candidates, key=lambda image: (len(image.commands), len(image.packages), image.name), default=BASE)
@@ -220,7 +220,7 @@ def _built_images() -> Iterable[ImageContents]:
 
 
 def clean_up_drafts(say: Say) -> None:
-    """Remove the unfinished images that killed builds left behind, unless a build is running."""
+    """Remove the drafts (unfinished images) of interrupted builds, unless a build is running."""
     if any(IMAGES.glob("*.tmp")) and not is_lock_held("image"):
         with locked("image", say):
             _remove_drafts()
@@ -263,7 +263,7 @@ def _build(target: ImageContents, parent: str, argv: Sequence[str], say: Say) ->
         raise LabError(f"building the machine image failed (full log: {log}):\n{extract_errors(log.read_text())}")
     metadata = {"parent": parent, "packages": sorted(target.packages), "commands": sorted(target.commands)}
     (draft / METADATA_FILE).write_text(json.dumps(metadata))
-    # An image of this name may exist already. It is then being rebuilt because one of its lower layers is missing.
+    # An image of this name may exist already. That happens if one of its lower layers has gone missing.
     shutil.rmtree(IMAGES / target.name, ignore_errors=True)
     # A crash of this computer must not leave an image that looks complete but has empty files.
     os.sync()
@@ -271,9 +271,9 @@ def _build(target: ImageContents, parent: str, argv: Sequence[str], say: Say) ->
     say(f"image built in {time.monotonic() - started_s:.0f} s")
 
 
-def extract_errors(log: str) -> str:
+def extract_errors(log_text: str) -> str:
     """Return the error lines of a build log, or its last lines if there are none."""
-    lines = [line[:200] for line in log.splitlines()]
+    lines = [line[:200] for line in log_text.splitlines()]
     return "\n".join([f"  {line}" for line in lines if line.startswith(("E: ", "dpkg: error"))] or lines[-10:])
 
 

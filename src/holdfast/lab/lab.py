@@ -42,7 +42,7 @@ __all__ = ["Lab", "LabError", "LabPlan", "MachinePlan", "MachineState", "lab_obs
 
 BOOT_TIMEOUT_S = 60.0
 POLL_S = 0.1
-NAMESPACES = ("--mount", "--uts", "--ipc", "--net", "--pid")
+NAMESPACE_OPTIONS = ("--mount", "--uts", "--ipc", "--net", "--pid")
 MACHINE_ENVIRONMENT = (
     "HOME=/root",
     "LANG=C.UTF-8",
@@ -74,7 +74,7 @@ class Lab:
             self._ensure_network()
             self._warn_of_limitations()
             self._create_missing(disk_gb)
-            self._start_missing(self.plan.machines)
+            self._ensure_running(self.plan.machines)
         machine_count, took_s = len(self.plan.machines), time.monotonic() - started_s
         self._say(f"lab {self.plan.name} is up: {machine_count} machines answer SSH ({took_s:.1f} s)")
 
@@ -98,7 +98,7 @@ class Lab:
         image.clean_up_drafts(self._say)
 
     def heal(self) -> None:
-        """Undo all active hypervisor faults. A machine that is off stays off."""
+        """Undo all network, memory and disk faults, and thaw frozen machines. A machine that is off stays off."""
         with self._locked():
             self._heal()
 
@@ -126,7 +126,7 @@ class Lab:
         machines = [self._find_existing(name) for name in names]
         with self._locked():
             self._ensure_network()
-            self._start_missing(machines)
+            self._ensure_running(machines)
 
     def snapshot(self, name: str) -> None:
         """Cut a machine's power, and save its disk. The machine stays off."""
@@ -143,14 +143,14 @@ class Lab:
         processes = find_running_machines(self.plan.name).get(self._find_existing(name).name)
         if processes is None or processes.init is None:
             raise LabError(f"machine {name} is off: run `holdfast lab power on {name}`")
-        nsenter = ["nsenter", f"--target={processes.init}", *NAMESPACES, "--root", "--wd"]
+        nsenter = ["nsenter", f"--target={processes.init}", *NAMESPACE_OPTIONS, "--root", "--wd"]
         clean_env = ["env", "-i", *MACHINE_ENVIRONMENT, f"TERM={os.environ.get('TERM', 'dumb')}"]
         return [*nsenter, "--", *clean_env, *(command or ("bash", "--login"))]
 
     def outside_argv(self, command: Sequence[str]) -> list[str]:
         """Wrap a command to run in the *outside network*, from which the operator and customers reach the machines.
 
-        Only a lab that simulates a provider has such a network. For a plain lab, the command is returned unchanged.
+        Only a lab that simulates a provider has such a network. For any other lab, the command is returned unchanged.
         """
         require_lab()
         if not machine.machine_names(self.plan.name):
@@ -201,8 +201,8 @@ class Lab:
         state_file = self._directory / "lab.json"
         previous_layout: dict[str, str] = {}
         if state_file.exists() and (created_names := machine.machine_names(self.plan.name)):
-            # In a plain lab, a stopped machine may get a new address. With a simulated provider, the address is fixed
-            # as soon as the machine is created.
+            # With a simulated provider, a machine's address is fixed as soon as the machine is created. Otherwise, a
+            # machine that is off may get a new address.
             fixed_machines = created_names if self.plan.simulates_provider else find_running_machines(self.plan.name)
             changeable_keys = {f"machine {name}" for name in created_names if name not in fixed_machines}
             previous_layout = {
@@ -220,7 +220,7 @@ class Lab:
 
     def _create_missing(self, disk_gb: int) -> None:
         created_names = machine.machine_names(self.plan.name)
-        missing_machines = [host for host in self.plan.machines if host.name not in created_names]
+        missing_machines = [planned for planned in self.plan.machines if planned.name not in created_names]
         if missing_machines:
             image_name = image.ensure_image(self.plan, self._say)
             if not self.plan.authorized_key:
@@ -228,8 +228,8 @@ class Lab:
             for machine_plan in missing_machines:
                 machine.create(self.plan, machine_plan, image_name, disk_gb)
 
-    def _start_missing(self, machines: Sequence[MachinePlan]) -> None:
-        """Start the machines that are off, then wait until all of them answer SSH."""
+    def _ensure_running(self, machines: Sequence[MachinePlan]) -> None:
+        """Start the machines that are off, then wait until all ``machines`` answer SSH."""
         running_machines = find_running_machines(self.plan.name)
         for machine_plan in dict.fromkeys(machines):
             if machine_plan.name not in running_machines:
@@ -262,10 +262,10 @@ def remove_images() -> None:
     """Remove every image that no lab uses, and the state directory when nothing else is in it."""
     require_lab()
     with locked("image", lambda _: None):
-        names = {path.read_text() for path in LABS.glob("*/machines/*/image")}
-        used = {layer.parent.name for name in names for layer in image.layers(name)}
+        image_names = {path.read_text() for path in LABS.glob("*/machines/*/image")}
+        used_images = {layer.parent.name for name in image_names for layer in image.layers(name)}
         for path in IMAGES.glob("*"):
-            if path.name not in used:
+            if path.name not in used_images:
                 shutil.rmtree(path)
     for path in (IMAGES, LABS, LOCKS, STATE):
         if path.is_dir() and not any(path.iterdir()):

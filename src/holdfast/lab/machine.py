@@ -33,8 +33,8 @@ PLAIN_DIRS = ("containers", "files")
 # sized as if each machine had only this much.
 ASSUMED_MEMORY_MB = 1024
 
-# Runs in a private mount namespace, so the machine's mounts end with the machine.
-# Arguments: console log, overlay options, mount point, parent of the `PLAIN_DIRS` folders, cgroup or "", then the
+# Runs in a private mount namespace, so the machine's mounts disappear when the machine stops.
+# Arguments: console log, overlay options, mount point, parent of the `PLAIN_DIRS`, cgroup or "", then the
 # command to exec.
 LAUNCH_SCRIPT = f"""
 set -eu
@@ -68,7 +68,7 @@ OWN_NETWORK_OPTIONS = ("--private-network", "--network-namespace-path=/proc/self
 # Argument: the cgroup to remove recursively. The lab recognizes running machines by the command lines in /proc. An
 # exiting process loses its command line slightly before it leaves its cgroup, so a machine that counts as off may
 # still occupy the cgroup. The script therefore waits up to 5 s for the cgroup to become empty.
-REMOVE_CGROUPS = f"""{MOUNT_CGROUPS}
+REMOVE_CGROUPS_SCRIPT = f"""{MOUNT_CGROUPS}
 tries=0
 while [ $tries -lt 250 ] && grep -qs 'populated 1' "/sys/fs/cgroup/$1/cgroup.events"; do
   sleep 0.02
@@ -78,7 +78,7 @@ done
 rmdir /sys/fs/cgroup/holdfast 2>/dev/null || true
 """
 
-NETWORK_FILE = """[Match]
+NETWORK_TEMPLATE = """[Match]
 Name=host0
 
 [Link]
@@ -96,7 +96,7 @@ KeepConfiguration=static
 
 # By default, a build in a container requests more open files and processes than this computer may allow. This
 # configuration file makes it request this computer's hard limits instead.
-CONTAINERS_FILE = """[containers]
+CONTAINERS_CONF_TEMPLATE = """[containers]
 default_ulimits = ["nofile={0}:{0}", "nproc={1}:{1}"]
 """
 
@@ -121,7 +121,7 @@ def create(plan: LabPlan, machine: MachinePlan, image_name: str, disk_gb: int) -
     _write(upper / "etc/machine-id", secrets.token_hex(16) + "\n")
     _write(upper / "etc/hostname", host + "\n")
     _write(upper / "root/.ssh/authorized_keys", plan.authorized_key.strip() + "\n", 0o600)
-    _write(upper / "etc/containers/containers.conf.d/lab.conf", CONTAINERS_FILE.format(*_hard_limits()))
+    _write(upper / "etc/containers/containers.conf.d/lab.conf", CONTAINERS_CONF_TEMPLATE.format(*_hard_limits()))
     private_key, public_key = _generate_host_key()
     _write(upper / f"{HOST_KEY}.pub", f"{public_key} root@{host}\n")
     _write(upper / HOST_KEY, private_key, 0o600)
@@ -205,7 +205,7 @@ def _network_prefix(plan: LabPlan, machine: MachinePlan) -> list[str]:
 
 def _render_network_file(plan: LabPlan, machine: MachinePlan) -> str:
     subnet = find_network(plan, machine)
-    return NETWORK_FILE.format(
+    return NETWORK_TEMPLATE.format(
         mtu=network.uplink_mtu(), address=machine.address, prefix=prefix_length(subnet), gateway=gateway(plan, subnet)
     )
 
@@ -214,9 +214,9 @@ def _launch_prefix(lab: str, host: str, image_name: str) -> list[str]:
     machine_dir = machine_directory(lab, host)
     upper, work = disk.overlay_dirs(machine_dir)
     overlay = f"{image.lowerdir(image_name)},upperdir={upper},workdir={work}"
-    group = "" if is_systemd_host() else f"holdfast/{lab}/{host}"
+    cgroup = "" if is_systemd_host() else f"holdfast/{lab}/{host}"
     console_log, root, plain_dir = machine_dir / "console.log", machine_dir / "root", disk.plain_dir(machine_dir)
-    launch_argv = script_argv(LAUNCH_SCRIPT, str(console_log), overlay, str(root), str(plain_dir), group)
+    launch_argv = script_argv(LAUNCH_SCRIPT, str(console_log), overlay, str(root), str(plain_dir), cgroup)
     cgroup_argv = () if is_systemd_host() else memory.cgroup_prefix(lab, host)
     return [*cgroup_argv, *PRIVATE_MOUNTS, *disk.mount_prefix(machine_dir), *launch_argv]
 
@@ -263,11 +263,11 @@ def _unit_argv(lab: str, host: str) -> list[str]:
 
 
 def remove_cgroups(lab: str) -> None:
-    """Remove the control groups of a lab whose machines are all off."""
+    """Remove the cgroups of a lab whose machines are all off."""
     if not is_systemd_host():
-        run([*PRIVATE_MOUNTS, *script_argv(REMOVE_CGROUPS, f"holdfast/{lab}")])
+        run([*PRIVATE_MOUNTS, *script_argv(REMOVE_CGROUPS_SCRIPT, f"holdfast/{lab}")])
     for host in machine_names(lab):
-        memory.remove_group(lab, host)
+        memory.remove_cgroup(lab, host)
 
 
 def answers_ssh(address: str, timeout_s: float = 0.5) -> bool:

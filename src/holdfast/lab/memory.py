@@ -19,7 +19,7 @@ CGROUPS = Path("/sys/fs/cgroup")
 # Two files in a machine's directory. CGROUP_FILE has the path of its memory cgroup, if this computer uses cgroup v1
 # for memory. BASELINE_FILE exists while a limit is set, and has the counters from before the limit was set.
 CGROUP_FILE, BASELINE_FILE = "memory-cgroup", "memory-limited"
-# The limit is set this far above the machine's current use. That is less than a new Python process needs.
+# The limit is set this far above the machine's current use. The margin is too small for a new Python process.
 SPARE_BYTES = 4 * 2**20
 REMOVAL_TIMEOUT_S = 10.0
 JOIN_CGROUP_SCRIPT = 'echo $$ >"$1/cgroup.procs" && shift && exec "$@"'
@@ -31,27 +31,27 @@ def cgroup_prefix(lab: str, host: str) -> tuple[str, ...]:
     The cgroup is nested in that of the calling process, whose limits still apply. With cgroup v2 the machine needs no
     separate memory cgroup, and the prefix is empty.
     """
-    remove_group(lab, host)
+    remove_cgroup(lab, host)
     for line in Path("/proc/self/cgroup").read_text().splitlines():
-        _, controller, caller_group = line.split(":", 2)
+        _, controller, caller_cgroup = line.split(":", 2)
         if controller == "memory":
-            group = CGROUPS / "memory" / caller_group.lstrip("/") / f"holdfast-{machine_id(lab, host)}"
+            cgroup = CGROUPS / "memory" / caller_cgroup.lstrip("/") / f"holdfast-{machine_id(lab, host)}"
             with suppress(OSError):
-                group.mkdir(exist_ok=True)
-                (machine_directory(lab, host) / CGROUP_FILE).write_text(str(group))
-                return script_argv(JOIN_CGROUP_SCRIPT, str(group))
+                cgroup.mkdir(exist_ok=True)
+                (machine_directory(lab, host) / CGROUP_FILE).write_text(str(cgroup))
+                return script_argv(JOIN_CGROUP_SCRIPT, str(cgroup))
     return ()
 
 
-def remove_group(lab: str, host: str) -> None:
+def remove_cgroup(lab: str, host: str) -> None:
     """Remove the v1 cgroup of a machine that is off."""
     lift_limit(lab, host)
-    if (group_file := machine_directory(lab, host) / CGROUP_FILE).exists():
+    if (cgroup_file := machine_directory(lab, host) / CGROUP_FILE).exists():
         # The machine's last process may still be exiting. If that takes too long, the next start reuses the cgroup.
         with suppress(OSError):
-            if (group := Path(group_file.read_text())).exists():
-                retry_call(group.rmdir, (OSError,), REMOVAL_TIMEOUT_S, 0.05)
-        group_file.unlink()
+            if (cgroup := Path(cgroup_file.read_text())).exists():
+                retry_call(cgroup.rmdir, (OSError,), REMOVAL_TIMEOUT_S, 0.05)
+        cgroup_file.unlink()
 
 
 def unsupported_reason(lab: str, host: str) -> str:
@@ -62,10 +62,10 @@ def unsupported_reason(lab: str, host: str) -> str:
 
 
 def _find_limit_file(lab: str, host: str) -> Path | None:
-    if (group_file := machine_directory(lab, host) / CGROUP_FILE).exists():
-        limit_file = Path(group_file.read_text(), "memory.limit_in_bytes")
-    elif group := machine_cgroup(lab, host):
-        limit_file = CGROUPS / group / "memory.max"
+    if (cgroup_file := machine_directory(lab, host) / CGROUP_FILE).exists():
+        limit_file = Path(cgroup_file.read_text(), "memory.limit_in_bytes")
+    elif cgroup := machine_cgroup(lab, host):
+        limit_file = CGROUPS / cgroup / "memory.max"
     else:
         return None
     return limit_file if limit_file.exists() else None
@@ -75,29 +75,29 @@ def _read_numbers(path: Path) -> dict[str, int]:
     return {name: int(number) for name, number in map(str.split, path.read_text().splitlines())}
 
 
-def _is_version_2(limit_file: Path) -> bool:
+def _is_cgroup_v2(limit_file: Path) -> bool:
     return limit_file.name == "memory.max"
 
 
 def _unreclaimable_bytes(limit_file: Path) -> int:
     """Return the memory that the kernel cannot reclaim without swap: everything but the page cache."""
     stat = _read_numbers(limit_file.with_name("memory.stat"))
-    usage_file = limit_file.with_name("memory.current" if _is_version_2(limit_file) else "memory.usage_in_bytes")
+    usage_file = limit_file.with_name("memory.current" if _is_cgroup_v2(limit_file) else "memory.usage_in_bytes")
     return int(usage_file.read_text()) - stat["active_file"] - stat["inactive_file"]
 
 
 def _read_counters(limit_file: Path) -> tuple[int, int]:
     """Return how often the limit was hit, and how many processes the OOM killer has killed."""
-    if _is_version_2(limit_file):
+    if _is_cgroup_v2(limit_file):
         events = _read_numbers(limit_file.with_name("memory.events"))
         return events["max"], events["oom_kill"]
     hits = sum(int(counter_file.read_text()) for counter_file in limit_file.parent.glob("memory.*failcnt"))
     return hits, _read_numbers(limit_file.with_name("memory.oom_control"))["oom_kill"]
 
 
-def _allow_swap(limit_file: Path, *, allowed: bool) -> None:
+def _set_swapping(limit_file: Path, *, allowed: bool) -> None:
     """Allow or forbid swapping. If it could swap, a limited machine would keep running on this computer's swap."""
-    name, default = ("memory.swap.max", "max") if _is_version_2(limit_file) else ("memory.swappiness", "60")
+    name, default = ("memory.swap.max", "max") if _is_cgroup_v2(limit_file) else ("memory.swappiness", "60")
     if limit_file.with_name(name).exists():
         limit_file.with_name(name).write_text(default if allowed else "0")
 
@@ -108,11 +108,11 @@ def set_limit(lab: str, host: str) -> None:
         raise LabError(unsupported_reason(lab, host))
     # Write the baseline first: `lift_limit` only lifts a limit if this file exists.
     (machine_directory(lab, host) / BASELINE_FILE).write_text("{} {}".format(*_read_counters(limit_file)))
-    _allow_swap(limit_file, allowed=False)
+    _set_swapping(limit_file, allowed=False)
     # cgroup v1 rejects a limit that it cannot meet by reclaiming memory at once, so retry with higher limits.
-    for steps in range(1, 64):
+    for attempt in range(1, 64):
         with suppress(OSError):
-            limit_file.write_text(str(_unreclaimable_bytes(limit_file) + steps * SPARE_BYTES))
+            limit_file.write_text(str(_unreclaimable_bytes(limit_file) + attempt * SPARE_BYTES))
             return
     raise LabError(f"the kernel rejected the memory limit for {host}")
 
@@ -122,8 +122,8 @@ def lift_limit(lab: str, host: str) -> bool:
     if not (baseline_file := machine_directory(lab, host) / BASELINE_FILE).exists():
         return False
     if limit_file := _find_limit_file(lab, host):
-        limit_file.write_text("max" if _is_version_2(limit_file) else "-1")
-        _allow_swap(limit_file, allowed=True)
+        limit_file.write_text("max" if _is_cgroup_v2(limit_file) else "-1")
+        _set_swapping(limit_file, allowed=True)
     baseline_file.unlink()
     return True
 

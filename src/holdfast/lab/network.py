@@ -24,10 +24,10 @@ from holdfast.lab.plan import (
 )
 
 IP_FORWARD = Path("/proc/sys/net/ipv4/ip_forward")
-# The value of ip_forward before the first lab. Removing the last lab restores it.
+# This file saves the original value of ip_forward, which is restored when the last lab is removed.
 IP_FORWARD_BEFORE = STATE / "ip_forward.before"
 DEFAULT_MTU = 1500
-RESOLVERS = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
+RESOLV_CONF_FILES = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
 
 
 def ensure(plan: LabPlan, say: Say) -> None:
@@ -46,9 +46,9 @@ def remove(lab: str, say: Say) -> None:
         router.remove_router(lab)
         remove_link(bridge_name(lab))
         run_unchecked(["nft", "delete", "table", "ip", table_name(lab)])
-        _close_forwarding(bridge_name(lab))
+        _remove_iptables_rules(bridge_name(lab))
         if all(path.name == lab for path in LABS.glob("*")):
-            _restore_forwarding()
+            _restore_ip_forward()
 
 
 def set_links_down(lab: str, hosts: Sequence[str]) -> None:
@@ -89,16 +89,16 @@ def refuse_overlap(plan: LabPlan) -> None:
 
 
 def find_overlaps(plan: LabPlan, interfaces: list[dict[str, Any]]) -> list[tuple[str, str]]:
-    """Return each interface and address in the output of `ip -json address` that overlaps the lab's networks."""
+    """Return the (interface, address) pairs that overlap the lab's networks, given `ip -json address` output."""
     lab_networks = [ipaddress.IPv4Network(network) for network in networks(plan)]
-    conflicts = []
+    overlaps = []
     for interface in interfaces:
         for address in interface.get("addr_info", []):
             interface_address = ipaddress.IPv4Interface(f"{address['local']}/{address['prefixlen']}")
             is_lab_bridge = interface["ifname"] == bridge_name(plan.name)
             if not is_lab_bridge and any(map(interface_address.network.overlaps, lab_networks)):
-                conflicts.append((interface["ifname"], str(interface_address)))
-    return conflicts
+                overlaps.append((interface["ifname"], str(interface_address)))
+    return overlaps
 
 
 def _describe_interface(interface: str) -> str:
@@ -134,14 +134,14 @@ def _ensure_outbound_nat(plan: LabPlan) -> None:
         IP_FORWARD_BEFORE.write_text(IP_FORWARD.read_text())
     IP_FORWARD.write_text("1\n")
     run(["nft", "-f", "-"], stdin=nft_rules(plan))
-    _open_forwarding(bridge_name(plan.name))
+    _add_iptables_rules(bridge_name(plan.name))
 
 
 def nft_rules(plan: LabPlan) -> str:
     """Return the lab's nft table. Loading it is idempotent.
 
-    Outbound traffic is limited to what installing software needs: DNS, NTP and the web. Machines therefore cannot
-    reach a production mail server, SFTP storage or database, however their applications are configured.
+    Outbound traffic is limited to the services needed to install software: DNS, NTP and the web. Machines therefore
+    cannot reach a production mail server, SFTP storage or database, however their applications are configured.
     """
     table = table_name(plan.name)
     between_sites = [f'oifname "{router_name(plan.name)}" accept'] if plan.other_networks else []
@@ -169,30 +169,30 @@ table ip {table} {{
 """
 
 
-def _open_forwarding(bridge: str) -> None:
+def _add_iptables_rules(bridge: str) -> None:
     """Make iptables accept forwarded traffic on the lab's bridge, if its policy is to drop such traffic.
 
     Docker and ufw set that policy, and it would drop even the packets between machines.
     """
     if not find_program("iptables") or "-P FORWARD DROP" not in run_unchecked(["iptables", "-S", "FORWARD"]).stdout:
         return
-    _close_forwarding(bridge)
-    for rule in _forward_rules(bridge):
+    _remove_iptables_rules(bridge)
+    for rule in _iptables_rules(bridge):
         run(["iptables", "--wait", "-I", "FORWARD", *rule])
 
 
-def _close_forwarding(bridge: str) -> None:
+def _remove_iptables_rules(bridge: str) -> None:
     if find_program("iptables"):
-        for rule in _forward_rules(bridge):
+        for rule in _iptables_rules(bridge):
             while run_unchecked(["iptables", "--wait", "-D", "FORWARD", *rule]).returncode == 0:
                 pass
 
 
-def _forward_rules(bridge: str) -> tuple[list[str], list[str]]:
+def _iptables_rules(bridge: str) -> tuple[list[str], list[str]]:
     return ["-i", bridge, "-j", "ACCEPT"], ["-o", bridge, "-j", "ACCEPT"]
 
 
-def _restore_forwarding() -> None:
+def _restore_ip_forward() -> None:
     if IP_FORWARD_BEFORE.exists():
         IP_FORWARD.write_text(IP_FORWARD_BEFORE.read_text())
         IP_FORWARD_BEFORE.unlink()
@@ -200,7 +200,7 @@ def _restore_forwarding() -> None:
 
 def resolv_conf() -> str:
     """Return this computer's resolv.conf, without the resolvers that the machines cannot reach."""
-    candidates = [without_loopback_resolvers(path.read_text()) for path in RESOLVERS if path.exists()]
+    candidates = [without_loopback_resolvers(path.read_text()) for path in RESOLV_CONF_FILES if path.exists()]
     usable_configs = [lines for lines in candidates if any(line.startswith("nameserver") for line in lines)]
     return "\n".join(usable_configs[0] if usable_configs else []) + "\n"
 

@@ -7,7 +7,7 @@ from holdfast.lab import namespaces
 from holdfast.lab.computer import LABS
 from holdfast.lab.plan import TOPOLOGY_KEY, LabError, Topology, short_hash
 
-# The key of the owning folder in a lab's state file, `lab.json`.
+# The field of a lab's state file, `lab.json`, that names the owning folder.
 FOLDER_KEY = "folder"
 
 
@@ -15,7 +15,7 @@ def lab_name(cluster: str, folder: Path, authorized_key: str) -> str:
     """Return the name of a folder's existing lab, or else the name that a new lab would get.
 
     ``authorized_key`` is the folder's public SSH key. If the folder recorded for a lab no longer exists, for example
-    because it was moved, the lab belongs to the folder whose key is authorized on the lab's machines.
+    because it was moved, the lab belongs to the folder whose SSH key is authorized on the lab's machines.
     """
     try:
         names = [lab_dir.name for lab_dir in sorted(LABS.glob("*")) if _belongs_to(lab_dir, folder, authorized_key)]

@@ -64,7 +64,7 @@ class DropTable:
 
     @property
     def check_argv(self) -> tuple[str, ...]:
-        """The command that has the kernel validate the table, without any side effect."""
+        """The command that asks the kernel to validate the table, without any side effect."""
         # Unlike `inject`, do not delete the table first: even with --check, the kernel would briefly list it as
         # active.
         return (*self.argv_prefix, "nft", "--check", self._render_table())
@@ -121,11 +121,11 @@ def _render_chain(hook: str, rules: Iterable[str]) -> str:
     return f"  chain {hook} {{\n    type filter hook {hook} priority -200;\n{lines}  }}\n"
 
 
-def describe_dropped_frames(output: Output) -> str:
+def describe_dropped_frames(listing: Output) -> str:
     """Return a sentence with the number of frames that a table has dropped, or "" if there were none."""
-    if output.exit_code:
+    if listing.exit_code:
         return ""
-    rules = [entry["rule"]["expr"] for entry in json.loads(output.stdout)["nftables"] if "rule" in entry]
+    rules = [entry["rule"]["expr"] for entry in json.loads(listing.stdout)["nftables"] if "rule" in entry]
     dropped = sum(statement["counter"]["packets"] for rule in rules for statement in rule if "counter" in statement)
     return f"{dropped:,} frames dropped" if dropped else ""
 
@@ -155,34 +155,34 @@ def _drop_rules(plan: LabPlan, source: str, target: str) -> Rules:
     return bridge_rules
 
 
-def _router_drop_rules(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
-    """Drop the frames that are routed from ``source`` to ``target`` at another site.
+def _router_drop_rules(plan: LabPlan, sender: MachinePlan, receiver: MachinePlan) -> Rules:
+    """Drop the frames that are routed from ``sender`` to ``receiver`` at another site.
 
     A routed frame no longer arrives on the sender's bridge port, so only its source address identifies the sender.
     The sender may use a floating address, so the rule also matches the floating addresses of the sender's site.
     """
     floating_addresses = [
-        address for address in plan.reserved if IPv4Address(address) in IPv4Network(find_network(plan, source))
+        address for address in plan.reserved if IPv4Address(address) in IPv4Network(find_network(plan, sender))
     ]
-    senders = ", ".join((source.address, *floating_addresses))
-    return Rules(output=(f"{_match_to(plan, target)} ip saddr {{ {senders} }} counter drop",))
+    sender_addresses = ", ".join((sender.address, *floating_addresses))
+    return Rules(output=(f"{_match_to(plan, receiver)} ip saddr {{ {sender_addresses} }} counter drop",))
 
 
-def _provider_drop_rules(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
-    """Drop the frames that pass through the provider's router from ``source`` to ``target``.
+def _provider_drop_rules(plan: LabPlan, sender: MachinePlan, receiver: MachinePlan) -> Rules:
+    """Drop the frames that pass through the provider's router from ``sender`` to ``receiver``.
 
     The input rule matches the sender's bridge port and the receiver's fixed addresses, so it misses frames to a
     floating address. The output rule matches the receiver's bridge port and the sender's fixed addresses, so it
     misses frames from a floating address. Both rules are therefore needed.
     """
     return Rules(
-        input=(f"{_match_from(plan, source)} ip daddr {_addresses(plan, target)} counter drop",),
-        output=(f"{_match_to(plan, target)} ip saddr {_addresses(plan, source)} counter drop",),
+        input=(f"{_match_from(plan, sender)} ip daddr {_addresses(plan, receiver)} counter drop",),
+        output=(f"{_match_to(plan, receiver)} ip saddr {_addresses(plan, sender)} counter drop",),
     )
 
 
 def _outbound_drop_rules(plan: LabPlan, *machines: MachinePlan, match: str = "") -> Rules:
-    """Drop the frames that machines send to each other and to this computer, except for the operator's SSH."""
+    """Drop the frames that ``machines`` send to any machine or to this computer, except for the operator's SSH."""
     drop = f"{_match_from(plan, *machines)} {match}counter drop"
     ssh_rules = (rule for machine in machines for rule in _ssh_input_rules(plan, machine))
     return Rules(forward=(drop,), input=(*ssh_rules, drop))
@@ -225,20 +225,20 @@ def _ssh_input_rules(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
 
     The rules match only the machine's own addresses, not a floating one.
     """
-    origin, (operator, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
+    addresses, (operator, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
     link = _match_from(plan, machine)
     return (
-        f"{link} ip saddr {origin} ip daddr {operator} tcp sport 22 accept",
-        f"{link} arp saddr ip {origin} arp daddr ip {router} accept",
+        f"{link} ip saddr {addresses} ip daddr {operator} tcp sport 22 accept",
+        f"{link} arp saddr ip {addresses} arp daddr ip {router} accept",
     )
 
 
 def _ssh_output_rules(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
-    target, (operator, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
+    addresses, (operator, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
     link = _match_to(plan, machine)
     return (
-        f"{link} ip saddr {operator} ip daddr {target} tcp dport 22 accept",
-        f"{link} arp saddr ip {router} arp daddr ip {target} accept",
+        f"{link} ip saddr {operator} ip daddr {addresses} tcp dport 22 accept",
+        f"{link} arp saddr ip {router} arp daddr ip {addresses} accept",
     )
 
 

@@ -1,4 +1,4 @@
-"""The plan of a lab, and all names derived from it. Pure: no input or output."""
+"""The plan of a lab, and all names derived from it. This module does no I/O."""
 
 import hashlib
 import ipaddress
@@ -38,7 +38,7 @@ class Topology(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class MachinePlan:
-    """One machine's host name and IPv4 addresses, as in the spec. ``public`` is empty in a plain lab."""
+    """One machine's host name and IPv4 addresses, as in the spec. ``public`` is empty with `Topology.PLAIN`."""
 
     name: str
     address: str
@@ -187,9 +187,9 @@ def gateway(plan: LabPlan, network: str = "") -> str:
     network = network or plan.network
     used_addresses = {address for machine in plan.machines for address in (machine.address, machine.public)}
     used_addresses.update(plan.reserved)
-    for host in ipaddress.IPv4Network(network).hosts():
-        if str(host) not in used_addresses:
-            return str(host)
+    for candidate in ipaddress.IPv4Network(network).hosts():
+        if str(candidate) not in used_addresses:
+            return str(candidate)
     raise LabError(f"network {network} has no address left for the lab's gateway: use a larger network")
 
 
@@ -258,7 +258,7 @@ def parse_network(text: str) -> ipaddress.IPv4Network:
 
 
 def check_unique(values: list[str], label: str) -> None:
-    """Raise LabError if a value occurs twice. ``label`` says in the message what the values are."""
+    """Raise LabError if a value occurs twice. ``label`` names the kind of value in the message."""
     for value in values:
         if values.count(value) > 1:
             raise LabError(f"{label} {value} is used twice in this lab")

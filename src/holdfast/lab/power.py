@@ -1,4 +1,4 @@
-"""The command that drills run to cut machines' power: `python -m holdfast.lab.power VERB LAB HOST...`.
+"""Cut the power of machines during a drill: `python -m holdfast.lab.power VERB LAB HOST...`.
 
 The verb "off" cuts the power. "snapshot" cuts it and saves the disks. "revert" cuts it and resets the disks to that
 snapshot. "show" changes nothing. Each verb prints "off" if all the machines are off, and otherwise "on".
@@ -16,7 +16,7 @@ from holdfast.lab.plan import LabError
 from holdfast.lab.processes import find_running_machines, kill_process, machine_directory
 
 KILL_TIMEOUT_S = 20.0
-# How long nspawn may take to clean up after its PID 1 has died.
+# How long nspawn may take to clean up after the machine's PID 1 has died.
 CLEANUP_TIMEOUT_S = 3.0
 POLL_S = 0.02
 
@@ -33,14 +33,14 @@ def cut_power(lab: str, hosts: Sequence[str]) -> None:
     }
     try:
         with ExitStack() as stack:
-            disks = {
+            mount_descriptors = {
                 machine_dir: stack.enter_context(disk.open_mount(machine_dir, processes.supervisor))
                 for machine_dir, processes in booted_machines.items()
                 if disk.has_image(machine_dir)
             }
             # Cut the links first, so that the other machines see neither disk errors nor closing connections.
             network.set_links_down(lab, hosts)
-            for machine_dir, descriptor in disks.items():
+            for machine_dir, descriptor in mount_descriptors.items():
                 if descriptor is not None:
                     disk.shut_down(descriptor, machine_dir)
     finally:
@@ -49,7 +49,7 @@ def cut_power(lab: str, hosts: Sequence[str]) -> None:
 
 
 def _kill_all(lab: str, hosts: Sequence[str]) -> None:
-    """Send SIGKILL to each machine's PID 1, which also kills all its other processes, and wait for the exit."""
+    """Kill each machine's PID 1, and wait until the machines are off. The kernel kills their other processes."""
     started_s = time.monotonic()
     while running_machines := {
         host: processes for host, processes in find_running_machines(lab).items() if host in hosts

@@ -1,4 +1,4 @@
-"""The command that drills run to restore machines' power: `python -m holdfast.lab.power_on PLAN HOST...`.
+"""Power machines on again during a drill: `python -m holdfast.lab.power_on PLAN HOST...`.
 
 PLAN is the output of `serialize_plan`, so the command needs no cluster file. It can therefore also be run by the
 timer that undoes a fault after a drill was killed. Machines that have been removed in the meantime are

@@ -73,7 +73,7 @@ def read_cmdline(pid: int) -> list[bytes]:
 
 
 def host_from_argv(argv: Sequence[bytes], lab: str) -> str | None:
-    """Return the machine of `lab` whose nspawn or launcher has this command line, or None."""
+    """Return the host name of the machine whose supervisor has this command line, or None if `lab` has none."""
     for argument in argv:
         root = Path(argument.removeprefix(ROOT_OPTION).decode(errors="replace"))
         if argument.startswith(ROOT_OPTION) and root == machine_directory(lab, root.parent.name) / "root":

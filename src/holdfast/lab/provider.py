@@ -4,9 +4,9 @@
                                 │    │
                           machines' interfaces
 
-The provider is a network namespace with bridges, routes and an API. The outside is another network namespace, in
-which the operator and the customers are. Through the uplink, this computer gives the provider the same outbound
-access that a machine of a plain lab has. This computer has no address in the simulated networks, and no route there.
+The provider is a network namespace with bridges, routes and an API. The outside is another network namespace,
+used by the operator and the customers. The uplink gives the provider outbound access through this computer, as set
+up in `lab/network.py`. This computer has no address in the simulated networks, and no route there.
 """
 
 from collections.abc import Iterable
@@ -39,13 +39,13 @@ def ensure(plan: LabPlan, say: Say) -> None:
         if not namespaces.exists(name):
             run(["ip", "netns", "add", name])
     # A caller in the outside namespace cannot configure this computer's network. There is no need to: that
-    # namespace could only be entered if the lab and its uplink exist already.
+    # namespace can only be entered if the lab and its uplink exist already.
     if not namespaces.is_current(outside_netns):
         _ensure_uplink(plan, say)
     mac = bridge_mac(plan.name)
-    bridges = [f"link add {name} address {mac} type bridge" for name in provider_rules.bridge_mtus(plan)]
-    _add_ignoring_errors(
-        provider_netns, [*bridges, f"link add {OUTSIDE_LINK} type veth peer name eth0 netns {outside_netns}"]
+    bridge_commands = [f"link add {name} address {mac} type bridge" for name in provider_rules.bridge_mtus(plan)]
+    _run_ip_batch_unchecked(
+        provider_netns, [*bridge_commands, f"link add {OUTSIDE_LINK} type veth peer name eth0 netns {outside_netns}"]
     )
     namespace_prefix = namespaces.provider_prefix(plan.name)
     # Load the firewall before the routes, so no forbidden packet can leave.
@@ -84,7 +84,7 @@ def _ensure_site_router(plan: LabPlan) -> None:
     provider_netns = namespaces.provider_namespace(plan.name)
     device = router_name(plan.name)
     namespace_prefix = namespaces.provider_prefix(plan.name)
-    _add_ignoring_errors(
+    _run_ip_batch_unchecked(
         provider_netns,
         [f"tuntap add dev {device} mode tun", f"link set {device} up", *provider_rules.site_route_commands(plan)],
     )
@@ -102,7 +102,7 @@ def _ensure_api(plan: LabPlan) -> None:
         start_daemon(module_argv("api.server", plan.name), server.is_listening, f"the API of lab {plan.name}")
 
 
-def _add_ignoring_errors(namespace: str, lines: Iterable[str]) -> None:
+def _run_ip_batch_unchecked(namespace: str, lines: Iterable[str]) -> None:
     """Run `ip` commands, ignoring errors, since the objects may exist. A real failure shows in the next step."""
     run_unchecked(["ip", "-netns", namespace, "-force", "-batch", "-"], "\n".join([*lines, ""]))
 

@@ -1,4 +1,4 @@
-"""Routes and firewall rules of the simulated provider's router, as input for `ip -batch` and `nft -f`. Pure.
+"""Routes and firewall rules of the simulated provider's router, as input for `ip -batch` and `nft -f`.
 
 Loading the routes and rules is idempotent. Address translation is stateless, as at real providers: when a floating
 address moves, the packets of existing connections follow it.
@@ -85,8 +85,8 @@ def site_route_commands(plan: LabPlan) -> list[str]:
 def render_firewall(plan: LabPlan) -> str:
     """Return the provider's nftables rules.
 
-    The outside cannot reach private addresses, packets for the lab's public addresses never reach the internet, and
-    machines can send only from their own addresses.
+    The outside namespace cannot reach private addresses. Packets for the lab's public addresses never reach the
+    internet. Machines can send only from their own addresses.
     """
     private_set, private_bridge = _render_set(private_networks(plan)), bridge_name(plan.name)
     forward_rules = [
@@ -112,11 +112,13 @@ def render_firewall(plan: LabPlan) -> str:
             f'oifname "{UPLINK}" ip saddr != {plan_uplink(plan).machines[0].address} drop',
         ],
     }
-    one_to_one = {machine.public: machine.address for machine in plan.machines if plan.topology is Topology.NAT}
+    private_by_public = {
+        machine.public: machine.address for machine in plan.machines if plan.topology is Topology.NAT
+    }
     return (
         _render_table("ip provider", chains)
         + _render_table("bridge provider", {"filter hook prerouting priority filter": _anti_spoofing_rules(plan)})
-        + _render_nat_table(plan, "ip one_to_one", one_to_one)
+        + _render_nat_table(plan, "ip one_to_one", private_by_public)
     )
 
 

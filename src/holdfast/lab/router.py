@@ -1,7 +1,7 @@
 """Simulate the latency between the networks of a lab with several sites.
 
 This computer is the gateway of each network. It routes packets between sites into a TUN device, and a process
-(`python -m holdfast.lab.router LAB`) writes them back after half a round trip. The process exits when the device is
+(`python -m holdfast.lab.router LAB`) writes them back after half the round-trip time. It exits when the device is
 removed. This computer's own packets are not delayed, as if customers were near every site. The kernel's netem is not
 used for the delay, because many kernels lack it.
 """

@@ -7,7 +7,7 @@
 - "free" removes any limit.
 
 The limit applies in the block layer, to all writers of the loop device. A limit on the machine's own control group
-would miss the writes of the file system's journal, which are the ones that a sync waits for.
+would not apply to the file system's journal, which is what a sync waits for.
 """
 
 import time
@@ -85,12 +85,12 @@ def unthrottle_all(lab: str, hosts: Sequence[str]) -> list[str]:
 
 def measure_disk(lab: str, host: str) -> str:
     """Return the disk's limit and the seconds that a small write takes; "" if the machine is off. Raises LabError."""
-    device, process = disk.loop_device_number(machine_directory(lab, host)), find_running_machines(lab).get(host)
-    if not device or process is None or process.init is None:
+    device, processes = disk.loop_device_number(machine_directory(lab, host)), find_running_machines(lab).get(host)
+    if not device or processes is None or processes.init is None:
         return ""
     limits = dict(line.split() for line in run(isolated_argv(LIST_IOPS_SCRIPT)).splitlines())
     started_s = time.monotonic()
-    run(["nsenter", f"--target={process.init}", "--mount", "--root", "--", "sh", "-c", WRITE_SCRIPT])
+    run(["nsenter", f"--target={processes.init}", "--mount", "--root", "--", "sh", "-c", WRITE_SCRIPT])
     return f"{limits.get(device, '0')} {time.monotonic() - started_s:.3f}"
 
 

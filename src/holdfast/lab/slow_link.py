@@ -1,7 +1,7 @@
 """Simulate a slow network link by passing a machine's frames through a delay queue.
 
 A veth pair is inserted between the machine's link and the bridge, and a process relays the frames (`lab/frames.py`).
-This works on every kernel, whereas many lack netem. The relay runs as two processes: if either dies, the other
+This works on every kernel, unlike netem. The relay runs as two processes: if either dies, the other
 reconnects the machine to the bridge.
 
 The command is `python -m holdfast.lab.slow_link VERB LAB HOST`. The verb "start" takes two more arguments, the delay
@@ -77,9 +77,9 @@ def stop_all_delays(lab: str, hosts: Sequence[str]) -> list[str]:
 
 def count_frames(lab: str, host: str) -> int:
     """Return the number of frames that went through the slow link."""
-    counters = INTERFACES_DIR / relay_link_name(lab, host) / "statistics"
+    statistics_dir = INTERFACES_DIR / relay_link_name(lab, host) / "statistics"
     with suppress(FileNotFoundError):
-        return sum(int((counters / name).read_text()) for name in ("rx_packets", "tx_packets"))
+        return sum(int((statistics_dir / name).read_text()) for name in ("rx_packets", "tx_packets"))
     return 0
 
 

@@ -1,4 +1,4 @@
-"""The provider networks that a lab can simulate: the interfaces and addresses of each machine. Pure.
+"""The provider networks that a lab can simulate: the interfaces and addresses of each machine.
 
 docs/how-to/provider-lab.md says which provider each topology imitates. Some providers translate a floating address to
 an additional address of the machine that holds it. That additional address is called the machine's *anchor address*.
@@ -25,7 +25,7 @@ from holdfast.lab.plan import (
     short_hash,
 )
 
-# The metadata service of nearly all clouds. In a lab, the simulated provider's API has this address too.
+# The address of the metadata service in nearly all clouds. The simulated provider's API also listens there.
 METADATA_ADDRESS = "169.254.169.254"
 ENDPOINT = f"http://{METADATA_ADDRESS}"
 # The operator and the customers are in a network namespace called the *outside* (`lab/namespaces.py`). These are its
@@ -43,7 +43,7 @@ class NetworkInterface:
     - ``link``, ``bridge``: the provider's end of the interface, and the bridge that this end is attached to.
     - ``addresses``: the addresses with their prefix lengths, the primary one first.
     - ``destination``: the network that is reached through ``gateway``.
-    - ``anchor_gateway``: the provider's address in the network of the anchor addresses, if this link has one.
+    - ``anchor_gateway``: the provider's address in the network of the anchor addresses, if the interface is in it.
     """
 
     name: str
@@ -73,36 +73,40 @@ class NetworkInterface:
 
 def machine_interfaces(plan: LabPlan, machine: MachinePlan) -> tuple[NetworkInterface, ...]:
     """Return a machine's interfaces. The first has the default route; the last carries the traffic between hosts."""
-    make_main = partial(NetworkInterface, link=link_name(plan.name, machine.name), bridge=bridge_name(plan.name))
-    make_public = partial(NetworkInterface, link=public_link_name(plan.name, machine.name), bridge=PUBLIC_BRIDGE)
+    make_cluster_nic = partial(
+        NetworkInterface, link=link_name(plan.name, machine.name), bridge=bridge_name(plan.name)
+    )
+    make_public_nic = partial(NetworkInterface, link=public_link_name(plan.name, machine.name), bridge=PUBLIC_BRIDGE)
     network, anchor = find_network(plan, machine), anchor_address(plan, machine)
     private_cidr, public_cidr = f"{machine.address}/{prefix_length(network)}", f"{machine.public}/32"
     match plan.topology:
         case Topology.ROUTED:
             router, private_cidr = gateway(plan, network), f"{machine.address}/32"
             return (
-                make_public("eth0", addresses=(public_cidr,), gateway=ROUTED_GATEWAY),
-                make_main("enp7s0", addresses=(private_cidr,), gateway=router, destination=network, mtu=1450),
+                make_public_nic("eth0", addresses=(public_cidr,), gateway=ROUTED_GATEWAY),
+                make_cluster_nic("enp7s0", addresses=(private_cidr,), gateway=router, destination=network, mtu=1450),
             )
         case Topology.ANCHOR:
             # With a /32, traffic to neighbours passes through the router, which translates anchor addresses.
             addresses = (public_cidr, f"{anchor}/{ANCHOR_NETWORK.prefixlen}")
             router, anchor_gateway = _router_address(plan, machine.public), _to_anchor_network(gateway(plan, network))
             return (
-                make_public("eth0", addresses=addresses, gateway=router, anchor_gateway=anchor_gateway),
-                make_main("eth1", addresses=(private_cidr,)),
+                make_public_nic("eth0", addresses=addresses, gateway=router, anchor_gateway=anchor_gateway),
+                make_cluster_nic("eth1", addresses=(private_cidr,)),
             )
         case Topology.NAT:
             addresses = (f"{machine.address}/24", f"{anchor}/24")
-            return (make_main("ens5", addresses=addresses, gateway=_router_address(plan, machine.address)),)
+            return (make_cluster_nic("ens5", addresses=addresses, gateway=_router_address(plan, machine.address)),)
         case Topology.LAYER2:
             router = _router_address(plan, machine.public)
             return (
-                make_public("eth0", addresses=(f"{machine.public}/24",), gateway=router, mtu=1400),
-                make_main("eth1", addresses=(private_cidr,), mtu=1400),
+                make_public_nic("eth0", addresses=(f"{machine.public}/24",), gateway=router, mtu=1400),
+                make_cluster_nic("eth1", addresses=(private_cidr,), mtu=1400),
             )
         case _:
-            return (make_main("eth0", addresses=(public_cidr,), gateway=_router_address(plan, machine.public)),)
+            return (
+                make_cluster_nic("eth0", addresses=(public_cidr,), gateway=_router_address(plan, machine.public)),
+            )
 
 
 def all_interfaces(plan: LabPlan) -> list[NetworkInterface]:
@@ -142,7 +146,7 @@ def simulated_addresses(plan: LabPlan) -> tuple[str, ...]:
 
 
 def plan_uplink(plan: LabPlan) -> LabPlan:
-    """Return the plan of a plain lab whose only machine is the provider's router.
+    """Return the plan of a `Topology.PLAIN` lab whose only machine is the provider's router.
 
     Setting up the network of that plan gives the router outbound access. The plan's addresses are link-local, so they
     conflict with no network of this computer.

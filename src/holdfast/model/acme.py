@@ -21,7 +21,7 @@ class AcmeDns(Section):
     )
 
     @model_validator(mode="after")
-    def _is_complete(self) -> Self:
+    def _check_complete(self) -> Self:
         if bool(self.command) == bool(self.server):
             raise FieldError("must have either `server` or `command`")
         if self.server and not self.key:

@@ -1,4 +1,4 @@
-"""Alert rules that engines define on their metrics, and the alerts that are currently firing."""
+"""Alerting rules for the engines' metrics, and the alerts that are currently firing."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace

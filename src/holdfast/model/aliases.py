@@ -6,8 +6,8 @@ The command line accepts them without listing them. In locks, tasks and the hist
 
 from collections.abc import Sequence
 
-# In a key, NAME stands for a positional argument that is now an option. A key that ends in -f gives that short
-# option another meaning than the usual --file. `expand_alias` skips both sorts of key; the CLI handles them itself.
+# `expand_alias` skips the aliases that end in NAME or -f, because the CLI handles them itself. NAME stands for a
+# positional argument that is now an option. -f is listed where it does not mean --file.
 ALIASES = {
     "audit": "check security",
     "console": "show console",
@@ -46,7 +46,7 @@ ALIASES = {
 
 
 def expand_alias(args: Sequence[str]) -> list[str]:
-    """Return a command line with the current name of its command. Options and arguments are left unchanged."""
+    """Replace an alias at the start of ``args`` with the current name. Options and arguments are left unchanged."""
     for length in (1, 2):
         alias = " ".join(args[:length])
         if alias in ALIASES and not alias.endswith((" NAME", " -f")):

@@ -56,7 +56,7 @@ class Announce(Section):
         return duration_seconds(self.takes)
 
     @model_validator(mode="after")
-    def _is_complete(self) -> Self:
+    def _check_complete(self) -> Self:
         if sum(map(bool, (self.provider, self.command, self.dns))) != 1:
             raise FieldError("must have exactly one of `provider`, `command` and `dns`")
         if self.provider and not self.key:

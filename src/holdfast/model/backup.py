@@ -1,4 +1,4 @@
-"""Backup listings: the backups that each repository holds of each database, and the time range that they cover."""
+"""Backup listings: the backups of each database in each repository, and the time range that they cover."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, replace
@@ -134,7 +134,7 @@ def listing_options(thorough: bool, folder: str) -> tuple[str, ...]:
 
 @dataclass(frozen=True, slots=True)
 class InspectableCopy:
-    """A copy of a database that ``task`` restores beside production. ``open_argv``, run as root, connects to it."""
+    """A database copy beside production. ``task`` restores the copy, and ``open_argv`` connects to it as root."""
 
     task: Task
     open_argv: tuple[str, ...]

@@ -1,4 +1,4 @@
-"""When backups, their retries, restore tests and expiry are due, for every engine. Times are seconds since 1970."""
+"""The schedule of backups, retries, restore tests and expiry, for every engine. Times are Unix times."""
 
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
@@ -14,7 +14,7 @@ MAX_PAUSE_S = DAY_S + HOUR_S
 # of one terabyte a day, it suffices for seven terabytes. A command whose progress can be watched gets `DATA_STALL` of
 # `host/activity.py` instead.
 DATA_TIMEOUT_S = 7 * DAY_S
-# After a failed retry, the pause before the next one is this multiple of the failed retry's duration. Retries thus
+# After a failed retry, the next one waits this many times as long as the failed one took. Retries thus
 # take at most a tenth of the host's time.
 RETRY_FACTOR = 10
 MIN_RETRY_S, MAX_RETRY_S = 60.0, DAY_S
@@ -42,7 +42,7 @@ def is_due(now: float, last_run: float, period_s: float) -> bool:
     """Return whether a periodic job is due.
 
     The job is due slightly early, so that timer jitter cannot skip a run. It is also due if ``last_run`` lies far in
-    the future, because a wrong clock has then recorded that time.
+    the future, because such a time comes from a wrong clock.
     """
     return now - last_run > period_s - min(period_s / 6, HOUR_S) or last_run > now + SKEW_S
 

@@ -17,8 +17,8 @@ STALLED_AFTER_S = 600.0
 FILES_STALLED_AFTER_S = 4 * HOUR_S
 # If the newest backup is this old, a daily backup was missed.
 OVERDUE_AFTER_S = 30 * HOUR_S
-# Archiving of WAL or binlog causes a warning once it has been failing for this long. A shorter time would report
-# brief outages, after which archiving needs half a minute to catch up.
+# Archiving of WAL or binlog causes a warning once it has been failing for this long. The time allows for a brief
+# outage, and for half a minute to catch up afterwards.
 ARCHIVE_LAG_S = 120.0
 # A repository causes a warning once it has lacked the cluster's newest state for this long. The upload starts within
 # half a minute of a change, but it may take minutes because the state includes all new releases.
@@ -70,7 +70,7 @@ def restore_test_warnings(tests: RestoreTests) -> Iterator[CodedWarning]:
 
 
 def restore_test_fact(tests: RestoreTests) -> dict[str, str]:
-    """Return the time of the last passed restore test as a fact for a reading, or {} if no test has run.
+    """Return the time of the last successful restore test as a fact for a reading, or {} if no test has run.
 
     The name of the fact is "proven". `backup_tasks.restore_test_task` reads it to detect that its test has passed.
     """
@@ -85,8 +85,8 @@ def state_upload_problem(repository: str, upload: Mapping[str, Any]) -> str:
     repository belongs to a cluster with another vault.
     """
     if upload.get("foreign"):
-        # `holdfast join` fetches the state from a repository only if no server has a copy of the state. These servers
-        # have one, so the advice is to reinstall them first.
+        # `holdfast join` fetches the state from a repository only if no server has a copy of the state. This
+        # cluster's servers have a copy, so the advice is to reinstall them first.
         return (
             f"{repository} has the backups and the state of another vault, which are left alone: to keep using them, "
             "reinstall the servers and run `holdfast join` in a fresh folder; to start over, use another repository"

@@ -42,14 +42,14 @@ def restore_test_task(member: Member, argv: Argv, database: str, requested_at: d
 
 
 def partial_restore_task(
-    member: Member, argv: Argv, part: Argv, database: str, fact: str, requested_at: datetime
+    member: Member, argv: Argv, part: tuple[str, ...], server: str, fact: str, requested_at: datetime
 ) -> Task:
     """Return the task that restores one database or table into the running server.
 
-    ``database`` names the server. ``part`` says what is restored: it holds the name of a database in that server,
-    optionally followed by the name of a table. For ``fact``, see `data_task`.
+    ``part`` holds the name of a database in ``server``, optionally followed by the name of a table.
+    For ``fact``, see `data_task`.
     """
-    description = f"{'.'.join(filter(None, part))} is restored into the running {database} on {member.host}"
+    description = f"{'.'.join(filter(None, part))} is restored into the running {server} on {member.host}"
     reason = "the data is taken from a temporary copy beside the database; nothing is overwritten"
     return data_task(member, argv, description, reason, fact, requested_at, low_priority=False)
 

@@ -1,4 +1,4 @@
-"""Detect commands that are accepted as text but will not do what their author intended."""
+"""Detect commands that pass validation but will not do what their author intended."""
 
 import re
 import shlex
@@ -14,18 +14,18 @@ _OPERATOR = re.compile(r"&&|&$|[|;<>]+|^~/|/\*$|(^|/)\*\.\w+$")
 # Shell expansions, which also apply inside double quotes.
 _EXPANSION = re.compile(r"\$[A-Z_]+\b|\$\{[A-Z_]+\}|\$(?=[A-Za-z_{(])|`")
 # Matches a call of a shell, such as `sh -c`, whose next word is a script. Shell syntax is intended in that word.
-_SCRIPT_FOLLOWS = re.compile(r"(^|[/ ])(ba|da|z)?sh( -\S+| pipefail)* -[a-z]*c$")
+_SHELL_CALL = re.compile(r"(^|[/ ])(ba|da|z)?sh( -\S+| pipefail)* -[a-z]*c$")
 
 
 def command_findings(line: str, location: str) -> Iterator[Finding]:
-    """Yield a finding for the first shell syntax in a command that is run without a shell."""
-    tokens = _WORD.findall(line)
-    for index, token in enumerate(tokens):
+    """Yield a finding if a command uses shell syntax although no shell runs it. Only the first use is reported."""
+    words = _WORD.findall(line)
+    for index, word in enumerate(words):
         # Five words are enough for a shell and its options.
-        is_script = _SCRIPT_FOLLOWS.search(" ".join(tokens[max(index - 5, 0) : index]))
+        is_script = _SHELL_CALL.search(" ".join(words[max(index - 5, 0) : index]))
         # A shell would expand nothing that is escaped or in single quotes.
-        expansion = not is_script and _EXPANSION.search(re.sub(r"\\.|'[^']*'", "", token))
-        if shell_syntax := expansion or _OPERATOR.search(re.sub(_QUOTED, "_", token)):
+        expansion = not is_script and _EXPANSION.search(re.sub(r"\\.|'[^']*'", "", word))
+        if shell_syntax := expansion or _OPERATOR.search(re.sub(_QUOTED, "_", word)):
             # The message shows only the shell syntax, because the rest of the word may be a secret.
             message = (
                 f"no shell runs the command: the program gets {quote_input(shell_syntax[0])} as a literal argument"
@@ -33,7 +33,7 @@ def command_findings(line: str, location: str) -> Iterator[Finding]:
             yield Finding(message, location, "put the command into a script: sh start.sh")
             return
         if is_script:
-            yield from script_findings("".join(shlex.split(token)), location)
+            yield from script_findings("".join(shlex.split(word)), location)
 
 
 def script_findings(script: str, location: str) -> Iterator[Finding]:

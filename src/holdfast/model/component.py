@@ -14,7 +14,7 @@ from holdfast.model.terms import Terms
 Protocol = Literal["tcp", "udp", "vrrp"]
 # The interface that carries a host's address in a cluster with WireGuard.
 TUNNEL_INTERFACE = "wg-holdfast"
-# When a host finds its firewall flushed and reloads it, it also loads the files *.nft in this folder.
+# The *.nft files in this folder are also loaded when a host reloads its firewall after a flush.
 FIREWALL_TABLES = "/etc/holdfast/firewall.d"
 # The largest packet that the tunnel sends between public addresses. It equals the smallest MTU that providers use.
 TUNNEL_PACKET_BYTES = 1400
@@ -80,7 +80,7 @@ class Peer:
     - ``twice``: whether each small packet is sent twice, for messages that cannot wait for a TCP retransmission.
     - ``sender``: if it is set, only the packets of this system user are sent twice.
     - ``transient``: whether diagnostics must not probe the port, because a test connection has side effects. For
-      example, the port may be open only at times, and then treat any client as a peer.
+      example, a program may listen only briefly, and treat any client as a peer.
     - ``between_sites``: whether members at the other site connect too. The connection must then be encrypted.
     - ``outside``: whether the connection is made outside the WireGuard tunnel, between the hosts' public addresses.
       It must then be encrypted.
@@ -113,7 +113,7 @@ class Declaration:
     - ``untrusted_users``: the system users under which the member runs untrusted programs.
     - ``identities``: the kinds of service to which the member authenticates with a client certificate. Such a kind is
       called the *purpose* of the certificate. For each purpose, the member's host gets ``pki/PURPOSE/HOST.crt`` and
-      ``.key``. To admit only these clients, a server trusts no other CA than ``pki/ca/PURPOSE.crt``.
+      ``.key``. To admit only these clients, a server trusts only the CA ``pki/ca/PURPOSE.crt``.
     """
 
     offers: tuple[Offer[Terms], ...] = ()
@@ -128,9 +128,9 @@ class Declaration:
     @property
     def listening_ports(self) -> frozenset[int]:
         """All TCP ports that the member listens on."""
-        peers = (peer.port for peer in self.peers if peer.protocol == "tcp")
-        admitted = (admission.port for admission in self.admissions)
-        return frozenset((*self.ports, *peers, *admitted, *(offer.port for offer in self.offers)))
+        peer_ports = (peer.port for peer in self.peers if peer.protocol == "tcp")
+        admitted_ports = (admission.port for admission in self.admissions)
+        return frozenset((*self.ports, *peer_ports, *admitted_ports, *(offer.port for offer in self.offers)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +155,7 @@ def bindings_of_kind(bindings: Iterable[Binding[Terms]], terms: type[T]) -> tupl
 
 @dataclass(frozen=True, slots=True)
 class Flow:
-    """A connection that the firewall allows, to the host ``target``.
+    """An incoming connection that the firewall of the host ``target`` allows.
 
     ``source`` is the name of a host. If it is "", any address in ``networks`` may connect, or any address at all if
     there are no networks. For the other fields, see `Peer`.
@@ -182,8 +182,8 @@ class Context:
     - ``peers``: all hosts that run the member's component, including its own.
     - ``accounts``: the account names of those clients that keep data of their own at the member.
     - ``flows``: the connections that are allowed to the member's host.
-    - ``egress``: the rules for outgoing connections of programs on that host.
-    - ``identities``: the `Declaration.identities` of all members on that host.
+    - ``egress``: the rules for outgoing connections of programs on the member's host.
+    - ``identities``: the `Declaration.identities` of all members on the same host.
     """
 
     spec: Spec

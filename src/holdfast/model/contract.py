@@ -44,7 +44,7 @@ class Rules:
     - ``dropped_in_lab``: the options that `holdfast lab copy` omits, because they refer to services outside the lab
       or fit real servers only.
     - ``dropped_on_survivor``: the options that `holdfast restore --survivor` removes, as they need several hosts.
-    - ``guarantees``: a database's guarantees, from which `components/databases.py` derives what `check` says.
+    - ``guarantees``: a database's guarantees, from which `components/databases.py` derives its findings.
     """
 
     check: Callable[[Spec, Layer], Iterable[Problem]] = lambda _spec, _layer: ()
@@ -64,8 +64,8 @@ class Leading:
     """How one member leads the others. An apply changes the leader last, after a switchover.
 
     - ``roles``: the roles that the leader's readings report.
-    - ``standby_roles``: the roles of the members that the leader relies on. After interrupting one member, a change
-      waits until as many members have such a role as before, and only then interrupts the next.
+    - ``standby_roles``: the roles of the members that the leader relies on. After interrupting one member, an apply
+      waits until the number of members in these roles has recovered, and only then interrupts the next.
     - ``switchover``: the task that moves the leadership from a member to the given host, or to any host for "".
     - ``in_place_reason``: given the diffs of the leader's files, the reason to restart the leader without a
       switchover; "" if there is none.
@@ -101,8 +101,8 @@ class Membership:
     - ``archives``: the hosts and off-site storages that hold the engine's `History`: its backups, logs or metrics.
     - ``history``: the files that are copied when that history moves to a new host.
     - ``expel(context, host)``: the idempotent command by which a member removes a host from the group.
-    - ``forget(context, host)``: the idempotent command that lifts a member's block, such as a fence, against a host
-      that has since been removed. The command must work although the member is stopped.
+    - ``forget(context, host)``: the idempotent command by which a member stops fencing or blocking a host that has
+      been removed. The command must work even if the member is stopped.
     - ``rebuild``: the idempotent command by which a non-leader quarantines its data and gets a copy from the others.
       The command may exit before the copy is complete, provided that the member is not reported healthy until then.
       It is empty for a member that only votes.
@@ -157,7 +157,7 @@ class BackupTasks:
     - ``back_up(contexts, requested_at)``: the tasks, if any, that make backups now. ``contexts`` omits the hosts that
       the operator has excluded. It begins with the least suitable sources of a backup, such as the leader.
     - ``test_restore(context, requested_at)``: the task that runs a restore test on this host.
-    - ``start_due``: the command that starts due backups ahead of their timer. It does not wait for them.
+    - ``start_due``: the command that starts any backups that are due, ahead of their timer and in the background.
     - ``open_copy(context, database, target, requested_at)``: a copy to inspect, restored to the recovery ``target``.
     - ``restore_part(context, database, target, part, requested_at)``: restores one table or database into the
       running server. For ``part``, see `partial_restore_task`.
@@ -201,7 +201,7 @@ class Drills:
     """An engine's support for drills.
 
     - ``faults``: engine-specific faults, given the contexts of all members.
-    - ``watches``: checks, made several times a second, of the roles that at most one member may hold.
+    - ``watches``: checks of the roles that at most one member may hold. They run several times a second.
     - ``milestones``: the journal messages that mark the steps of a failover.
     """
 
@@ -217,7 +217,7 @@ class Diagnostics:
     - ``symptoms``: the meaning of the engine's journal lines.
     - ``activity(context, seconds)``: the probe that samples what the engine's sessions are doing.
     - ``migration_stall(database)``: a probe that estimates how long a migration of that database would stop all
-      writes. Its collector must be `probes.command`. Only an engine in which a schema change stops all writes has it.
+      writes. Its collector must be `probes.command`. None if the engine's schema changes do not stop all writes.
     """
 
     symptoms: tuple[Symptom, ...] = ()
@@ -256,11 +256,11 @@ class Component:
     - ``purpose``: a sentence fragment that explains the engine to people who do not know it by name.
     - ``kind``: the kind of layer that the component serves.
     - ``aliases``: other names that users may try. They are rejected, but the error suggests this engine.
-    - ``default``: whether it serves its kind unless the cluster file names another engine.
+    - ``default``: whether it is the default engine for its kind of layer.
     - ``allows_several_layers``: whether more than one layer may use it.
-    - ``two_sites``: whether it may be used with two sites. That requires that it either copies its data to the
-      standby site, or has no data that must be copied.
-    - ``options``: the model of the keys of its layer.
+    - ``two_sites``: whether it may be used with two sites. If so, it must either copy its data to the
+      standby site, or have no data that must be copied.
+    - ``options``: the pydantic model of its layer's options.
     - ``beside_kind``: a kind of layer that another engine serves. The component runs beside each such layer.
     - ``vital``: whether customers depend on it. A non-vital component makes a cluster degraded at worst, never down,
       and blocks neither an apply nor a drill.

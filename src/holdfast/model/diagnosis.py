@@ -32,15 +32,15 @@ class Rank(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Symptom:
-    """A kind of log line, and its meaning.
+    """A kind of journal line, and its meaning.
 
     - ``pattern``: a regular expression for the message. Its named groups can be used in ``description``. The group
-      ``host`` names the affected host, if that is not the host that wrote the line.
+      ``host`` names the affected host, if another host wrote the line.
     - ``description``: the meaning of the line. In it, ``{host}`` and ``{unit}`` stand for the line's host and unit.
     - ``remedy``: advice for the operator; "" for none.
     - ``unit``: if it is set, only lines of this systemd unit match.
-    - ``reports_silent_host``: whether the line says that a host does not respond. That host's own journal shows
-      whether it was dead, frozen or cut off.
+    - ``reports_silent_host``: whether the line says that a host does not respond. The journal of the silent host
+      shows whether it was dead, frozen or cut off.
     """
 
     rank: Rank
@@ -53,7 +53,7 @@ class Symptom:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Event:
-    """An event during an outage. ``line`` is the first of the ``count`` log lines that report it."""
+    """An event during an outage. ``line`` is the first of the ``count`` journal lines that report it."""
 
     at: datetime
     host: str

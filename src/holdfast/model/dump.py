@@ -15,12 +15,12 @@ from holdfast.model.errors import KnownError
 T = TypeVar("T")
 # The size of one batch. In a cluster that replicates whole transactions, it is also the size of a transaction.
 BATCH_BYTES = 2**20
-# No database accepts a longer statement or row. Without a limit, a small compressed file could fill all memory.
+# The longest statement or row that a database accepts. Without a limit, a small compressed file could fill memory.
 STATEMENT_BYTES_MAX = 2**30
-# Appended to an application's account name, for the account and database of a trial import.
+# A trial import names its account and its database by appending this to the application's account name.
 TRIAL_SUFFIX = "-trial"
 TRUNCATED_MESSAGE = "the dump is truncated: its last lines are missing. Export or copy it again"
-_BLANK = re.compile(rb"\s*+")
+_WHITESPACE = re.compile(rb"\s*+")
 Rows: TypeAlias = tuple[tuple[Any, ...], ...]
 # Returns whether a text fits into a column. The database would silently truncate a text that is too long, because
 # dumps turn strict mode off.
@@ -46,7 +46,7 @@ class Query:
 
     - ``line``: their first line in the dump; 0 for Holdfast's own statements.
     - ``data``: input that the server reads after the statement.
-    - ``may_fail``: an error is returned as a `Refusal` instead of aborting the script.
+    - ``may_fail``: whether an error is returned as a `Refusal` instead of aborting the script.
     """
 
     text: bytes
@@ -114,12 +114,12 @@ class Dumps:
     - ``make_portable``: converts the output of `SqlTerms.dump_command` into an export without client commands. It
       returns None if no conversion is needed. Raises DumpError.
     - ``server_address``: a query for the address of the member that a session is connected to.
-    - ``existing_tables``: lists the existing tables and views. Raises DumpError if they could not be replaced.
-    - ``load(dump, database, replace)``: loads the dump where the application does not see it, and returns a second
-      script that puts it in place. That second script is short, and should not be interrupted. It returns a list of
+    - ``existing_tables``: lists the existing tables and views. Raises DumpError if an import cannot replace them.
+    - ``load(dump, database, replace)``: loads the dump without showing it to the application, and returns a second
+      script that makes it visible. That second script is short, and should not be interrupted. It returns a list of
       the optional parts of the dump that the database rejected. With ``replace``, it also removes the application's
       existing objects. Raises DumpError.
-    - ``count(database, tables)``: counts the loaded rows of each table before they are put in place. The count is
+    - ``count(database, tables)``: counts the rows of each loaded table before it is made visible. The count is
       None for a missing table. Tables that ``load`` skips on purpose are omitted.
     - ``clean(database)``: removes the leftovers of an interrupted load; None if the engine leaves none.
     - ``load_target(database)``: the temporary database into which a dump is loaded, unless the import is a trial.
@@ -174,8 +174,8 @@ def _join_inserts(inserts: list[Statement], prefix: bytes, suffix: bytes) -> Sta
 class DumpBuffer:
     """A buffer over a text that arrives in pieces and is consumed from the front.
 
-    The unconsumed text starts at the index ``position`` of ``buffer``, and on line ``line`` of the dump. The offsets
-    that methods take and return count from ``position``.
+    The unconsumed text starts at the index ``position`` of ``buffer``, and on line ``line`` of the dump. In all
+    methods, offsets are relative to ``position``.
     """
 
     def __init__(self, pieces: Iterable[bytes]) -> None:
@@ -220,16 +220,16 @@ class DumpBuffer:
 
     def find_end(self, needle: bytes, start: int) -> int:
         """Return the offset just past the next ``needle``, or -1 if there is none."""
-        position = self.find(needle, start)
-        return position + len(needle) if position >= 0 else -1
+        offset = self.find(needle, start)
+        return offset + len(needle) if offset >= 0 else -1
 
     def find(self, needle: bytes, start: int = 0) -> int:
         """Return the offset of the next ``needle``, reading more input as needed; -1 if there is none."""
-        while (position := self.buffer.find(needle, self.position + start)) < 0:
+        while (index := self.buffer.find(needle, self.position + start)) < 0:
             start = max(start, len(self) - len(needle) + 1)
             if not self.read_more():
                 return -1
-        return position - self.position
+        return index - self.position
 
     def skip_matches(self, pattern: re.Pattern[bytes], start: int) -> int:
         """Return the offset after repeated matches of ``pattern`` from ``start``. It reads no more input."""
@@ -239,7 +239,7 @@ class DumpBuffer:
 
     def skip_blanks(self) -> None:
         """Consume leading whitespace."""
-        while blank := _BLANK.match(self.buffer, self.position):
-            self.take(blank.end() - self.position)
+        while whitespace := _WHITESPACE.match(self.buffer, self.position):
+            self.take(whitespace.end() - self.position)
             if len(self) or not self.read_more():
                 return

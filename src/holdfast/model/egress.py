@@ -28,8 +28,8 @@ class UntrustedUser:
 class AllowedPorts:
     """The ports that an untrusted user may connect to.
 
-    ``own_ports`` are those of its own member, on which it may also listen. ``endpoints`` are the (address, port)
-    pairs of the services that it uses.
+    - ``own_ports``: the ports of the member that the user belongs to. The user may also listen on them.
+    - ``endpoints``: the (address, port) pairs of the services that the user may reach.
     """
 
     untrusted: UntrustedUser
@@ -51,9 +51,9 @@ class EgressRules:
     """The egress rules of one host.
 
     - ``allowed``: the ports that each untrusted user may connect to.
-    - ``unauthenticated``: the ports that have no login, each with the users that may connect to it.
+    - ``unauthenticated``: the ports that need no authentication, each with the users that may connect to it.
     - ``ports``: all ports that the cluster uses.
-    - ``private_ports``: those of the ports that are not open to the public.
+    - ``private_ports``: the cluster's ports that are not open to the public.
     """
 
     allowed: tuple[AllowedPorts, ...]

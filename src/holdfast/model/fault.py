@@ -32,8 +32,8 @@ class Evidence:
 class Injection:
     """The commands that inject and undo a fault on one host, or on the `HYPERVISOR`.
 
-    The commands in ``heal`` must be safe to run twice, and also if ``inject`` has not run. A one-off injection, such
-    as a kill, has nothing to undo, so its ``heal`` is empty. The injection counts as effective only if every
+    ``heal`` undoes the fault. It must be idempotent, and safe to run without ``inject``. A one-off injection, such
+    as a kill, has nothing to undo, so its ``heal`` is empty. An injection counts as effective only if every
     check in ``evidence`` confirms it.
     """
 
@@ -81,11 +81,11 @@ class Hypervisor(Protocol):
     def cut(self, directions: tuple[tuple[str, str], ...]) -> Injection:
         """Drop all frames from the first host of each pair to the second. "" stands for all other hosts and clients.
 
-        SSH from this computer always passes.
+        SSH from the hypervisor always passes.
         """
 
     def drop_frames(self, hosts: Sequence[str], percent: int) -> Injection:
-        """Drop ``percent`` of the frames to and from ``hosts``, except those of SSH from this computer.
+        """Drop ``percent`` of the frames to and from ``hosts``, except those of SSH from the hypervisor.
 
         A frame from one of these hosts to another is dropped with the same probability as any other frame.
         """
@@ -100,7 +100,7 @@ class Hypervisor(Protocol):
         """Block all writes to a host's disk. They complete when the fault is healed."""
 
     def limit_memory(self, host: str) -> Injection:
-        """Limit a host's memory to what its processes hold now, so that it thrashes and the OOM killer acts."""
+        """Limit a host's memory to its current usage, so that it thrashes and the OOM killer acts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +110,7 @@ class Fault:
     - ``name``: a short name. With the component as its prefix (``postgres-kill``) it is unique in a design.
     - ``title``: the action, as one sentence in the present tense. ``{hosts}`` stands for the affected hosts.
     - ``target``: the default target; a drill may override it.
-    - ``promise``: one sentence that says what must hold despite the fault.
+    - ``promise``: one sentence that says what must remain true despite the fault.
     - ``diagnosis``: the correct diagnosis afterwards, as one sentence with ``{hosts}``.
     - ``injections(targets, hypervisor)``: its injections. ``hypervisor`` is None if Holdfast has SSH access only.
     - ``codes``: the codes of the known disasters that it simulates, such as ``A1``; see docs/reference/faults.md.
@@ -135,7 +135,7 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Milestone:
-    """A step of a failover that an engine logs in its journal.
+    """A failover step that an engine logs in the systemd journal.
 
     ``phase``: ``detect`` (the loss is noticed), ``elect`` (a successor is chosen), ``promote`` (the new leader
     accepts writes) or ``route`` (clients are routed to it). ``pattern``: a regular expression for the message.

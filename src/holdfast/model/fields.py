@@ -15,15 +15,15 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Fie
 
 INTERFACE = "(?=.*[A-Za-z])[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}"
 PACKAGE = "[a-z0-9][a-z0-9+.-]*[a-z0-9+.]"
-_LABEL = "[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
-DOMAIN = rf"(?=.{{1,253}}$){_LABEL}(\.{_LABEL})*"
+_DNS_LABEL = "[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
+DOMAIN = rf"(?=.{{1,253}}$){_DNS_LABEL}(\.{_DNS_LABEL})*"
 VARIABLE = "[A-Za-z_][A-Za-z0-9_]*"
 # Excludes #, because clients never send a fragment.
 URL_PATH = '/[!"$-~]{0,2000}'
 TEXT_MAX_BYTES = 100_000
 # Command prefixes that systemd interprets, for example as "run with more privileges" or "ignore failure".
 _SYSTEMD_PREFIXES = "+!@:-|"
-_BUILTINS = {".", "alias", "cd", "eval", "exec", "export", "set", "source", "ulimit", "umask", "unset"}
+_SHELL_BUILTINS = {".", "alias", "cd", "eval", "exec", "export", "set", "source", "ulimit", "umask", "unset"}
 # The interpreter for a script of the application, by file extension. Other files are started with `env`.
 _INTERPRETERS = {"sh": "sh", "py": "python3", "js": "node", "rb": "ruby", "php": "php", "pl": "perl"}
 _SIZE_PREFIXES = "kmgt"
@@ -108,7 +108,7 @@ def check_network(value: str) -> str:
 
 
 def check_interface(value: str) -> str:
-    """Validate the name of a network interface: one that Linux allows and that is in common use."""
+    """Validate the name of a network interface. Unusual characters are rejected even if Linux allows them."""
     if re.fullmatch(INTERFACE, value):
         return value
     name = re.split("[:@]", value)[0]
@@ -119,7 +119,7 @@ def check_interface(value: str) -> str:
 
 
 def check_package(value: str) -> str:
-    """Validate the name of a Debian package. A trailing minus sign would make apt remove it."""
+    """Validate the name of a Debian package. A trailing minus sign would make apt remove the package."""
     if re.fullmatch(PACKAGE, value):
         return value
     name = re.sub("[=:].*", "", value.strip().lower()).rstrip("-!,;")
@@ -208,7 +208,7 @@ def _check_program(program: str, arguments_placeholder: str) -> None:
         raise FieldError(f"must begin with a program; {quote_input(program)} is a directory", example)
     if "=" in program:
         raise FieldError("must begin with a program, not with an assignment", "variables belong in `environment`")
-    if program in _BUILTINS:
+    if program in _SHELL_BUILTINS:
         raise FieldError(f"must begin with a program; {program!r} is a shell builtin", "write a script: sh start.sh")
     if "/" in program and not program.startswith("/"):
         raise FieldError(
@@ -257,7 +257,7 @@ def _convert_size(number: float, unit: str, units: tuple[str, ...]) -> str:
 
 
 def check_length(value: str) -> str:
-    """Reject a text that is too long to pass to a program: Linux would refuse to start it."""
+    """Reject a text that is too long for Linux to pass to a program."""
     if len(value.encode(errors="replace")) > TEXT_MAX_BYTES:
         raise FieldError(f"must have at most {TEXT_MAX_BYTES} bytes", "put it into a file beside the application")
     return value
@@ -283,9 +283,9 @@ def check_sub_folder(value: str) -> str:
 
 def check_document_root(value: str) -> str:
     """Validate a document root: a path inside the application's directory, or a folder that a package installs."""
-    root = next((prefix for prefix in ("/usr/share/", "/var/lib/") if value.startswith(prefix)), "")
-    if folder := _normalize_relative_path(value.removeprefix(root)):
-        return root + folder
+    package_prefix = next((prefix for prefix in ("/usr/share/", "/var/lib/") if value.startswith(prefix)), "")
+    if folder := _normalize_relative_path(value.removeprefix(package_prefix)):
+        return package_prefix + folder
     hint = "name the folder with index.php, such as `public` or `.` inside `source`, or /usr/share/NAME for a package"
     raise FieldError(f"must be the site's document root, not {quote_input(value)}", hint)
 

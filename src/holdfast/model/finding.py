@@ -8,7 +8,7 @@ from holdfast.model.grouping import group_by_key
 
 
 class Severity(IntEnum):
-    """How much a finding matters; a larger value is fixed first."""
+    """How much a finding matters; findings with a higher value should be fixed first."""
 
     LOW = 1
     MEDIUM = 2
@@ -27,7 +27,7 @@ class Finding:
 
     - ``location``: where the problem is, such as a key of the cluster file. If it is empty, ``hosts`` says where.
     - ``check``: the name of the check that found the problem.
-    - ``subject``: a stable key by which a later run of that check recognises the same problem.
+    - ``subject``: a stable identifier by which a later run of that check recognises the same problem.
     """
 
     message: str

@@ -23,7 +23,7 @@ def find_vip_error(site: Spec) -> tuple[str, str] | None:
 
 
 def _is_reachable(site: Spec) -> bool:
-    """Return whether visitors can reach the floating address, or the site has no such address.
+    """Return whether visitors can reach the floating address. Return True if the site has none.
 
     An address outside the cluster's network must lie in the same block as the public addresses of the edge hosts. The
     cluster file does not give the size of that block, so /24 is assumed. A user with a larger block can set the

@@ -1,7 +1,7 @@
 """Folders that all hosts of an application share: their paths and their owners.
 
-An application's option ``files`` lists the folders with its persistent files. They are stored in the layer of kind
-``files``, if there is one. Folders that are also listed in the option ``local`` stay on each host's own disk.
+An application's option ``files`` lists the folders with its persistent files. They are stored in the
+`kind: files` layer, if any. Folders that are also listed in the option ``local`` stay on each host's own disk.
 """
 
 import re
@@ -33,14 +33,14 @@ class SharedFolderOptions(Options):
 
 
 def mount_point(layer_name: str) -> str:
-    """Return the mount point of a layer of kind files."""
+    """Return the mount point of a `kind: files` layer."""
     return f"{MOUNT_ROOT}/{layer_name}"
 
 
 def shared_folder_paths(spec: Spec, application: Layer) -> dict[str, str]:
     """Map each shared folder of an application, as written in its options, to its path under the mount point."""
     layers_by_folder = ApplicationOptions.of(application).shared_files(spec)
-    # The main folder is the one that has the same name as the files layer. Under the mount point it is stored as
+    # The main folder has the same name as the `kind: files` layer. Under the mount point it is stored as
     # APPLICATION. Any other folder is stored as APPLICATION+FOLDER, which is unambiguous because no name can contain
     # a plus sign.
     main_folder = next(
@@ -54,7 +54,7 @@ def shared_folder_paths(spec: Spec, application: Layer) -> dict[str, str]:
 
 
 def applications_using(spec: Spec, files_layer: Layer) -> tuple[Layer, ...]:
-    """Return the applications that have folders in a layer of kind files, sorted by name."""
+    """Return the applications that have folders in a `kind: files` layer, sorted by name."""
     return tuple(
         application
         for application in spec.of_kind("app")

@@ -1,4 +1,4 @@
-"""What a database engine guarantees, and what it cannot do. Checks, restores and the documentation read this."""
+"""What a database engine guarantees, and what it cannot do. Used by checks, restores and the documentation."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

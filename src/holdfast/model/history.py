@@ -1,4 +1,4 @@
-"""History: the backups, log lines and samples that a host has collected, and their transfer to another host."""
+"""History: the backups, log lines and metrics that a host has collected, and their transfer to another host."""
 
 from dataclasses import dataclass
 
@@ -10,10 +10,10 @@ class History:
     A history moves in two steps. The new member is *seeded* with a copy before it starts, while the old member is
     still in use. Once all writers use the new member, it *catches up* on what the old one has received meanwhile.
 
-    - ``files``: the files that seeding copies, in order. A file must come after the files that it refers to.
-    - ``immutable_files``: files that never change once they have their name. Catching up copies the missing ones.
+    - ``files``: the files to copy when seeding, in order. A file must come after the files that it refers to.
+    - ``immutable_files``: files that never change once they have their name. Catching up adds the missing ones.
     - ``keys``: files that hold the encryption keys for their directory tree. If such a file differs between the two
-      hosts, catching up copies nothing in that tree.
+      hosts, that tree is skipped when catching up.
     - ``lock``: the path to lock with flock(2) in order to block the member's own maintenance.
     - ``backfill_argv``: an idempotent command for the old host. It sends the new member the data that cannot be
       copied as files.

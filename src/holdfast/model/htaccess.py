@@ -16,7 +16,7 @@ SETS_MANAGED_SETTING = re.compile(
 )
 _SETTING = re.compile(r"""(?i)php_(value|flag)\s+([\w.]+)\s+(?:"([^"]*)"|'([^']*)'|(\S+))""")
 # Matches an <IfModule> section that applies wherever PHP runs. Sections for PHP 4 and 5 no longer have any effect.
-_WITH_PHP = re.compile(r"(?i)<IfModule\s+(?!!|\S*php[45])")
+_ACTIVE_IF_MODULE = re.compile(r"(?i)<IfModule\s+(?!!|\S*php[45])")
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ class Setting:
 def parse_directives(text: str) -> Iterator[Line]:
     """Yield the directives of a file, skipping comments and joining lines that end with a backslash."""
     sections: list[str] = []
-    directive, first_number = "", 1
+    directive, start_line_number = "", 1
     for number, line in enumerate(text.removeprefix("\ufeff").split("\n"), 1):
         directive += line.rstrip("\r")
         if directive.endswith("\\"):
@@ -55,20 +55,20 @@ def parse_directives(text: str) -> Iterator[Line]:
         if directive and not directive.startswith("#"):
             if directive.startswith("<") and not directive.startswith("</"):
                 sections.append(directive)
-            yield Line(first_number, directive, tuple(sections))
+            yield Line(start_line_number, directive, tuple(sections))
             if directive.startswith("</"):
                 del sections[-1:]
-        directive, first_number = "", number + 1
+        directive, start_line_number = "", number + 1
 
 
 def parse_php_settings(text: str) -> Iterator[Setting]:
     """Yield the PHP settings in a file."""
     for line in parse_directives(text):
-        modules = [section for section in line.sections if section.lower().startswith("<ifmodule")]
-        if (match := _SETTING.match(line.text)) and all(map(_WITH_PHP.match, modules)):
+        if_module_sections = [section for section in line.sections if section.lower().startswith("<ifmodule")]
+        if (match := _SETTING.match(line.text)) and all(map(_ACTIVE_IF_MODULE.match, if_module_sections)):
             value = match[3] or match[4] or match[5] or ""
             if match[1].lower() == "flag":
                 value = "1" if value.lower() in ("on", "1") else "0"
-            is_conditional = len(modules) < len(line.sections)
+            is_conditional = len(if_module_sections) < len(line.sections)
             # In Apache, the value "none" clears a setting.
             yield Setting(line.number, match[2], "" if value.lower() == "none" else value, is_conditional)

@@ -16,7 +16,7 @@ from holdfast.model.spec import Layer
 
 @dataclass(frozen=True, slots=True)
 class KeyFormat:
-    """A required file format. ``matches`` tests the text of a file, and ``remedy`` says how to correct it."""
+    """A required file format. ``matches`` tests the text of a file, and ``remedy`` says how to fix the file."""
 
     description: str
     matches: Callable[[str], object]

@@ -68,9 +68,9 @@ class MailService(Section):
 
 @dataclass(frozen=True, slots=True)
 class MailTerms(Terms):
-    """SMTP without a login, and ``sendmail``, for applications on the same host.
+    """A relay for the applications on its host. It accepts mail through ``sendmail``, or by SMTP without a login.
 
-    Root controls the relay on that host with `mailing.PROGRAM`:
+    Root controls the relay with `mailing.PROGRAM`:
 
     - ``PROGRAM list`` prints one `QueuedMail` as JSON on each line.
     - ``PROGRAM show|retry|drop`` act on the mails whose IDs are on standard input.

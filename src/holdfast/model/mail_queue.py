@@ -5,7 +5,7 @@ from enum import StrEnum
 
 # The limits of the queue. They apply to each application on each host.
 MAX_MAILS, MAX_MIB, QUEUE_RETENTION_DAYS = 5000, 500, 14
-# The application name for mail that root sends. Layer names have no capital letters, so it cannot collide.
+# The application name for mail from root. No layer can have this name, because layer names are in lower case.
 HOST_ITSELF = "ROOT"
 
 

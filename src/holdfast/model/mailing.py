@@ -6,7 +6,7 @@ from holdfast.model.spec import ApplicationOptions, Layer, Spec
 
 # The program that controls the mail relay of a host; `MailTerms` lists its commands.
 PROGRAM = f"{LIBRARY}/mail"
-# Ports that mail services offer to customers whose provider blocks the usual ones.
+# Mail services also listen on these ports, because some hosting providers block the usual ones.
 _ALTERNATIVE_PORTS = (2465, 2525, 2587)
 
 
@@ -19,7 +19,7 @@ def mail_mode_of(spec: Spec, layer: Layer) -> str:
 
 
 def sender_domains(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the domains that an application may use in From.
+    """Return the domains that an application may use in the From header.
 
     By default these are the mail service's domains that the application serves. If no other application sends mail,
     the default is all domains of the mail service.

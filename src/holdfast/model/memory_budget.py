@@ -1,6 +1,6 @@
 """How the memory of one host is divided among its databases, caches and applications.
 
-The Design lists each layer's claim. Each server then divides its own memory by those claims (`host/memory.py`).
+The Design lists each layer's claim. Each host then divides its own memory by those claims (`host/memory.py`).
 """
 
 from collections import Counter
@@ -13,15 +13,15 @@ PROGRAM = "/usr/local/lib/holdfast/memory"
 # If this file exists, it holds an upper limit for the host's memory, in MiB. Lab machines need it, because they see
 # the memory of the whole computer.
 LIMIT_FILE = "/etc/holdfast-memory-mb"
-# SYSTEM_MB is reserved for the system and the small services. The budget, which the layers share, is BUDGET_PERCENT
-# of the remaining memory. Whatever is not in the budget is left for sessions and the page cache.
+# SYSTEM_MB is reserved for the system and the small services. BUDGET_PERCENT of the remaining memory is the
+# budget for the layers. Whatever is not in the budget is left for sessions and the page cache.
 SYSTEM_MB, BUDGET_PERCENT = 1024, 70
 # Shares are rounded down to a multiple of this size.
 STEP_MB = 64
 
 
 class MemoryOptions:
-    """The memory that a layer's options claim; none by default."""
+    """Base class for layer options that can claim memory. By default they claim none."""
 
     def memory_bytes(self, _host: str) -> int:
         """Return the minimum memory that these options reserve for data on one of the layer's hosts."""

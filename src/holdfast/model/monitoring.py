@@ -12,7 +12,7 @@ from holdfast.model.spec import Options, Spec
 from holdfast.model.terms import Terms
 
 UserName = Annotated[str, matching("[a-z][a-z0-9-]{0,31}", "a name of lower-case letters, digits and '-'")]
-PageUrl = Annotated[str, matching(r"https?://[\w.:/~%?&=+-]+", "a URL such as https://example.org/runbook.html")]
+WebUrl = Annotated[str, matching(r"https?://[\w.:/~%?&=+-]+", "a URL such as https://example.org/runbook.html")]
 
 
 class Page(Section):
@@ -36,7 +36,7 @@ class MonitoringOptions(Options):
     """Options that every engine of metrics has."""
 
     page: Page = Field(default=Page(), description="Settings of the web console.")
-    runbook_url: PageUrl = Field(
+    runbook_url: WebUrl = Field(
         default="",
         description="Where you have published the output of `holdfast runbook --html`; alerts link to it. By default "
         "they link to the console, if `page.public` is set.",
@@ -82,7 +82,7 @@ class MetricsTerms(Terms):
     """Metrics that an engine exposes over TLS to clients with a metrics certificate.
 
     - ``alerts``: the alerts on these metrics.
-    - ``records``: recording rules, which give expressions engine-neutral names that other components can use.
+    - ``records``: recording rules. Each gives an expression an engine-neutral name, for use by other components.
     - ``charts`` and ``limits``: how the console displays the metrics.
     - ``job``: the name of the scrape job, if that is not the member's name.
     - ``no_client_certificate``: whether the scraper must connect without its certificate. Set it for an engine that
@@ -107,13 +107,13 @@ def page_url(spec: Spec, options: MonitoringOptions) -> str:
 
 def runbook_url(spec: Spec, options: MonitoringOptions) -> str:
     """Return the URL that alerts link to, or "" if no runbook is reachable by browser."""
-    console = page_url(spec, options)
-    return options.runbook_url or (console and f"{console}runbook")
+    console_url = page_url(spec, options)
+    return options.runbook_url or (f"{console_url}runbook" if console_url else "")
 
 
 @dataclass(frozen=True, slots=True)
 class WebConsole:
-    """The console's port on a host, which is reached through SSH. ``passwords`` maps each user to a secret's name."""
+    """The console's port on a host, for access through SSH. ``passwords`` maps each user to a secret's name."""
 
     port: int
     passwords: Mapping[str, str]

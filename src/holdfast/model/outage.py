@@ -7,10 +7,10 @@ from math import inf, isinf
 
 
 class Impact(IntEnum):
-    """Which requests of an ordinary application an outage affects, from least to most severe.
+    """The impact of an outage on an ordinary application, from least to most severe.
 
-    An ordinary application knows only one address for its database, that of the leader. When its writes fail, its
-    reads therefore fail too.
+    An ordinary application knows only one address for its database, that of the leader. If it cannot write, it
+    therefore cannot read either.
     """
 
     NOBODY = 0
@@ -37,7 +37,7 @@ class Loss:
 class Outage:
     """An outage of one engine.
 
-    - ``seconds``: its maximum duration, or `UNTIL_REPAIRED` if it lasts until whatever failed is back.
+    - ``seconds``: its maximum duration, or `UNTIL_REPAIRED` if it lasts until the failure is repaired.
     - ``description``: says what is unavailable meanwhile.
     - ``data_loss``: says which data may be lost; "" if none.
     """
@@ -49,7 +49,7 @@ class Outage:
 
     @property
     def lasts_until_repair(self) -> bool:
-        """Whether the outage ends only when something that failed is back."""
+        """Whether the outage ends only when the failure is repaired."""
         return isinf(self.seconds)
 
 

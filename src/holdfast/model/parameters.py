@@ -13,7 +13,7 @@ Scalar = bool | int | float | str
 
 @dataclass(frozen=True, slots=True)
 class ParameterProblem:
-    """An error in a parameter, and what to write instead. ``on_key`` is true if its name is wrong."""
+    """An error in a parameter, and what to write instead. ``on_key`` is true if the parameter's name is wrong."""
 
     message: str
     hint: str = ""

@@ -10,7 +10,7 @@ from enum import IntEnum
 
 # The name prefix of secrets that operators have set.
 OPERATOR_SECRET_PREFIX = "given"  # noqa: S105 (part of a name)
-# The prefix of the vault keys that record which applications an import has opened to visitors. They are in the vault
+# The prefix of the vault keys that record which imported applications are open to visitors. The vault holds them
 # so that new hosts and other operators get them too.
 IMPORTED_PREFIX = "vault/imported/"
 # The name prefix of public keys.
@@ -29,8 +29,8 @@ LAB_KEY = "ssh/lab"
 # the servers no longer trust the keys that they have exchanged among themselves.
 GENERATION = "vault/generation"
 # The mark with this name, @@=@@, stands for a literal @.
-_AT_SIGN = "="
-_REFERENCE = re.compile(rf"@@({_AT_SIGN}|[a-z0-9][a-z0-9./_-]*)@@")
+_AT_SIGN_NAME = "="
+_MARK = re.compile(rf"@@({_AT_SIGN_NAME}|[a-z0-9][a-z0-9./_-]*)@@")
 
 
 class Effect(IntEnum):
@@ -55,7 +55,7 @@ class Effect(IntEnum):
 class Package:
     """A Debian package that must be installed, in any version that the server's Debian release offers.
 
-    - ``unit``: the unit that runs the package's program. After an update it is restarted, on one host at a time.
+    - ``unit``: the unit that runs the package's program. It is restarted after a package update, host by host.
     - ``masked``: whether the package's own services are masked, because one of Holdfast's units runs the program.
     - ``physical_only``: whether the package is left out in virtual machines and containers.
     """
@@ -94,8 +94,8 @@ class File:
     """A file with exactly this content.
 
     - ``content``: may contain marks (see `value_mark`), which are filled in when the file is sent.
-    - ``unit`` and ``effect``: when the content changes, the effect (reload or restart) is applied to the unit. A
-      change of only comment lines has no effect (see `host/comments.py`).
+    - ``unit`` and ``effect``: when the content changes, the effect (reload or restart) is applied to the unit. That
+      is skipped if only comments change (see `host/comments.py`).
     - ``early``: whether the file is written before packages are installed, and before all other files.
     - ``sensitive``: whether diffs must hide the content.
     """
@@ -120,8 +120,8 @@ class File:
 class Archive:
     """The content of the `Source` named ``source``, unpacked once and atomically into a directory.
 
-    - ``beside``: the path of another archive, such as the dependencies of a release. The directories of that archive
-      are linked into this one, except where this one has an entry of the same name.
+    - ``beside``: the path of another archive, such as the dependencies of a release. Each of its directories gets a
+      link in ``path``, unless ``path`` already has an entry of that name.
     - ``unit``: the unit to restart if the archive is unpacked again while a `Link` points to it. An archive is
       unpacked again when its files are damaged.
     """
@@ -204,7 +204,7 @@ class Once:
     disconnects, and is ended after ``timeout_s``.
 
     - ``unless``: a command that exits with 0 if its host has a record that ``argv`` has run, there or elsewhere.
-    - ``mark``: a command that records on a host that another host has run ``argv``.
+    - ``mark``: a command that creates such a record on a host that has not run ``argv`` itself.
     - ``required_files``: the paths of files that must be written before ``argv`` runs, although a unit reads them.
       That unit is restarted only later, together with the other changes of its member.
     """
@@ -248,7 +248,7 @@ class Certificate:
     refer to them are updated on renewal.
 
     - ``purpose``: the kind of offer that it grants access to; "" if it only identifies a server. Each purpose has its
-      own CA, the value ``pki/ca/PURPOSE.crt``. The CA of all other certificates is ``pki/ca.crt``.
+      own CA, the value ``pki/ca/PURPOSE.crt``. Without a purpose, the CA is ``pki/ca.crt``.
     - ``for_browsers``: whether it is shown to browsers, whose users need time to import a new CA.
     """
 
@@ -277,7 +277,7 @@ class KeyPair:
     - ``name``: the name of the value that holds the public keys. It begins with `PUBLIC_KEY_PREFIX`. The value is
       empty until the keys exist.
     - ``generate_argv``: generates missing keys; it may need packages and early files. An apply appends the names of
-      the hosts that it leaves out, so that the command knows which hosts would not learn of a new key.
+      the hosts that it skips, because those hosts would not learn of a new key.
     - ``show_argv``: prints the public keys, separated by whitespace.
     """
 
@@ -318,18 +318,18 @@ def value_mark(name: str) -> str:
 
 def escape_marks(text: str) -> str:
     """Escape user text for a `File`, so that no part of it is taken for a mark."""
-    return text.replace("@", value_mark(_AT_SIGN))
+    return text.replace("@", value_mark(_AT_SIGN_NAME))
 
 
 def values_in(text: str) -> frozenset[str]:
     """Return the names of all values that a text refers to."""
-    return frozenset(_REFERENCE.findall(text)) - {_AT_SIGN}
+    return frozenset(_MARK.findall(text)) - {_AT_SIGN_NAME}
 
 
 def fill_values(text: str, values: dict[str, str]) -> str:
     """Replace every mark by its value. Raises KeyError naming a value that is not known."""
-    replacements = {**values, _AT_SIGN: "@"}
-    return _REFERENCE.sub(lambda match: replacements[match.group(1)], text)
+    replacements = {**values, _AT_SIGN_NAME: "@"}
+    return _MARK.sub(lambda match: replacements[match.group(1)], text)
 
 
 def fill_variables(text: str, secret: Secret, values: dict[str, str]) -> str:
@@ -344,7 +344,7 @@ def fill_variables(text: str, secret: Secret, values: dict[str, str]) -> str:
 
 def unescape_content(text: str) -> str:
     """Return the content of a `File` for display. This undoes `escape_marks`, and leaves all other marks unfilled."""
-    return text.replace(value_mark(_AT_SIGN), "@")
+    return text.replace(value_mark(_AT_SIGN_NAME), "@")
 
 
 def key_of(part: Part) -> str:

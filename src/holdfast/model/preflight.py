@@ -130,7 +130,7 @@ class Inspection:
     - ``names``: DNS names that the server must be able to resolve.
     - ``units`` and ``ports``: the units and ports that the engines claim, each with the member that claims it.
     - ``data_folders``: the engines' data folders.
-    - ``public_paths``: paths that the users of services must be able to access.
+    - ``public_paths``: paths that the services' system users must be able to access.
     """
 
     packages: tuple[str, ...]
@@ -149,15 +149,15 @@ class PreflightFacts:
     """A new server's response to an `Inspection`.
 
     - ``missing_capabilities``: the capabilities that root does not have.
-    - ``in_user_namespace``: whether root is not the kernel's real root, as in an unprivileged container.
+    - ``in_user_namespace``: whether the server runs in a user namespace, as in an unprivileged container.
     - ``flush_s``: how long a flush to disk takes; None if nothing could be written.
     - ``synchronised``: whether the clock is synchronised with a time server.
     - ``time_servers``: for each time server, whether it responded.
     - ``resolved_names``: the addresses of each DNS name; None if no name server responds.
     - ``macs_by_address``: for each address, the MAC addresses of the other machines that answer for it.
-    - ``conflicting_services``: the services that only ``--take-over`` stops, with their ports.
-    - ``filters``: the nftables tables of other software that drop packets.
-    - ``masked_units``: the units that an engine claims, and that are masked.
+    - ``conflicting_services``: the services that are in the way, with their ports. ``--take-over`` stops them.
+    - ``filters``: third-party nftables tables that drop packets.
+    - ``masked_units``: the masked units among those that the engines claim.
     - ``used_data_folders``: the data folders that already contain files.
     - ``modes``: the permission bits of each path in `Inspection.public_paths` that exists.
     """

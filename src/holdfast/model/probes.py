@@ -12,7 +12,7 @@ from typing import Any
 from holdfast.model.progress import Progress
 from holdfast.model.warnings import Code, Warnings, by_code
 
-# The remedy for a member that only a step of its design can repair. An apply then runs that step, instead of first
+# The remedy if only a `Step` of the design can repair a member. An apply then runs that step, instead of first
 # waiting for the member to become healthy.
 APPLY_REMEDY = "holdfast apply"
 # The probes of a host's members, for `host/health.py`. The name differs from version 1.0's probes.json, because the
@@ -78,7 +78,7 @@ class Reading:
       reading does not show.
     - ``minor_failed_units``: failed units that no customer depends on. They are listed only if nothing else is wrong.
       Such failures do not block security updates.
-    - ``progress``: set while the member does work that grows with the data. Gates wait as long as it advances.
+    - ``progress``: set while the member does work that takes longer with more data. Gates wait while it advances.
     """
 
     state: State
@@ -96,7 +96,7 @@ class Reading:
 
     @property
     def gate_progress(self) -> Progress | None:
-        """The progress that a gate follows; None if the member does nothing that grows with the data."""
+        """The progress that a gate follows; None if the member is doing no long-running work."""
         return self.progress or (Progress() if self.is_full_copy else None)
 
     @property
@@ -134,7 +134,7 @@ def host_state(**options: object) -> Call:
 
 
 def own_collector(package: str, **options: object) -> Call:
-    """Return the function ``collect`` in ``service/probe.py`` of a component's package."""
+    """Return a component's own collector: the function ``collect`` in ``service/probe.py`` of ``package``."""
     return Call(f"{package}.service.probe:collect", options)
 
 
@@ -143,7 +143,7 @@ class Probe:
     """A health check of a member.
 
     - ``collect``: the function that gathers the data. It runs as root on the member's host. It must have no timeout
-      of its own: on a slow host Holdfast extends ``timeout_s``, but could not extend such a timeout.
+      of its own, because Holdfast can extend only ``timeout_s`` on a slow host.
     - ``read``: the pure function that interprets the data. It is not called after a timeout or an exception.
     - ``units``: the systemd units whose journal explains a bad reading.
     """
@@ -185,8 +185,8 @@ class Watch:
     read: Callable[[str], WatchSample | None]
 
 
-# The remedy for unparsable output. The probe programs on the servers come from the version of Holdfast that made the
-# last apply, which may be older than the version whose readers interpret their output.
+# The remedy for unparsable output. The collectors on the servers were installed by the last apply, so they may come
+# from an older version of Holdfast than the readers.
 _OUTDATED_PROBE_REMEDY = "after an update of Holdfast, holdfast apply brings the servers up to date"
 
 

@@ -1,8 +1,8 @@
 """Holdfast's program for servers: its sources, the launchers that start it, and the digests that restart daemons.
 
-All servers get the same program, with the code of every component, even of those that the design does not use. The
-reason is that an apply switches to the new program before anything else. A member that the apply is about to remove
-is still running then, and must find its code until it has stopped.
+All servers get the same program, with the code of every component, whether or not the design uses it. An apply
+switches to the new program first, while the members that it will remove are still running. Those members need their
+code until they have stopped.
 
 A *subcommand*, such as ``"postgres guard"``, names a component and a module in its ``service/`` folder. The name of
 the module is left out if it is ``__main__``. `host/node.py` runs subcommands, and `runner/onhost/program.py` installs
@@ -80,7 +80,7 @@ def program_sources() -> Mapping[str, str]:
 def launcher_file(path: str, subcommand: str = "", *arguments: str, unit: str = "") -> File:
     """Return an executable that runs ``holdfast-node`` with a subcommand, ``arguments``, and its own arguments.
 
-    Running engines and other hosts know launchers by their paths, so those paths must not change.
+    A launcher's path must not change, because engines and other hosts call the launcher by that path.
 
     ``unit`` is for upgrades from version 1.0, which had a separate program at ``path``. If it is set, the launcher is
     written only together with that unit's settings, and the unit is then restarted.
@@ -96,9 +96,9 @@ def is_launcher(file: File) -> bool:
 
 
 def code_digest_file(unit: str, subcommand: str, effect: Effect = Effect.RESTART, settings: str = "") -> File:
-    """Return a file that restarts a daemon's unit whenever the code that its subcommand imports changes.
+    """Return a file that restarts a daemon's unit after any change to the code of ``subcommand`` or its imports.
 
-    ``settings`` is any further text whose change must restart the daemon.
+    ``settings`` is additional text for the digest, so changing it also restarts the daemon.
     """
     component, _, module_name = subcommand.partition(" ")
     digest = code_digest(f"holdfast.components.{component}.service.{module_name or '__main__'}", settings)
@@ -107,8 +107,8 @@ def code_digest_file(unit: str, subcommand: str, effect: Effect = Effect.RESTART
 
 def code_digest(name: str, settings: str = "") -> str:
     """Return a digest of ``settings``, of a module and of its imports. Comments and docstrings do not count."""
-    codes = (strip_comments(module_source(imported_name)) for imported_name in sorted(with_imports(name)))
-    return sha256("\0".join((*codes, settings)).encode()).hexdigest()[:12]
+    stripped_sources = (strip_comments(module_source(imported_name)) for imported_name in sorted(with_imports(name)))
+    return sha256("\0".join((*stripped_sources, settings)).encode()).hexdigest()[:12]
 
 
 @cache

@@ -1,4 +1,4 @@
-"""Progress of work that grows with the data: whether it advances, how fast, and how long it will still take."""
+"""Progress of long-running work, such as a copy: whether it advances, how fast, and how much time is left."""
 
 from collections import deque
 from collections.abc import Iterable
@@ -8,9 +8,9 @@ from holdfast.model.stored_keys import stored_keys
 
 # The lowest rate that counts as progress. An engine that is only waiting, or is in a restart loop, writes less.
 MIN_BYTES_PER_S = 200_000
-# How often `Progress.done_bytes` may start again from zero, as it does in each phase of a recovery. Without a limit,
+# How many times `Progress.done_bytes` may reset to zero, as it does in each phase of a recovery. Without a limit,
 # a crash loop would count as progress for ever.
-MAX_RESTARTS = 5
+MAX_COUNTER_RESETS = 5
 # A queue of files makes progress if its length changes by this much. Growth counts too, because copying a directory
 # adds the directory's entries to the queue.
 MIN_QUEUE_CHANGE = 100
@@ -18,7 +18,7 @@ MIN_QUEUE_CHANGE = 100
 RATE_WINDOW_S, MIN_RATE_WINDOW_S = 30.0, 2.0
 # A full copy may pause for a long time, for example during a checkpoint on its source.
 COPY_STALL_S = 1800.0
-_UNITS = ("B", "kB", "MB", "GB", "TB")
+_SIZE_UNITS = ("B", "kB", "MB", "GB", "TB")
 
 
 @stored_keys(remaining="left")
@@ -27,8 +27,8 @@ class Progress:
     """The progress of some work.
 
     - ``done_bytes``: a counter that rises with the work. If an engine has none, health gates use the disk traffic of
-      the member's systemd units instead.
-    - ``remaining``: the amount that is still to do, if known. It counts bytes, unless ``unit`` says what it counts.
+      the member's services instead.
+    - ``remaining``: the amount that is still to do, if known. It is measured in ``unit``, by default bytes.
     """
 
     done_bytes: int | None = None
@@ -45,7 +45,7 @@ class ProgressMeter:
         self._baseline: tuple[float, int] | None = None
         self._min_remaining = self._max_remaining = -1
         self._baseline_queue_length: int | None = None
-        self._restarts = 0
+        self._counter_resets = 0
 
     def record_sample(self, progress: Progress, now_s: float) -> bool:
         """Record a sample, and return whether it shows that the work has advanced."""
@@ -63,7 +63,7 @@ class ProgressMeter:
         return self._has_queue_moved(progress.remaining) or has_done_more or has_less_remaining
 
     def format_pace(self) -> str:
-        """Format the recent rate, the remaining amount and the remaining time, as far as known; "" if none is."""
+        """Format the recent rate, the remaining amount and the remaining time, omitting any that are unknown."""
         if not self._samples:
             return ""
         (first_s, first), (last_s, last) = self._samples[0], self._samples[-1]
@@ -86,8 +86,11 @@ class ProgressMeter:
             self._baseline = now_s, done_bytes
             return True
         # A large drop of the counter begins a new phase. A small drop only means that a helper process has ended.
-        if baseline_bytes - done_bytes > MIN_BYTES_PER_S * RATE_WINDOW_S and self._restarts < MAX_RESTARTS:
-            self._baseline, self._restarts = (now_s, done_bytes), self._restarts + 1
+        if (
+            baseline_bytes - done_bytes > MIN_BYTES_PER_S * RATE_WINDOW_S
+            and self._counter_resets < MAX_COUNTER_RESETS
+        ):
+            self._baseline, self._counter_resets = (now_s, done_bytes), self._counter_resets + 1
             # Forget the remaining amount of the previous phase.
             self._max_remaining = -1
         return False
@@ -123,18 +126,20 @@ class GateClock:
     def __init__(self, timeout_s: float, now_s: float) -> None:
         self._timeout_s = self.limit_s = timeout_s
         self._meters: dict[str, ProgressMeter] = {}
-        self._begun_s = self._advanced_s = self._copied_s = now_s
+        self._begun_s = self._last_progress_s = self._last_copying_s = now_s
         self.idle_s = 0.0
 
     def update(self, work: Iterable[tuple[str, Progress]], is_copying: bool, now_s: float) -> None:
         """Record the progress of members, by name, and set ``idle_s`` and ``limit_s``."""
         for name, progress in work:
             if self._meters.setdefault(name, ProgressMeter()).record_sample(progress, now_s):
-                self._advanced_s = now_s
+                self._last_progress_s = now_s
         if is_copying:
-            self._copied_s = now_s
+            self._last_copying_s = now_s
         # The phase after a copy gets the whole timeout, even if the copy ended with a long pause.
-        self.idle_s = now_s - (self._advanced_s if is_copying else max(self._advanced_s, self._copied_s))
+        self.idle_s = now_s - (
+            self._last_progress_s if is_copying else max(self._last_progress_s, self._last_copying_s)
+        )
         self.limit_s = max(self._timeout_s, COPY_STALL_S) if is_copying else self._timeout_s
 
     @property
@@ -145,7 +150,7 @@ class GateClock:
     @property
     def timeout_message(self) -> str:
         """The beginning of the error message for a timeout."""
-        suffix = " of the last progress" if self._advanced_s > self._begun_s else ""
+        suffix = " of the last progress" if self._last_progress_s > self._begun_s else ""
         return f"not healthy within {self.limit_s:g} s{suffix}"
 
     def describe(self, names: Iterable[str]) -> str:
@@ -156,8 +161,8 @@ class GateClock:
 
 def format_decimal_size(size_bytes: float) -> str:
     """Format a size with at most three digits before its unit."""
-    for unit in _UNITS:
-        if size_bytes < 1000 or unit == _UNITS[-1]:
+    for unit in _SIZE_UNITS:
+        if size_bytes < 1000 or unit == _SIZE_UNITS[-1]:
             return f"{size_bytes:.0f} {unit}" if unit == "B" or size_bytes >= 10 else f"{size_bytes:.1f} {unit}"
         size_bytes /= 1000
     raise AssertionError("the last unit takes every size")

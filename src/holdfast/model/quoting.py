@@ -1,4 +1,4 @@
-"""Quoting that passes a text unchanged as a single word, for each language that components generate.
+"""Quote a text so that a program receives it unchanged, as a single word.
 
 For JSON use `json.dumps`, and for a shell `shlex.quote`. Validation of the texts is in `model/fields.py`.
 """

@@ -19,7 +19,7 @@ class Recipe:
       installed programs contain their own path.
     - ``packages``: Debian packages that are installed for the build.
     - ``install``: commands that install the dependencies into a separate directory.
-    - ``inputs``: the only files that those commands see, as name → text. All releases with the same inputs therefore
+    - ``inputs``: the only files that ``install`` can read, as name → text. All releases with the same inputs
       share their dependencies.
     - ``finish``: commands that run afterwards in the release directory, and may add files to it.
     - ``environment``: the variables for the ``finish`` commands.
@@ -48,7 +48,7 @@ class Recipe:
         return _digest(self.packages, self.install, dict(self.inputs)) if self.install else ""
 
     def built_digests(self, release: str) -> tuple[str, ...]:
-        """Return the digests of those parts of a release that are built, not just copied from the directory."""
+        """Return the digests of those parts of a release that are built rather than copied."""
         files_digest, dependencies_digest = split_release_name(release)
         digests = [files_digest] if self.finish else []
         if dependencies_digest:
@@ -67,8 +67,8 @@ def release_name(files_digest: str, dependencies: str) -> str:
 
 def split_release_name(release: str) -> tuple[str, str]:
     """Return the digests of a release's own files and of its dependencies ("" for none)."""
-    files_digest, _, dependencies = release.partition(_DIGEST_SEPARATOR)
-    return files_digest, dependencies
+    files_digest, _, dependencies_digest = release.partition(_DIGEST_SEPARATOR)
+    return files_digest, dependencies_digest
 
 
 def release_directories(home: str, release: str) -> tuple[str, str]:

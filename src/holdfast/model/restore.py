@@ -65,7 +65,7 @@ class TargetSearch:
     timeout_s: float = 120.0
 
     def targets(self, output: Output) -> tuple[RecoveryTarget, ...]:
-        """Parse the output. Raises NoRecoveryTargetError, also if the server's programs are of another version."""
+        """Parse the output. Raises NoRecoveryTargetError if ``read`` does, or if the host runs another version."""
         version_errors = ("No module named", "There is no subcommand", "ImportError", "main() takes")
         if output.exit_code and any(message in output.stderr for message in version_errors):
             raise NoRecoveryTargetError(

@@ -1,4 +1,4 @@
-"""Rotation: passwords and CAs are replaced in three phases, so that no client meets a server that refuses it."""
+"""Rotation: passwords and CAs are replaced in three phases, so that no client is ever refused."""
 
 from enum import StrEnum
 
@@ -21,7 +21,7 @@ class Phase(StrEnum):
 
     @property
     def overlaps(self) -> bool:
-        """Whether old and new values are both valid.
+        """Whether old and new credentials are both valid.
 
         Only then may a design refer to `old_value_name` and `new_value_name`.
         """
@@ -50,10 +50,10 @@ class Phase(StrEnum):
 
 
 def old_value_name(name: str) -> str:
-    """Return the name that refers to a value as it was before the rotation."""
+    """Return the name that refers to a credential as it was before the rotation."""
     return f"rotation/old/{name}"
 
 
 def new_value_name(name: str) -> str:
-    """Return the name that refers to a value as it will be after the rotation."""
+    """Return the name that refers to a credential as it will be after the rotation."""
     return f"rotation/new/{name}"

@@ -51,7 +51,7 @@ class Report:
     - ``position``: its replication position, which is higher on a member with more data.
     - ``complete_until``: the member has everything that was written before this Unix time; 0 if that is unknown.
     - ``details``: engine-specific data.
-    - ``transactions``: a count of the applications' writing transactions; 0 if unknown. It may include some
+    - ``transactions``: a count of the applications' write transactions; 0 if unknown. It may include some
       transactions of other clients.
     """
 

@@ -37,7 +37,7 @@ class Options(Section, MemoryOptions):
         return ()
 
     def fails_over_early(self, _spec: "Spec", _hosts: tuple[str, ...]) -> bool:
-        """Return whether, on these hosts of one site, a dead leader is deposed before its lease expires."""
+        """Return whether a dead leader is replaced before its lease expires, given the layer's hosts at one site."""
         return False
 
     @property
@@ -47,7 +47,7 @@ class Options(Section, MemoryOptions):
 
     @property
     def needs_dcs(self) -> bool:
-        """Whether the layer's hosts use a dcs to elect a leader, or to choose the host that runs a program."""
+        """Whether the layer's hosts need a `dcs` layer to elect a leader, or to choose where a program runs."""
         return False
 
     @property
@@ -218,7 +218,7 @@ class Layer:
         return self.name.partition(".")[0]
 
     def with_vip(self, vip: str) -> "Layer":
-        """Return an edge layer with another floating address ("" for none), and any other layer as it is."""
+        """Return this layer with the floating address ``vip`` ("" for none). Only an edge layer is affected."""
         if not isinstance(self.options, EdgeOptions):
             return self
         return replace(self, options=self.options.model_copy(update={"vip": vip or None}))
@@ -300,7 +300,7 @@ class Spec:
         if not site or (self.site and self.site.name == site):
             return self
         if self.other_site:
-            # This spec describes the opposite site, so the two change places.
+            # The requested site is ``other_site``, so swap the two specs.
             return replace(self.other_site, other_site=replace(self, other_site=None))
         specs = {candidate.name: self._restrict_to(candidate) for candidate in self.sites}
         return replace(specs.pop(site), other_site=specs.popitem()[1])
@@ -346,14 +346,14 @@ class Spec:
 
         They are in different zones if possible. Hosts without a database are preferred.
         """
-        databases = self.hosts_of("database")
-        spare_hosts = [host for host in hosts if host not in databases]
-        first, *others = (*spare_hosts, *reversed([host for host in hosts if host in databases]))
+        database_hosts = self.hosts_of("database")
+        spare_hosts = [host for host in hosts if host not in database_hosts]
+        first, *others = (*spare_hosts, *reversed([host for host in hosts if host in database_hosts]))
         others.sort(key=lambda host: self.host(host).zone == self.host(first).zone)
         return tuple(sorted((first, *others[:1])))
 
     def spread_over_zones(self, chosen: Iterable[str], others: Iterable[str], count: int) -> tuple[str, ...]:
-        """Return ``chosen``, filled up to ``count`` hosts from ``others`` and sorted. Unused zones are preferred."""
+        """Extend ``chosen`` to ``count`` hosts from ``others``, preferring unused zones. The result is sorted."""
         selected = set(chosen)
         candidates = set(others) - selected
         while len(selected) < count and (unselected := candidates - selected):

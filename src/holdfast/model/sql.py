@@ -1,7 +1,7 @@
 """The terms of a database: what its clients must know in order to use it.
 
-`SqlTerms` is for applications and routers, `WalTerms` for the archiver of its log, and `FailoverTerms` for the
-watcher that speeds up failover.
+`SqlTerms` is for applications and routers, `WalTerms` for the archiver of the database's log, and `FailoverTerms`
+for the watcher that speeds up failover.
 """
 
 from collections.abc import Callable, Mapping
@@ -77,8 +77,8 @@ class SqlDialect:
     - ``position``: returns the leader's write position.
     - ``has_replayed``: returns whether the queried server has reached a given position.
     - ``insert``: adds a row with the columns run, session and number to the table ``ledger``. It returns two values:
-      a number that identifies the current leader's term (NULL if there is none), and the server's address.
-    - ``keys``: returns two values: one text that lists all rows of ``ledger`` as ``run/session/number``, separated by
+      a number that changes with each new leader (NULL if there is none), and the server's address.
+    - ``keys``: returns two values: a string that lists all rows of ``ledger`` as ``run/session/number``, separated by
       spaces, and the server's address.
     - ``compare_and_set``: updates one row of the table ``register`` if the row has the expected value. Its parameters
       are the new value, the row's key and the expected value. It returns the row's new version number. If the row had
@@ -129,7 +129,7 @@ class SqlTerms(Terms):
       PASSWORD_FILE`` it creates the server from the output of `BackupTasks.dump`. With ``serve FOLDER PORT PREFIX``
       it runs the server, which uses the certificate PREFIX.crt and the key PREFIX.key.
     - ``rotation_user``: set if the engine allows only one password per user. Given an account, it returns the name of
-      a second user, which has the account's privileges and its new password during a rotation.
+      a second user, which has the account's privileges and, during a rotation, the new password.
     """
 
     kind: ClassVar[str] = "sql"
@@ -166,7 +166,7 @@ class WalTerms(Terms):
     - ``data_folder``: the database's data folder.
     - ``socket_folder``: the folder of its local socket.
     - ``system_user``: the owner of its files.
-    - ``copy_program``: the program that runs and queries a copy that was restored beside the database.
+    - ``copy_program``: the program that starts and queries a restored copy of the database, beside the live one.
     """
 
     kind: ClassVar[str] = "wal"
@@ -187,8 +187,8 @@ class FailoverTerms(Terms):
     - ``status_path``: the path in that API that reports the member's status.
     - ``wake_path``: the path in that API that makes the program check the dcs at once.
     - ``pid_file``: the database's PID file.
-    - ``receiver_title``: a text in the title of the process that receives the log from the leader.
-    - ``recovery_title``: a text in the title of the process that replays the log. Only a replica has that process.
+    - ``receiver_title``: part of the title of the process that receives the log from the leader.
+    - ``recovery_title``: part of the title of the process that replays the log. Only a replica has that process.
     - ``login_program``: a program that logs in to the database.
     - ``socket``: the database's socket.
     - ``ping_hex``: a message, in hexadecimal, to which the database responds even before a login.

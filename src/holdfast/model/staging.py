@@ -1,4 +1,4 @@
-"""Staging copies of applications. Commands create and remove them, so they are in the vault, not the cluster file."""
+"""Staging copies of applications. They are made by a command, and recorded in the vault, not the cluster file."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -28,7 +28,7 @@ class OffsiteStorage(Section):
 
     @property
     def files(self) -> Mapping[str, str]:
-        """The paths of the key and certificate files that the cluster file names for this storage, by option."""
+        """The paths of this storage's key and certificate files, by option name."""
         raise NotImplementedError
 
 
@@ -161,7 +161,7 @@ def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
         site_hosts = {host.name for host in spec.by_site[0].hosts}
         locations = [(host, storage) for host, storage in locations if host in site_hosts or storage]
     if spec.site_number > 1:
-        # At these sites the hosts are numbered before the off-site storages. Running clusters rely on those numbers.
+        # From site 2 on, hosts are numbered before off-site storages. Existing clusters rely on these numbers.
         hosts = tuple(host for host, _ in locations if host)
         if not hosts and site and site.standby:
             hosts = _default_hosts(spec, layer)
@@ -197,9 +197,9 @@ def exposed_hosts(spec: Spec) -> frozenset[str]:
     The cluster file keeps the databases off these hosts, which are the most likely to be attacked. A repository on
     one of them would undo that protection, because a database trusts the host that keeps its backups.
     """
-    databases = spec.hosts_of("database")
+    database_hosts = spec.hosts_of("database")
     reachable_hosts = (host for kind in ("edge", "app", "cache", "files") for host in spec.hosts_of(kind))
-    return frozenset(reachable_hosts).difference(databases) if databases else frozenset()
+    return frozenset(reachable_hosts).difference(database_hosts) if database_hosts else frozenset()
 
 
 def repositories_served_by(

@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-# The prefixes of the vault keys for each host's lock-out token (see `LostHost`), and for each `LostHost` record.
+# Prefixes of vault keys: one for the lock-out tokens (see `LostHost`), and one for the `LostHost` records.
 TOKEN_PREFIX, LOST_HOST_PREFIX = "lockout/", "vault/lost/"
 
 
@@ -27,8 +27,8 @@ class LostHost:
 
     - ``address``: where other hosts reach it without a tunnel.
     - ``tokens``: its lock-out tokens; there are several during a rotation. Only the host and the vault know a token
-      until the host is given up. The token is then published to the other hosts. If the lost machine returns, the
-      token proves to it that an operator has given it up, and it takes itself out of service. A new machine with the
+      until the host is given up. The token is then published to the other hosts. If the lost host returns, it
+      sees that its token was published, and takes itself out of service. A newly installed host with the
       same name and address is not affected, because it gets another token.
     - ``since``: the Unix time at which it was given up.
     """

@@ -19,7 +19,7 @@ class Task:
     - ``reason``: why the action is needed, and why it is done in this way.
     - ``interruption``: the effect on clients; "" for none. The operator sees it before the task runs, together with
       ``description`` and ``reason``.
-    - ``pending``: returns the members of ``member``'s component whose readings do not yet show the task's result. If
+    - ``pending``: returns the members of the same component whose readings do not yet show the task's result. If
       there are none, the task is done: it is not run (again), and the next task may begin.
     - ``timeout_s``: the command is ended after this time.
     - ``low_priority``: whether it runs at lower priority than everything that serves customers.
@@ -48,7 +48,7 @@ def until_role_left(member: Member, *roles: str) -> Pending:
 def possible_leaders(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tuple[Member, ...]:
     """Return the members that may be the leader although their readings do not show it.
 
-    These are the members whose probes timed out, provided that no member reports one of the leading ``roles``.
+    These are the members whose probes timed out, provided that no member reports one of the leader's ``roles``.
     """
     if not roles or any(reading.role in roles for reading in readings.values()):
         return ()
@@ -56,8 +56,8 @@ def possible_leaders(readings: Mapping[Member, Reading], roles: tuple[str, ...])
 
 
 def until_done(member: Member, fact: str, requested_at: datetime) -> Pending:
-    """Return a condition that keeps ``member`` pending until it has done something at or after ``requested_at``.
+    """Return a condition that keeps ``member`` pending until it completes an action at or after ``requested_at``.
 
-    ``fact`` is the key under which the member's reading gives the Unix time at which it last did that.
+    ``fact`` is the name of a fact in the member's reading: the Unix time at which the action was last completed.
     """
     return lambda readings: [member] if float(readings[member].facts.get(fact, 0)) < requested_at.timestamp() else []

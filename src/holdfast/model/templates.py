@@ -62,7 +62,7 @@ def _environment(package: str) -> Environment:
 @cache
 def _load_template(package: str, name: str) -> Template:
     template = _environment(package).get_template(name)
-    # Jinja copies the globals for every rendering. From its ChainMap, that takes as long as a short template.
+    # Jinja copies the globals for every rendering. Copying a dict is much faster than copying Jinja's ChainMap.
     template.globals = dict(template.globals)
     return template
 

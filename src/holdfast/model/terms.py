@@ -38,7 +38,7 @@ class DcsTerms(Terms):
 class LockTerms(Terms):
     """A service that gives each application one lock in the dcs, but no access to anything else there.
 
-    Clients post a JSON object whose key "lock" is the name of their layer. The paths need these additional keys:
+    Clients post a JSON object whose key "lock" is the name of their layer. Each endpoint needs additional keys:
 
     - ``/take``: "lease_s", the duration of the lease.
     - ``/renew`` and ``/release``: "lease", the ID of the lease.
@@ -53,8 +53,8 @@ class LockTerms(Terms):
 class CacheTerms(Terms):
     """A cache with one primary. ``secret``: the name of the secret with the password.
 
-    ``checks`` identify the primary. Each is a pair of a request, which is sent over TLS, and the start of the
-    response that the primary gives to it.
+    ``checks`` identify the primary. Each check is a pair: a request to send over TLS, and the start of the
+    primary's response.
     """
 
     kind: ClassVar[str] = "cache"
@@ -100,7 +100,7 @@ class HttpTerms(Terms):
 
     - ``health``: the path of its health check, which is requested with the host name ``health_host``.
     - ``domains`` and ``path``: where it is served. Without domains it answers to any name.
-    - ``awaits_import``: whether it still waits for its import, so that no visitor may reach it.
+    - ``awaits_import``: whether its data has yet to be imported. Until then, no visitor may reach it.
     - ``page_cache_s``: how long the edge may cache its pages for anonymous visitors; 0 disables caching.
     """
 
@@ -189,7 +189,7 @@ class ArchiveTerms(Terms):
 class KeptFilesTerms(Terms):
     """Files to back up: their ``application``, their ``folders``, and the system ``user`` that owns them.
 
-    - ``shared_folders``: those of the folders that all hosts share.
+    - ``shared_folders``: the subset of ``folders`` that all hosts share.
     - ``fallback_folders``: shared folders that another host normally backs up. This host backs them up only while
       the other one does not.
     """
@@ -236,8 +236,8 @@ class SharedFolderTerms(Terms):
 
     - ``unit``: the unit that mounts the folder at ``mount_point``.
     - ``bulk_load``: a command for root that copies many files faster than the mount does. Its arguments are the
-      source and the destination. The source is a local directory that only root can change. The destination is a path
-      directly inside an application's folder that does not exist yet. The command prints the number of bytes copied
+      source and the destination. The source is a local directory that only root can change. The destination must be
+      directly inside an application's folder, and must not exist yet. The command prints the number of bytes copied
       so far. If it fails, it leaves nothing at the destination, and the caller copies through the mount.
     - ``local_copy``: a plain directory on this host's disk with the same files, if the host has one. It is much
       faster to walk, and must only be read. Its inodes, link counts and times differ from those in the mount.

@@ -1,4 +1,4 @@
-"""The files with which a service uses one of its host's certificates."""
+"""The certificate and key files that a service needs for TLS."""
 
 from holdfast.model.parts import Effect, File, value_mark
 
@@ -12,11 +12,11 @@ def tls_files(
     - ``modes``: the mode of the two certificates, and the mode of the private key.
     """
     certificate_mode, key_mode = modes
-    certificate = f"pki/{purpose or 'host'}/{host}"
+    source_prefix = f"pki/{purpose or 'host'}/{host}"
     sources = (
         ("ca.crt", f"pki/ca/{purpose}.crt" if purpose else "pki/ca.crt", certificate_mode),
-        ("host.crt", f"{certificate}.crt", certificate_mode),
-        ("host.key", f"{certificate}.key", key_mode),
+        ("host.crt", f"{source_prefix}.crt", certificate_mode),
+        ("host.key", f"{source_prefix}.key", key_mode),
     )
     return tuple(
         File(

@@ -92,8 +92,8 @@ class Turn:
     - ``ignored_members``: the members that were already unhealthy before the turn. No health gate waits for them. An
       entry of the form ``MEMBER UNIT`` ignores only that one unit of the member.
     - ``standby_counts``: for each component, how many members its leader could rely on before the turn.
-    - ``unhealthy_applications``: the applications that were already unhealthy on some host. Gates accept them as
-      degraded on every host, because a broken worker may move from one host to another.
+    - ``unhealthy_applications``: the applications that were already unhealthy on some host. Health gates let
+      them be degraded on any host, because a broken worker may move from one host to another.
     """
 
     run_id: str = ""
@@ -124,7 +124,7 @@ class PendingUpdates:
     """The work that patching would do on a host.
 
     - ``held_packages``: the packages whose update apt holds back.
-    - ``outdated_services``: the services that still run files which an update has replaced.
+    - ``outdated_services``: the services that still use the old version of an updated file.
     - ``reboot_reason``: why a reboot is already due; "" if none is.
     - ``last_turn``: the host's last turn.
     - ``absent_packages``: the packages that were requested by name and are not installed on the host.

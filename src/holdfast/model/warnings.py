@@ -82,7 +82,7 @@ class Code(Enum):
     DATA_QUARANTINED = "damaged files were moved aside, and the service runs without them"
 
 
-# Warnings about data at risk. The member still serves, so gates pass, but the cluster is not reported healthy.
+# Warnings about data at risk. The member still serves, so health gates pass, but the status is not healthy.
 DATA_AT_RISK_CODES = frozenset(
     {
         Code.ACCOUNTS_DRIFT,

@@ -29,8 +29,7 @@ from holdfast.wire.sql import BulkSession, SqlAddress
 
 T = TypeVar("T")
 LOGIN_TIMEOUT_S, CLEAN_TIMEOUT_S, ACCOUNT_TIMEOUT_S = 20.0, 20.0, 600.0
-# Three things are each estimated to take as much space as the dump: the tables, their indexes, and the database's log
-# together with its archive.
+# An estimate: the tables, their indexes and the database's log (with its archive) each take as much as the dump.
 SPACE_PER_DUMP_BYTE = 3
 NOTHING_CHANGED = "No data was changed: run the same command again"
 OUTCOME_UNKNOWN = "The dump may or may not have been imported: run the same command to find out"
@@ -53,7 +52,7 @@ class Database:
     - ``port``: the local port that leads to the database on each of those hosts.
     - ``name``: the name of the database, and of the user that owns it.
     - ``folders``: maps each host of the database to its data directory.
-    - ``servers``: maps the address of each database server to its host's name and its port.
+    - ``servers``: maps the address of each database server to (host name, port).
     """
 
     layer: str
@@ -86,7 +85,7 @@ def find_database(design: Design, application: str) -> Database:
     folders = {
         binding.server.host: folder for binding in servers for folder in data_folders_of(design, binding.server)
     }
-    # Include both sites, since either may be in charge.
+    # Include both sites, since the leader may be at either.
     server_hosts = (design.contexts[member].host for member in design.members_of(servers[0].server.component))
     addresses = {host.address: (host.name, servers[0].offer.port) for host in server_hosts}
     account = servers[0].need.account
@@ -124,9 +123,9 @@ async def require_free_space(fleet: Fleet, database: Database, dump_bytes: int) 
             continue
         used, available = map(int, result.stdout.split()[-2:])
         if (free_bytes := (used + available) * DISK_NEARLY_FULL_PERCENT // 100 - used) < needed_bytes:
-            demand = f"the import needs about {needed_bytes / 1e6:,.0f} MB, including indexes and the database's log"
-            sizes = f"{demand}, but {host} has room for {max(free_bytes, 0) / 1e6:,.0f} MB"
-            raise DumpError(f"{sizes}; nothing was changed. Make room on that disk, or get a larger one")
+            need = f"the import needs about {needed_bytes / 1e6:,.0f} MB, including indexes and the database's log"
+            problem = f"{need}, but {host} has room for {max(free_bytes, 0) / 1e6:,.0f} MB"
+            raise DumpError(f"{problem}; nothing was changed. Make room on that disk, or get a larger one")
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +139,7 @@ class DatabaseAccess:
 
     @asynccontextmanager
     async def as_application(self) -> AsyncIterator[BulkSession]:
-        """Yield a session of the application on the leader. Raises WireError."""
+        """Yield a session on the leader, logged in as the application. Raises WireError."""
         async with _closing_session(await self._connect_as_application()) as session:
             yield session
 
@@ -164,7 +163,7 @@ class DatabaseAccess:
 
     @asynccontextmanager
     async def as_temporary_account(self, name: str) -> AsyncIterator[BulkSession]:
-        """Create the temporary account ``name`` on the leader, yield a session of it, and drop the account again.
+        """Create the temporary account ``name`` on the leader, yield its session, and then drop the account.
 
         The account can access only the database of the same name. Raises WireError, DumpError.
         """
@@ -294,7 +293,7 @@ async def _put_in_place(
     try:
         return LoadResult(rows, await asyncio.shield(switch_task))
     except asyncio.CancelledError:
-        # Finish despite the cancellation: it would be worse to put only a part of the data in place than all or none.
+        # Finish despite the cancellation: stopping now could leave only part of the data in place.
         with suppress(DumpError, WireError):
             await switch_task
         raise

@@ -31,7 +31,7 @@ Inventory = Mapping[str, Entry]
 
 
 async def read_inventory(wire: Wire, folder: UploadFolder) -> Inventory:
-    """List a folder at any depth. Raises WireError.
+    """List a folder recursively. Raises WireError.
 
     A shared folder is read from its copy on the host's own disk, which is faster, provided that the copy is current.
     """
@@ -40,10 +40,10 @@ async def read_inventory(wire: Wire, folder: UploadFolder) -> Inventory:
         freshness = await wire.run(local_copy.freshness_check, timeout_s=FRESHNESS_TIMEOUT_S)
         if freshness.exit_code == 0:
             argv = ("env", f"--chdir={local_copy.path}", *_FIND)
-    inventory, rest = {}, b""
+    inventory, partial_record = {}, b""
     try:
         async for chunk in wire.pipe(argv, single_chunk(b"")):
-            *records, rest = (rest + chunk).split(b"\0")
+            *records, partial_record = (partial_record + chunk).split(b"\0")
             for record in records:
                 kind, size_bytes, modified_s, name = record.split(b" ", 3)
                 inventory[os.fsdecode(name)] = Entry(kind == b"f", int(size_bytes), int(modified_s))
@@ -60,7 +60,7 @@ async def measure_folder(wire: Wire, folder: UploadFolder) -> Size:
 
 
 def select_changed(tree: FileTree, inventory: Inventory) -> FileTree:
-    """Return the files that the inventory lacks, or has with another size or time. Raises OSError."""
+    """Return the files that the inventory lacks, or has with another size or modification time. Raises OSError."""
 
     def has_changed(name: str) -> bool:
         if name not in inventory:
@@ -78,8 +78,8 @@ def _select_flattened(
     """Return the changed files whose folder exists on the server, and whose base name is unique.
 
     An import first copies the files into a staging folder on the server. The files returned here are *flattened*:
-    they are put directly into that folder, without their own folders. In a shared folder, creating, listing and
-    removing those subfolders would take longer than copying the files.
+    they are staged under their base names, without subfolders. On a shared file system, creating, listing and
+    removing the subfolders would take longer than copying the files.
     """
     existing_folders = {name.rpartition("/")[0] for name in inventory} - {""}
     # The name must be unique among all files, changed or not, because an interrupted import may have staged any of

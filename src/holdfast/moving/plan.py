@@ -1,6 +1,6 @@
 """Estimate how long it takes to move an existing site into the cluster.
 
-The estimate is based on assumed rates until an import has been rehearsed, and then on the duration of that rehearsal.
+If an import has been rehearsed, the estimate is based on its duration. Otherwise it is based on assumed rates.
 """
 
 from dataclasses import dataclass

@@ -73,15 +73,15 @@ def read_listing(text: str) -> Listing:
 
 def list_changes(listing: Listing, paths: Sequence[str] = ()) -> tuple[Change, ...]:
     """Return the changed files, sorted by name. If ``paths`` are given, include only files below them."""
-    differences, absent_file = [], ("", 0)
+    changes, absent_file = [], ("", 0)
     for name in sorted(listing.baseline.keys() | listing.current.keys()):
         old_digest, _ = listing.baseline.get(name, absent_file)
         new_digest, size_bytes = listing.current.get(name, absent_file)
         is_wanted = not paths or any(map(PurePosixPath(name).is_relative_to, paths))
         if old_digest != new_digest and is_wanted and not _RUNTIME_FILES.search(name):
             exclusion_reason = _find_exclusion_reason(name, (old_digest, new_digest), size_bytes)
-            differences.append(Change(name, old_digest, new_digest, size_bytes, exclusion_reason))
-    return tuple(differences)
+            changes.append(Change(name, old_digest, new_digest, size_bytes, exclusion_reason))
+    return tuple(changes)
 
 
 def _find_exclusion_reason(name: str, digests: Iterable[str], size_bytes: int) -> str:
@@ -147,10 +147,10 @@ def require_free_space(source: Path, changes: Sequence[Change]) -> None:
 
 
 async def receive(lines: AsyncIterable[str], changes: Sequence[Change], folder: Path) -> None:
-    """Save the files that a staging copy sends in ``folder``, each under its digest.
+    """Receive files from a staging copy. Each is saved in ``folder``, with its digest as the file name.
 
     The files arrive in the order of ``changes``. Each consists of lines of base64, followed by a line with a single
-    dot. Raises RunError if a file is missing, or does not have the digest that its change states.
+    dot. Raises RunError if a file is missing, or its digest differs from `Change.new_digest`.
     """
     pending_changes, content = [*reversed(changes)], bytearray()
     async for line in lines:

@@ -1,4 +1,4 @@
-"""Read an operator's file, decompressing it as a stream: it is never held in memory or copied to disk in full."""
+"""Read and decompress an operator's file as a stream, without keeping a full copy in memory or on disk."""
 
 import bz2
 import gzip

@@ -36,8 +36,8 @@ SLOW_COPY_NOTICE = "the files are copied one by one, which is slower"
 # The script that rsync runs in place of ssh. It writes the command line of rsync's server side to an inherited
 # socket, and then relays rsync's data through that socket. `_run_server` has the other end.
 _REMOTE_SHELL = 'link=$0; shift; printf "%s\\n" "$*" >&"$link"; cat <&0 >&"$link" & exec cat <&"$link"'
-# A line of --itemize-changes about a file, with its name.
-_ITEM = re.compile(rb"[<.]f.{7,9} \| (.*)\n")
+# The line that --itemize-changes prints for a file. The group is the file's name.
+_ITEMIZED_FILE = re.compile(rb"[<.]f.{7,9} \| (.*)\n")
 _ESCAPE = re.compile(rb"\\#([0-7]{3})")
 
 
@@ -60,7 +60,7 @@ def require_copy_tool() -> None:
 
 
 async def require_space(fleet: Fleet, imports: Sequence[tuple[UploadFolder, FileTree]]) -> None:
-    """Raise RunError unless each host has space for the changed files of all its folders, beside the existing files.
+    """Raise RunError unless each host has space for all changed files in addition to the existing ones.
 
     Raises WireError.
     """
@@ -96,8 +96,8 @@ async def deliver(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Re
     if folder.bulk_load:
         spool_path = f"{folder.bulk_load.spool}/{Path(folder.bulk_load.target).name}"
         # If an interrupted import has left INCOMING in the shared folder, resume there and skip the bulk load.
-        is_fresh = (await wire.run(folder.command_inside(("test", "-e", INCOMING)))).exit_code != 0
-        is_loaded = is_fresh and tree.sizes and await _bulk_load(wire, folder, spool_path, tree, reporter)
+        is_new_import = (await wire.run(folder.command_inside(("test", "-e", INCOMING)))).exit_code != 0
+        is_loaded = is_new_import and tree.sizes and await _bulk_load(wire, folder, spool_path, tree, reporter)
         await _run_without_timeout(wire, ("rm", "-rf", spool_path))
         if is_loaded:
             return
@@ -200,7 +200,7 @@ async def _rsync(wire: Wire, folder: UploadFolder, tree: FileTree, names: Sequen
         try:
             assert process.stdout
             async for line in process.stdout:
-                if item := _ITEM.fullmatch(line):
+                if item := _ITEMIZED_FILE.fullmatch(line):
                     yield os.fsdecode(_ESCAPE.sub(lambda escape: bytes([int(escape[1], 8)]), item[1]))
             exit_code, server_error = await process.wait(), ""
             if exit_code:

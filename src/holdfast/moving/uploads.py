@@ -102,7 +102,7 @@ class FileTree:
 
     @property
     def size(self) -> Size:
-        """The number of files, and their bytes."""
+        """The number of files and their total size."""
         return Size(len(self.sizes), sum(self.sizes.values()))
 
 
@@ -138,7 +138,7 @@ class UploadFolder:
     local_copy: LocalCopy | None = None
 
     def command_inside(self, argv: Sequence[str]) -> tuple[str, ...]:
-        """Return the command that runs ``argv`` in the folder. Its PATH excludes the programs of the release."""
+        """Return the command that runs ``argv`` in the folder. PATH excludes the release's programs."""
         script = 'cd "$STATE_DIRECTORY/$0" && PATH=/usr/bin:/bin exec "$@"'
         return self.wrap_command(("sh", "-c", script, self.folder, *argv))
 
@@ -199,7 +199,7 @@ def _is_below(parts: Sequence[str], prefix: tuple[str, ...]) -> bool:
 
 
 def examine_uploads(path: Path, folder: str) -> OldUploads:
-    """Read a folder or an archive that is meant for ``folder``.
+    """Summarize the directory or archive at ``path``, which is to be imported into ``folder``.
 
     Raises OSError, and DumpError if the archive cannot be read, or has no file (an import would empty the folder).
     """
@@ -358,7 +358,7 @@ def _unpack(upload: Upload, path: Path) -> int:
     with upload.open() as content, path.open("wb") as file:
         shutil.copyfileobj(content, file)
     # Some programs give all files in an archive the earliest possible time. Such files keep the current time instead,
-    # or else the next import would take a changed file of the same size for unchanged.
+    # or else the next import would miss any change that leaves the size the same.
     if upload.modified_s > _MIN_PLAUSIBLE_TIME_S:
         os.utime(path, (upload.modified_s, upload.modified_s))
     return upload.size_bytes
@@ -366,17 +366,17 @@ def _unpack(upload: Upload, path: Path) -> int:
 
 async def find_distinct_folders(fleet: Fleet, folders: tuple[UploadFolder, ...]) -> list[UploadFolder]:
     """Return ``folders`` without duplicates: a folder that hosts share is returned only once. Raises WireError."""
-    mark, distinct_folders = secrets.token_hex(8), list[UploadFolder]()
+    token, distinct_folders = secrets.token_hex(8), list[UploadFolder]()
     for folder in folders:
         if folder.member.host not in fleet.wires:
             raise WireError(f"{fleet.unreachable[folder.member.host]}; that host would miss the imported files")
     try:
         for folder in folders:
-            if await _run_script(fleet.wires[folder.member.host], folder, _MARK_SCRIPT, mark):
+            if await _run_script(fleet.wires[folder.member.host], folder, _MARK_SCRIPT, token):
                 distinct_folders.append(folder)
     finally:
         for folder in distinct_folders:
-            await _run_script(fleet.wires[folder.member.host], folder, _CLEAN_SCRIPT, mark)
+            await _run_script(fleet.wires[folder.member.host], folder, _CLEAN_SCRIPT, token)
     return distinct_folders
 
 
@@ -388,9 +388,9 @@ async def free_bytes(wire: Wire, folder: UploadFolder) -> int:
     return max(0, available + staged - reserve)
 
 
-async def _run_script(wire: Wire, folder: UploadFolder, script: str, mark: str = "") -> str:
-    """Run a shell script in the folder, with ``mark`` and the host's name as its arguments. Return its stdout."""
-    argv = folder.command_inside(("sh", "-euc", script, "import", mark, folder.member.host))
+async def _run_script(wire: Wire, folder: UploadFolder, script: str, token: str = "") -> str:
+    """Run a shell script in the folder, with ``token`` and the host's name as its arguments. Return its stdout."""
+    argv = folder.command_inside(("sh", "-euc", script, "import", token, folder.member.host))
     result = await run_data_command(wire, argv)
     if result.exit_code:
         reason = " / ".join(result.stderr.strip().splitlines()[-3:])

@@ -24,7 +24,7 @@ from holdfast.moving import wp_config
 from holdfast.moving.addresses import Relocation
 from holdfast.moving.source import InputFile
 
-# Two comments in the generated cluster file. They mark it as generated, and as the file of a rehearsal.
+# Two comments in the generated cluster file. The first marks it as generated, the second as a rehearsal.
 HEADING = "# Written by `holdfast app move`."
 REHEARSAL = "# A rehearsal: WordPress's cron rests."
 # The layer's name, its source folder beside the cluster file, and the path of its live release on servers.
@@ -34,7 +34,7 @@ MANUAL_ADVICE = "docs/how-to/move-in.md shows how to move the site by hand"
 _EXAMPLE = Path(__file__).parents[1] / "demo-files/wordpress"
 # Files in which WordPress and its plugins store the site's path.
 _SETTINGS_FILE = re.compile(r"(wp-content/)?[^/]+\.php|(.*/)?(\.htaccess|\.user\.ini|php\.ini)")
-# Tools on the operator's computer execute commands from hidden files, so only those that sites need are copied.
+# Tools on the operator's computer execute commands from hidden files, so a hidden file is copied only if needed.
 # Two more names are left out: a file HEAD can make git treat its folder as a repository, and pyvenv.cfg can make
 # editors treat its folder as a Python environment.
 _ALLOWED_HIDDEN = r"(ht[\w.-]*|user\.ini|well-known|vite|gitignore|gitkeep)(/|$)"
@@ -45,7 +45,7 @@ _REDIRECT = re.compile(
     r"[ \t]*RewriteRule\s+\S+\s+\"?https?\\?:(?:\\?/){2}(?P<host>www\.%\{HTTP_HOST}|[\w.\\-]+).*"
 )
 # A condition that is true for every host name except a given one.
-_OTHER_NAMES = re.compile(r"(?im)^\s*RewriteCond\s+\"?%\{(HTTP_HOST|SERVER_NAME)}\"?\s+\"?!")
+_NEGATED_HOST_CONDITION = re.compile(r"(?im)^\s*RewriteCond\s+\"?%\{(HTTP_HOST|SERVER_NAME)}\"?\s+\"?!")
 # A rule that tests more than host name and scheme, or matches only some paths, may be an access restriction.
 _ACCESS_RESTRICTION = re.compile(
     r"(?im)^\s*(RewriteCond\s++\"?+(?!%\{(HTTP_HOST|HTTPS|HTTP:X-Forwarded-Proto|SERVER_NAME|SERVER_PORT)}"
@@ -54,7 +54,7 @@ _ACCESS_RESTRICTION = re.compile(
 _THEME = re.compile(r"wp-content/themes/.*\.(css|html|js|json|php)")
 # Matches the site's folder on the old server. The path must begin with a usual top-level directory, such as /home or
 # /var, so that the path of a URL is not taken for a folder.
-_FOLDER = re.compile(
+_OLD_SITE_FOLDER = re.compile(
     rb"(?<![\w/.-])(/(?:bitnami|customers|data|home\w*|hosting|kunden|mnt|nas|opt|srv|usr|var|web\w*|www)"
     rb"(?:/[\w.@-]+)+?)/(?:wp-content\b|wp-load\.php|wordfence-waf\.php)"
 )
@@ -151,12 +151,12 @@ class MoveOptions:
 
 def read_old_site(folder: Path) -> OldSite:
     """Read a site's folder. Raises KnownError unless it is an ordinary WordPress site."""
-    names, links = list[str](), list[str]()
+    names, skipped_names = list[str](), list[str]()
     for parent, folder_names, file_names in os.walk(folder, onerror=_raise_walk_error):
         for path in (Path(parent, name) for name in (*file_names, *folder_names)):
             # A link could lead to any file of this computer, which the site would then serve.
             if path.is_symlink() or not (path.is_file() or path.is_dir()):
-                links.append(path.relative_to(folder).as_posix())
+                skipped_names.append(path.relative_to(folder).as_posix())
             elif path.is_file():
                 names.append(path.relative_to(folder).as_posix())
     if "wp-settings.php" not in names or not any(name.startswith("wp-content/") for name in names):
@@ -169,7 +169,7 @@ def read_old_site(folder: Path) -> OldSite:
         raise KnownError(f"{folder} is a multisite network: {MANUAL_ADVICE}")
     if prefix is None or "DB_NAME" not in constants:
         raise KnownError(f"{folder / CONFIG} does not set DB_NAME and $table_prefix itself: {MANUAL_ADVICE}")
-    return OldSite(folder, tuple(sorted(names)), tuple(sorted(links)), prefix, constants)
+    return OldSite(folder, tuple(sorted(names)), tuple(sorted(skipped_names)), prefix, constants)
 
 
 def _read_latin1(path: Path) -> str:
@@ -183,7 +183,7 @@ def find_origin(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
     table, urls, folders = f"{site.table_prefix}options", dict[bytes, str](), set[bytes]()
     # In each row of the options table, the option's name is directly followed by its value.
     for name, text in pairwise(dumps.texts(dump.pieces(), table)):
-        folders.update(_FOLDER.findall(text))
+        folders.update(_OLD_SITE_FOLDER.findall(text))
         if name in (b"home", b"siteurl") and text.startswith(b"http"):
             urls.setdefault(name, text.decode(errors="replace"))
     if b"home" not in urls:
@@ -198,7 +198,7 @@ def find_origin(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
         if match[1] not in hosts:
             hosts.append(match[1])
     for settings_file in filter(_SETTINGS_FILE.fullmatch, site.code_files):
-        folders.update(_FOLDER.findall((site.folder / settings_file).read_bytes()))
+        folders.update(_OLD_SITE_FOLDER.findall((site.folder / settings_file).read_bytes()))
     return Origin(tuple(hosts), tuple(sorted(folder.decode() for folder in folders - {LIVE_RELEASE.encode()})))
 
 
@@ -238,14 +238,14 @@ def _rewrite_settings(site: OldSite, origin: Origin, name: str) -> str:
 def without_canonical_redirect(text: str, hosts: Iterable[str]) -> str:
     """Comment out the `.htaccess` rules that redirect visitors from all other host names to the site's own name.
 
-    The site's own name is one of ``hosts``, or the requested name with "www." in front. Such rules would send the
-    visitors of a new address or of a staging copy away. WordPress redirects to its configured address anyway.
+    The site's own name is one of ``hosts``, or the requested name with "www." in front. Such rules would redirect
+    visitors away from a new address or a staging copy. WordPress redirects to its configured address anyway.
     """
-    targets = {*hosts, "www.%{http_host}"}
+    own_names = {*hosts, "www.%{http_host}"}
 
     def comment_out(rule: re.Match[str]) -> str:
-        targets_site = rule["host"].replace("\\", "").lower() in targets
-        if not targets_site or not _OTHER_NAMES.search(rule[0]) or _ACCESS_RESTRICTION.search(rule[0]):
+        is_to_own_name = rule["host"].replace("\\", "").lower() in own_names
+        if not is_to_own_name or not _NEGATED_HOST_CONDITION.search(rule[0]) or _ACCESS_RESTRICTION.search(rule[0]):
             return rule[0]
         return "".join(f"# {line}" for line in ("WordPress does this:\n", *rule[0].splitlines(keepends=True)))
 
@@ -269,9 +269,9 @@ def find_mentions(folder: Path, names: Iterable[str], host: str) -> Iterator[str
 
 
 class DumpRewriter:
-    """Rewrites a dump's texts for the new address and folder.
+    """Rewrites a dump's text values for the new address and folder.
 
-    For each table it counts the texts that it changed, and those that it had to skip.
+    For each table it counts the values that it changed, and those that it had to skip.
     """
 
     def __init__(self, site: OldSite, origin: Origin, host: str) -> None:
@@ -295,7 +295,7 @@ def render_cluster_file(name: str, site: OldSite, options: MoveOptions) -> str:
     """Return the text of the cluster file for a site."""
     servers, host = options.servers or lab_servers(MIN_SERVERS), options.host or LAB_VIP
     edge = (f"{key}: {_quote(text)}" for key, text in (("vip", servers.vip), ("acme", options.acme)) if text)
-    names = sorted(servers.hosts)
+    server_names = sorted(servers.hosts)
     return render(
         __package__,
         "cluster.yaml.j2",
@@ -311,7 +311,7 @@ def render_cluster_file(name: str, site: OldSite, options: MoveOptions) -> str:
         folders=map(_quote, site.data_folders),
         engine=MYSQL.engine,
         # The data is kept on three servers, because four copies tolerate no more failures than three.
-        on_three=f", hosts: [{', '.join(names[:MIN_SERVERS])}]" if len(names) > MIN_SERVERS else "",
+        on_three=f", hosts: [{', '.join(server_names[:MIN_SERVERS])}]" if len(server_names) > MIN_SERVERS else "",
     )
 
 

@@ -8,7 +8,7 @@ from holdfast.model.templates import render
 # This line identifies a rewritten file.
 REWRITTEN_MARKER = "// Written by `holdfast app move`."
 # Constants that the cluster now sets, or that made sense only on the old server.
-_REPLACED = re.compile(
+_OBSOLETE_CONSTANT = re.compile(
     r"DB_(NAME|USER|PASSWORD|HOST)|MYSQL_CLIENT_FLAGS|WP_(HOME|SITEURL|CONTENT_URL|TEMP_DIR)|COOKIE_DOMAIN"
     r"|DISALLOW_FILE_MODS|DISABLE_WP_CRON|FS_METHOD|FTP_\w+"
 )
@@ -16,9 +16,9 @@ _STRING = r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*\""""
 _STRING_OR_COMMENT = re.compile(rf"(?P<string>{_STRING})|/\*.*?\*/|(?://|#)[^\n]*", re.DOTALL)
 # The next two patterns are applied to the result of `_mask_non_code`, in which strings consist of underscores.
 _DEFINE = re.compile(r"""(?<![\w$>:])@?\\?define\s*\(\s*['"](_+)['"]\s*,""", re.IGNORECASE)
-_PREFIX = re.compile(r"""\$table_prefix\s*=\s*['"](_*)['"]\s*;""")
-_END_OF_LINE = re.compile(r"\s*;[ \t]*\r?\n?")
-_OPENING = re.compile(r"<\?php\s+(?:declare\s*\([^)]*\)\s*;\s*)?", re.IGNORECASE)
+_TABLE_PREFIX = re.compile(r"""\$table_prefix\s*=\s*['"](_*)['"]\s*;""")
+_STATEMENT_END = re.compile(r"\s*;[ \t]*\r?\n?")
+_OPENING_TAG = re.compile(r"<\?php\s+(?:declare\s*\([^)]*\)\s*;\s*)?", re.IGNORECASE)
 
 
 def read_constants(text: str) -> dict[str, str]:
@@ -34,7 +34,7 @@ def read_constants(text: str) -> dict[str, str]:
 
 def table_prefix(text: str) -> str | None:
     """Return the prefix of the site's table names, or None if it is not a string literal."""
-    match = _PREFIX.search(_mask_non_code(text))
+    match = _TABLE_PREFIX.search(_mask_non_code(text))
     return text[match.start(1) : match.end(1)] if match else None
 
 
@@ -45,20 +45,20 @@ def rewrite_config(text: str) -> str:
     """
     code = _mask_non_code(text)
     for name, start, _, end in reversed(list(_find_definitions(text))):
-        if _REPLACED.fullmatch(name):
-            line_end = _END_OF_LINE.match(text, end)
-            if line_end and code[:start].rstrip().endswith((";", "{", "}", "<?php")):
-                text = text[:start].rstrip(" \t") + text[line_end.end() :]
+        if _OBSOLETE_CONSTANT.fullmatch(name):
+            statement_end = _STATEMENT_END.match(text, end)
+            if statement_end and code[:start].rstrip().endswith((";", "{", "}", "<?php")):
+                text = text[:start].rstrip(" \t") + text[statement_end.end() :]
             else:
                 # After an `if` or `||`, PHP still needs an expression.
                 text = f"{text[:start]}null{text[end:]}"
-    opening = _OPENING.search(_mask_non_code(text))
+    opening = _OPENING_TAG.search(_mask_non_code(text))
     insert_at = opening.start() + len(opening[0].rstrip()) if opening else 0
     return f"{text[:insert_at]}\n{render(__package__, 'wp-config.php.j2', mark=REWRITTEN_MARKER)}{text[insert_at:]}"
 
 
 def relocate_paths(text: str, folders: Iterable[str], depth: int) -> str:
-    """Make the paths below ``folders`` in a PHP file relative to the site's root.
+    """In a PHP file, rewrite each path that begins with one of ``folders`` to be relative to the site's root.
 
     ``depth`` is the number of directory levels between the site's root and the file.
     """

@@ -77,7 +77,7 @@ async def run_concurrently(work: Mapping[str, Awaitable[None]]) -> None:
     """Await the work of all hosts concurrently. ``work`` is keyed by host name.
 
     A failure on one host does not interrupt the others. When all have finished, a single RunError reports the
-    failures, and names hosts with the same reason together.
+    failures, grouped by reason.
     """
     results = await asyncio.gather(*work.values(), return_exceptions=True)
     hosts_by_reason: dict[str, list[str]] = {}

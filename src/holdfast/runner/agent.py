@@ -39,7 +39,7 @@ class HelperError(KnownError):
 
 
 def _required_modules(helper: str, collectors: tuple[str, ...] = ()) -> list[tuple[str, str]]:
-    """Return the name and source of each module that a helper and the modules in ``collectors`` need.
+    """Return the name and source of each module needed by ``helper`` or ``collectors``.
 
     ``collectors`` are the modules whose functions collect the data for the request's probes. No other modules are
     sent, because requests are frequent and must be cheap. Parent packages are sent as empty modules.
@@ -52,9 +52,9 @@ def _required_modules(helper: str, collectors: tuple[str, ...] = ()) -> list[tup
 
 @lru_cache(maxsize=64)
 def _compress_modules(helper: str, collectors: tuple[str, ...]) -> tuple[bytes, "zlib._Compress"]:
-    """Return the compressed beginning of a request's JSON object, and the compressor to copy for the rest.
+    """Return the compressed beginning of a request's JSON object, and the compressor, which callers must copy.
 
-    The modules are most of a request, and are the same for every host and every poll.
+    The result is cached: the modules make up most of a request, and are the same for every host and every poll.
     """
     compressor = zlib.compressobj(1)
     beginning = f'{{"modules": {json.dumps(_required_modules(helper, collectors))}, '

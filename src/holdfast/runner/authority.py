@@ -1,6 +1,6 @@
 """The cluster's certificate authorities (CAs), and the issuers with which servers renew their certificates.
 
-An *issuer* is an intermediate CA that can sign only the names and addresses of one certificate.
+An *issuer* is an intermediate CA that is restricted to the names and addresses of one certificate.
 """
 
 from collections.abc import Iterable
@@ -160,14 +160,14 @@ def _prepare_child_certificate(
 
     With ``is_ca``, the certificate is an intermediate CA that cannot sign further CAs.
     """
-    signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(_load_private_key(authority).public_key())
+    signer_key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(_load_private_key(authority).public_key())
     return (
         _prepare_certificate(
             subject, _load_certificate(authority.certificate).subject, key.public_key(), now, lifetime
         )
         .add_extension(x509.BasicConstraints(ca=is_ca, path_length=0 if is_ca else None), critical=True)
         .add_extension(_key_usage(is_ca=is_ca), critical=True)
-        .add_extension(signer, critical=False)
+        .add_extension(signer_key_id, critical=False)
     )
 
 
@@ -180,12 +180,12 @@ def _load_certificate(pem: str) -> x509.Certificate:
 
 
 def _prepare_certificate(
-    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, now: datetime, lifetime: timedelta
+    subject: x509.Name, signer: x509.Name, key: ec.EllipticCurvePublicKey, now: datetime, lifetime: timedelta
 ) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
-        .issuer_name(issuer)
+        .issuer_name(signer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - BACKDATE)

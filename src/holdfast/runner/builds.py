@@ -21,8 +21,8 @@ from holdfast.runner.releases import Releases, SplitTree, Tree, is_piece, pack, 
 from holdfast.runner.send_archive import EventCallback, send_pieces
 from holdfast.wire.base import Wire, single_chunk
 
-# A build's output is delivered to all other servers. It is checked first, so that a compromised build server cannot
-# attack them with it.
+# A build's outputs are checked before delivery, so that a compromised build server cannot use them to attack the
+# other servers.
 COMPROMISE_WARNING = "the build was discarded. Check that server for a compromise before you build there again"
 
 
@@ -47,12 +47,12 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
     """Run a build on ``host``, and save its outputs in the local store ``releases``.
 
     A build has two outputs: the release itself and its dependencies. Only those that the store lacks are requested.
-    On failure, nothing is stored, and RunError is raised with the last lines of the build's output.
+    On failure, nothing is stored, and RunError is raised with the last lines of the build log.
     """
     release_digest, dependencies_digest = split_release_name(job.release)
     digests = {"release": release_digest, "dependencies": dependencies_digest}
-    missing = [name for name, digest in digests.items() if digest in releases.missing_digests(job.release)]
-    selection = {"outputs": missing, "known_pieces": sorted(job.known_pieces)}
+    missing_outputs = [name for name, digest in digests.items() if digest in releases.missing_digests(job.release)]
+    selection = {"outputs": missing_outputs, "known_pieces": sorted(job.known_pieces)}
     release_dir, dependencies_dir = release_directories(job.recipe.home, job.release)
     folders = {"release_dir": release_dir, "dependencies_dir": dependencies_dir}
     environment = "".join(f"{name}={systemd_value(text)}\n" for name, text in job.secret_variables.items())
@@ -65,7 +65,7 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
         try:
             source_folder = f"{FOLDER}/sources/{Path(job.recipe.home).name}/next"
             split_source = await _send_pieces(
-                host, wire, source_folder, job.source if "release" in missing else (), report
+                host, wire, source_folder, job.source if "release" in missing_outputs else (), report
             )
             source_archive = pack_to_bytes(split_source.other_files)
             request |= {"source": source_folder, "pieces": split_source.names, "size_bytes": len(source_archive)}
@@ -75,7 +75,7 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
                     name: str = event["part"]
                     if name not in files:
                         may_be_piece = name not in digests.values() and _is_valid_piece_name(name, releases)
-                        if name not in missing and not may_be_piece:
+                        if name not in missing_outputs and not may_be_piece:
                             raise RunError(f"{host} sent {name!r}, which was not requested: {COMPROMISE_WARNING}")
                         files[name] = stack.enter_context(releases.open_new_archive(digests.get(name, name)))
                     files[name].write(base64.b64decode(event["data"]))
@@ -84,16 +84,16 @@ async def build(host: str, wire: Wire, job: BuildInputs, releases: Releases, rep
                     report(Event(f"{host}: {text[:150] if is_progress else text}", is_progress=is_progress))
         except HelperError as error:
             raise RunError(f"{host}: {redact_secrets(str(error), secret_names)}\nnothing was changed") from None
-        for output_name, file in files.items():
+        for archive_name, file in files.items():
             file.flush()
             path = Path(file.name)
-            # The pieces that a release lists are later sent to its hosts, including the build server. A compromised
+            # Every piece listed in a release is later sent to its hosts, including the build server. A compromised
             # build server could thus obtain another application's files by listing their pieces. So allow only this
             # application's earlier pieces and those just received.
-            allowed_pieces = (job.known_pieces | files.keys()) if output_name == "release" else frozenset()
-            is_valid = pieces_of(path) <= allowed_pieces if output_name in digests else is_piece(output_name, path)
+            allowed_pieces = (job.known_pieces | files.keys()) if archive_name == "release" else frozenset()
+            is_valid = pieces_of(path) <= allowed_pieces if archive_name in digests else is_piece(archive_name, path)
             if not is_valid:
-                raise RunError(f"{host} sent {output_name} with invalid content: {COMPROMISE_WARNING}")
+                raise RunError(f"{host} sent {archive_name} with invalid content: {COMPROMISE_WARNING}")
 
 
 def _is_valid_piece_name(name: str, releases: Releases) -> bool:
@@ -108,10 +108,10 @@ async def _send_pieces(host: str, wire: Wire, source_folder: str, source: Tree, 
     with TemporaryDirectory() as temp_folder:
         split_source, outgoing_file = split_tree(source, Path(temp_folder)), Path(temp_folder, "outgoing")
 
-        def packed_piece(piece: str) -> Path:
+        def pack_piece(piece: str) -> Path:
             with outgoing_file.open("wb") as file:
                 pack([split_source.pieces[piece]], file)
             return outgoing_file
 
-        await send_pieces(host, wire, source_folder, split_source.pieces, packed_piece, report)
+        await send_pieces(host, wire, source_folder, split_source.pieces, pack_piece, report)
     return split_source

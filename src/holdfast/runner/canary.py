@@ -24,16 +24,16 @@ async def try_canaries(cluster: Cluster) -> list[Canary]:
         attempts = []
         for repository in repositories(site, site.of_kind("backup")[0]):
             if repository.offsite:
-                location = {"storage": repository.offsite.model_dump(), "folder": offsite_folder_of(site)}
+                target = {"storage": repository.offsite.model_dump(), "folder": offsite_folder_of(site)}
                 # The key files are named NUMBER.OPTION, so the server gets their common prefix.
-                request = location | {"keys": f"{key_folders[host]}/{repository.number}."}
+                request = target | {"keys": f"{key_folders[host]}/{repository.number}."}
                 attempts.append(_try_canary(repository.location, host, fleet.wires[host], request))
         return await asyncio.gather(*attempts)
 
 
-async def _try_canary(place: str, host: str, wire: Wire, request: agent.Data) -> Canary:
+async def _try_canary(location: str, host: str, wire: Wire, request: agent.Data) -> Canary:
     try:
         result = await agent.ask(wire, "canary", request)
     except (agent.HelperError, WireError) as error:
-        return Canary(place, host, Verdict.UNKNOWN, str(error))
-    return Canary(place, host, Verdict(result["verdict"]), result["reason"])
+        return Canary(location, host, Verdict.UNKNOWN, str(error))
+    return Canary(location, host, Verdict(result["verdict"]), result["reason"])

@@ -113,8 +113,8 @@ class Cluster:
 
         With ``thorough``, the servers are searched for causes even if all members are healthy.
         """
-        # Rendering the console's diagram and runbook is slow. A status does not need their contents, because it finds
-        # drift by the digests in each server's ledger, which records the files that Holdfast wrote there.
+        # Rendering the console's diagram and runbook is slow. A status does not need them: drift is detected from the
+        # digests in each server's ledger, the record of the files that Holdfast wrote there.
         values = replace(self, render_local_values=lambda: {PICTURE: "", RUNBOOK: ""})._placeholder_values
         async with self.open_fleet() as fleet:
             readings = await survey(self.design, fleet)
@@ -135,7 +135,7 @@ class Cluster:
             return await state.pull_from_storage(wire, copies, self.vault.read_user_files(self.design), key, folder)
 
     async def observe(self, members: tuple[Member, ...]) -> dict[Member, Reading]:
-        """Probe only the given members and return their readings. Members of excluded hosts are unknown.
+        """Probe only the given members and return their readings. Members on excluded hosts get `NOT_ASKED`.
 
         Raises UnreachableError when no host answers.
         """
@@ -162,7 +162,7 @@ class Cluster:
                 yield line
 
     async def fetch_migration_times(self, component: str) -> Mapping[str, datetime]:
-        """Return, by release, when an application's data was migrated for that release; empty if unknown."""
+        """Return the time at which each release's migrations ran; empty if unknown."""
         async with self.open_fleet() as fleet:
             return await post_restore.fetch_migration_times(self.design, fleet, component) or {}
 
@@ -186,14 +186,14 @@ class Cluster:
         raise RunError("; ".join(reasons) or NO_ALERT_RECEIVER)
 
     async def _run_alert_command(
-        self, command: Callable[[AlertCommands], tuple[str, ...]]
+        self, select_argv: Callable[[AlertCommands], tuple[str, ...]]
     ) -> list[tuple[AlertCommands, str, Output]]:
         """Run a command on the hosts that send alerts until it succeeds; return the attempts, the last one first."""
         attempts = []
         commands_by_host = self.design.hook_results_by_host(lambda engine: engine.monitoring.alert_commands)
         async with self.require_fleet() as fleet:
             for host, commands in commands_by_host.items():
-                if host in fleet.wires and (argv := command(commands)):
+                if host in fleet.wires and (argv := select_argv(commands)):
                     output = await fleet.wires[host].run(argv, timeout_s=ALERT_TIMEOUT_S)
                     attempts.append((commands, host, output))
                     if not output.exit_code:
@@ -277,7 +277,7 @@ class Cluster:
     async def _recheck_plan(self, ctx: RunContext, plan: Plan) -> Plan:
         fresh_plan = await self._plan_on(ctx.fleet)
         if failures := [f"{host}: {reason}" for host, reason in fresh_plan.unreachable.items()]:
-            # The fresh plan lacks the changes of these hosts, although they may still be needed.
+            # The fresh plan omits unreachable hosts, although they may still need changes.
             raise UnreachableError("\n".join([*failures, "the plan could not be checked, so nothing was changed"]))
         if fresh_plan.fingerprint != plan.fingerprint:
             raise StalePlanError(describe_stale_plan(plan, fresh_plan))
@@ -296,7 +296,7 @@ class Cluster:
     async def save_state(self, ctx: RunContext, command: str, interim: bool = True) -> None:
         """Save the vault, and update the servers' copies of the state.
 
-        ``interim`` marks the state as that of a command which has not succeeded yet.
+        ``interim`` means that ``command`` has not succeeded yet.
         """
         key = self.vault.recovery_key
         self.vault.save()
@@ -334,7 +334,7 @@ class Cluster:
                 raise
 
     def make_context(self, fleet: Fleet) -> RunContext:
-        """Return a context without values for placeholders, whose events are shown but not recorded."""
+        """Return a context that has no placeholder values. Its events are shown but not recorded."""
         archive_path, secret_names = Releases.beside(self.file).archive_path, self.vault.secret_names()
         return RunContext(
             self.design, fleet, {}, self.vault.id, archive_path, self.on_event, self.gate_timeout_s, secret_names

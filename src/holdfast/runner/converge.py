@@ -70,7 +70,7 @@ async def apply_component(ctx: RunContext, *stage: str) -> None:
 async def apply_system_components(ctx: RunContext) -> None:
     """Bring the system components, such as the firewall, to the design. Raises RunError."""
     for stage in ctx.design.stages:
-        # Apply those of a stage together: one may become healthy only after another has set up the WireGuard tunnel.
+        # Apply a stage's components together: one may be unhealthy until another has set up the WireGuard tunnel.
         if names := [name for name in stage if ctx.design.components[name].system]:
             await apply_component(ctx, *names)
 
@@ -121,7 +121,7 @@ async def stop_foreign_services(ctx: RunContext, plan: Plan) -> None:
 
 
 async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: Mapping[Member, Reading]) -> None:
-    """Make the changes of a stage in rounds, comparing again each time, because one change can cause another.
+    """Make the changes of a stage in rounds. Each round inspects the hosts again, as one change can cause another.
 
     For example, an engine reports that a new parameter needs a restart only after it has loaded that parameter.
     Changes that interrupt nobody go first. ``initial_readings`` were taken before the first change.
@@ -140,7 +140,7 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: 
             await _run_once_parts(ctx, pending_once, changes)
             continue
         due_changes = {member: select_due_changes(ctx.design, member, pending) for member, pending in changes.items()}
-        # Treat a member as serving if it served at any reading: one that is down now may come back at any moment.
+        # Treat a member as serving if any reading showed it up: one that is down now may come back at any moment.
         fresh_readings = await observe_members(
             ctx, tuple(member for member in due_changes if _interrupts(due_changes[member]))
         )
@@ -150,7 +150,7 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: 
         if parallel_members:
             await _change_together(ctx, parallel_members, due_changes)
             continue
-        # Interrupt no member while one that was just changed is unhealthy.
+        # Before interrupting a member, wait until those already changed are healthy.
         await wait_for(ctx, (member for member in changed_members if member not in changes))
         for member in serial_members:
             # Fetch the changes again, because changing an earlier member may have completed some of them. For
@@ -179,7 +179,7 @@ def find_pending_once_parts(
 ) -> dict[Member, list[Once]]:
     """Return the `Once` parts that still have to run, each assigned to the first member that needs it.
 
-    A `Once` part is a command that runs on only one host. It has already run if any member has no change for it.
+    A `Once` part is a command that runs on only one host. It counts as done if any member no longer needs it.
     """
     changed = {(member, change.key) for member in changes for change in changes[member]}
     parts = [(member, part) for member in sorted(members) for part in design.parts[member] if isinstance(part, Once)]
@@ -194,7 +194,7 @@ def find_pending_once_parts(
 async def _run_once_parts(
     ctx: RunContext, pending_once: Mapping[Member, list[Once]], changes: Mapping[Member, Iterable[Change]]
 ) -> None:
-    """Run `Once` parts before any member changes. The member that runs them stays in use, with unchanged units."""
+    """Run `Once` parts before any member is changed. The member that runs them stays in use, with unchanged units."""
     keys = {(member, change.key) for member in pending_once for change in changes[member]}
     parts = {
         member: [
@@ -210,9 +210,9 @@ async def _run_once_parts(
             await run_once(ctx, member, part)
 
 
-def _is_needed_before_once(part: Part, once_steps: Iterable[Once]) -> bool:
+def _is_needed_before_once(part: Part, once_parts: Iterable[Once]) -> bool:
     if isinstance(part, File):
-        return not part.unit or any(part.path in step.required_files for step in once_steps)
+        return not part.unit or any(part.path in once.required_files for once in once_parts)
     return isinstance(part, (User, Directory))
 
 
@@ -320,7 +320,7 @@ async def restart(ctx: RunContext, component: str) -> None:
 
 
 def find_units_to_restart(changes: Mapping[Member, Iterable[Change]]) -> dict[Member, list[str]]:
-    """Return, by member, the units whose restart is a change of its own, not the result of a changed file."""
+    """Return, by member, the units to restart explicitly. Restarts caused by a changed file are not included."""
     units = {
         member: [change.key for change in pending if change.key.startswith("unit:") and _interrupts([change])]
         for member, pending in changes.items()
@@ -353,7 +353,7 @@ async def switch_over(ctx: RunContext, member: Member) -> bool:
 async def _finish(ctx: RunContext, plan: Plan) -> None:
     """Remove files and units that the design no longer has, and record the design's digest on every host."""
 
-    def request(host: str) -> dict[str, Any]:
+    def make_request(host: str) -> dict[str, Any]:
         keys = [change.key for change in plan.changes if change.action == "-" and change.member.host == host]
         return {
             "remove": [key.removeprefix("file:") for key in keys if key.startswith("file:")],
@@ -361,4 +361,4 @@ async def _finish(ctx: RunContext, plan: Plan) -> None:
             "design": ctx.design.digest,
         }
 
-    await run_concurrently({host: act(ctx, host, wire, request(host)) for host, wire in ctx.fleet.wires.items()})
+    await run_concurrently({host: act(ctx, host, wire, make_request(host)) for host, wire in ctx.fleet.wires.items()})

@@ -64,11 +64,11 @@ def _is_explained(report: ReportedEvent, cause: ReportedEvent) -> bool:
 
 
 def _group_outages(reports: list[ReportedEvent]) -> list[tuple[ReportedEvent, list[ReportedEvent]]]:
-    """Group events at long pauses, and return (cause, events) for each group that contains a possible cause."""
+    """Split events at long pauses, and return (cause, events) for each group that contains a possible cause."""
     groups: list[list[ReportedEvent]] = []
     for burst in _split_bursts(reports):
-        pause = NEW_CAUSE_GAP if any(report.rank <= Rank.SILENCE for report in burst) else OUTAGE_GAP
-        if not groups or burst[0].event.at - groups[-1][-1].event.at > pause:
+        max_gap = NEW_CAUSE_GAP if any(report.rank <= Rank.SILENCE for report in burst) else OUTAGE_GAP
+        if not groups or burst[0].event.at - groups[-1][-1].event.at > max_gap:
             groups.append([])
         groups[-1] += burst
     merged_groups = map(_merge_duplicates, groups)
@@ -102,7 +102,7 @@ def _find_cause(reports: Iterable[ReportedEvent]) -> ReportedEvent:
     """Return the event that most likely began an outage.
 
     A host that is cut off reports all others as unreachable. Among events of equal rank, we therefore choose the one
-    that the largest number of other hosts have logged.
+    logged by the most other hosts.
     """
     causes = (report for report in reports if report.rank.can_start_outage)
     return min(
@@ -121,8 +121,8 @@ def _match_symptoms(lines: Sequence[LogLine], symptoms: Iterable[Symptom]) -> It
         for symptom, pattern in patterns:
             if symptom.unit not in ("", line.unit) or not (match := pattern.search(line.text)):
                 continue
-            groups = {name: text for name, text in match.groupdict().items() if text}
-            values = {"host": line.host, "unit": line.unit} | groups
+            captures = {name: text for name, text in match.groupdict().items() if text}
+            values = {"host": line.host, "unit": line.unit} | captures
             host, at, description = values["host"], line.at, symptom.description.format(**values)
             if symptom.reports_silent_host:
                 at, description = _explain_host_silence(host, line.at, lines_by_host.get(host, ()))

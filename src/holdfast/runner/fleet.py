@@ -38,7 +38,7 @@ Connect = Callable[[str], Awaitable[Wire]]
 
 @dataclass(frozen=True, slots=True)
 class Fleet:
-    """The connections to a cluster: ``wires`` has the open ones by host, ``unreachable`` each failure's reason."""
+    """The connections to a cluster: ``wires`` maps hosts to open connections, ``unreachable`` to error messages."""
 
     wires: dict[str, Wire]
     unreachable: Mapping[str, str]
@@ -99,7 +99,7 @@ async def inspect_hosts(
     If ``only_members`` is given, only the parts of those members are inspected. Each host takes one round trip.
     """
 
-    async def look_at_host(host: str, wire: Wire) -> HostState:
+    async def inspect_host(host: str, wire: Wire) -> HostState:
         members = _select_members(design, host, only_members)
         parts = [
             serialize_for_look(part, values)
@@ -119,16 +119,16 @@ async def inspect_hosts(
             answer["states"], answer["obsolete_files"], answer["ledger"], tuple(answer["foreign_services"])
         )
 
-    host_states, failures = await run_on_hosts(fleet, look_at_host)
+    host_states, failures = await run_on_hosts(fleet, inspect_host)
     return host_states, {**fleet.unreachable, **failures}
 
 
 def claimed_units_and_ports(design: Design, host: str) -> Data:
     """Return the units and TCP ports that the design's engines need on a host, each with the member's name."""
-    engines = [member for member in design.members_on(host) if not design.components[member.component].system]
-    units = {part.name: member.name for member in engines for part in design.parts[member] if isinstance(part, Unit)}
+    members = [member for member in design.members_on(host) if not design.components[member.component].system]
+    units = {part.name: member.name for member in members for part in design.parts[member] if isinstance(part, Unit)}
     ports: dict[str, str] = {}
-    for member in engines:
+    for member in members:
         declared = design.declarations[member]
         member_ports = [offer.port for offer in declared.offers]
         member_ports += [peer.port for peer in declared.peers if peer.protocol == "tcp"]
@@ -194,9 +194,9 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
             if member_units and "units_error" in answer and readings[member].state is State.OK:
                 readings[member] = replace(readings[member], state=State.UNKNOWN, reason=answer["units_error"])
         for member, part in archives:
-            state = answer["archives"].get(part.path, {})
-            readings[member] = with_release_check(readings[member], part.path, state)
-            in_use[member, part.path] = state.get("in_use", True)
+            file_check = answer["archives"].get(part.path, {})
+            readings[member] = with_release_check(readings[member], part.path, file_check)
+            in_use[member, part.path] = file_check.get("in_use", True)
         return readings
 
     answers, failures = await run_on_hosts(fleet, survey_host)
@@ -206,7 +206,7 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
 def mark_outdated_members(
     readings: dict[Member, Reading], in_use: dict[tuple[Member, str], bool]
 ) -> dict[Member, Reading]:
-    """Return readings in which a member is at best degraded if it does not run the release that others run.
+    """Return readings with each member marked as degraded (or worse) if it does not run the live release.
 
     ``in_use`` tells, for each member and release folder of the design, whether the member runs from that folder. If
     no member does, none is marked, because the design itself may be out of date.
@@ -224,17 +224,17 @@ def mark_outdated_members(
     }
 
 
-def with_release_check(reading: Reading, path: str, state: Data) -> Reading:
+def with_release_check(reading: Reading, path: str, file_check: Data) -> Reading:
     """Return a reading that also reports whether the files of the release in ``path`` are intact.
 
-    ``state`` is the result of the server's check of those files. Its key ``live`` is true if the release is both
+    ``file_check`` is the server's report on those files. Its key ``live`` is true if the release is both
     damaged and in use. The probes may miss such damage, because no probe reads all of the files.
     """
-    if state.get("unchecked"):
+    if file_check.get("unchecked"):
         return replace(reading, warnings={**reading.warnings, Code.RELEASE_UNVERIFIED: UNVERIFIED_RELEASE_WARNING})
-    if not state.get("live"):
+    if not file_check.get("live"):
         return reading
-    reason = "; ".join(filter(None, (f"{path} differs from its release ({state['reason']})", reading.reason)))
+    reason = "; ".join(filter(None, (f"{path} differs from its release ({file_check['reason']})", reading.reason)))
     worst_state = max(reading.state, State.DEGRADED, key=SEVERITY.index)
     return replace(
         reading,

@@ -24,7 +24,7 @@ from holdfast.wire.base import WireError
 
 # How long a changed member may stay unhealthy without making progress, unless `--timeout` is given.
 TIMEOUT_S = 180.0
-# Restarts and switchovers use RESTART_TIMEOUT_S instead, and a switch to the other site SITE_SWITCH_TIMEOUT_S.
+# Restarts and switchovers use RESTART_TIMEOUT_S instead. A switch to the other site uses SITE_SWITCH_TIMEOUT_S.
 RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 60.0, 120.0
 # The pause between polls. Most members are back quickly, so FIRST_PAUSE_S applies during the first FAST_POLLING_S.
 PAUSE_S, FIRST_PAUSE_S, FAST_POLLING_S = 0.5, 0.1, 2.0
@@ -66,7 +66,7 @@ def is_leader(design: Design, member: Member, readings: Mapping[Member, Reading]
 def refuse_unknown_leader(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> None:
     """Raise UnreachableError if the leader is unknown.
 
-    That is the case if no member reports one of the leading ``roles``, but a member whose probe timed out may lead.
+    That is the case if no member reports one of the leader's ``roles``, and some member's probe timed out.
     """
     if candidates := possible_leaders(readings, roles):
         raise UnreachableError(
@@ -148,7 +148,7 @@ async def needs_steps(ctx: RunContext, member: Member) -> bool:
 
 
 async def wait_until_idle(ctx: RunContext, member: Member) -> None:
-    """Wait until a member has finished the jobs that a restart would interrupt, or their timeouts have passed."""
+    """Wait until a member's running jobs have finished or timed out, because a restart would interrupt them."""
     started_s, last_summary = time.monotonic(), ""
     job_timeouts_s: Mapping[str, float] = {}
     while True:

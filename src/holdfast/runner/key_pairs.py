@@ -27,7 +27,7 @@ def _key_pairs_on(design: Design, host: str) -> list[KeyPair]:
 async def fetch_public_keys(design: Design, fleet: Fleet, known_keys: Mapping[str, str]) -> dict[str, str]:
     """Return the public keys of the reachable hosts, by the name of their `KeyPair`.
 
-    If the command that shows a pair's keys fails, the pair is omitted, so that an apply can still run and repair it.
+    If a pair's ``show_argv`` command fails, the pair is omitted, so that an apply can still run and repair it.
     ``known_keys`` holds the keys that were last seen, under the same names. They are included in the check for
     duplicates, so that no host can claim the key of a host that is down.
 
@@ -56,9 +56,9 @@ async def fetch_public_keys(design: Design, fleet: Fleet, known_keys: Mapping[st
     return {name: keys for host_keys in answers.values() for name, keys in host_keys.items()}
 
 
-def _refuse_duplicate_keys(answers: Mapping[str, Mapping[str, str]]) -> None:
+def _refuse_duplicate_keys(keys_by_host: Mapping[str, Mapping[str, str]]) -> None:
     owners: dict[str, str] = {}
-    for host, host_keys in answers.items():
+    for host, host_keys in keys_by_host.items():
         for key in " ".join(host_keys.values()).split():
             if owners.setdefault(key, host) != host:
                 raise RunError(

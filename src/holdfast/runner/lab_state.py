@@ -1,8 +1,8 @@
 """Keep the state of a lab apart from the state of real servers.
 
 A state folder (``.holdfast``) belongs to a lab while it holds the lab's SSH key. In addition, every run in the
-history records whether its hosts were lab machines. This reveals the origin even of a state that ``holdfast join``
-has fetched.
+history records whether its hosts were lab machines. The history thus identifies a lab's state even if it was
+fetched with ``holdfast join``.
 """
 
 from pathlib import Path
@@ -17,7 +17,7 @@ HOST_KEYS, LAYOUT = "known_hosts.json", "layout.json"
 # The subfolder into which the state of a removed lab is moved.
 FORMER_LAB = "former-lab"
 LAB_COPY_HINT = "a lab needs a folder of its own, which holdfast lab copy FOLDER creates"
-# A run of these commands does not show that real servers were changed, because the commands only observe.
+# These commands only observe, so their runs do not count as changes to real servers.
 _OBSERVING_VERBS = ("audit", "drill", "load", "prove")
 # These folders stay when a lab is removed: reports and vulnerability lists hold no secret and are never deployed.
 _OUTLIVES_LAB = ("runs", "lists", FORMER_LAB)

@@ -9,14 +9,14 @@ from holdfast.model.probes import parse_json_object
 _SYSTEMD = "systemd"
 # The messages that systemd logs whenever a unit starts or stops. Its other messages (a missing program, an unknown
 # user) can explain a failure.
-_ROUTINE = re.compile(
+_SYSTEMD_ROUTINE = re.compile(
     r"^(Start|Stop|Reload|Finish|Restart)(ed|ing|ped|ping) |^Failed to start |Main process exited|"
     r"Control process exited|Failed with result|Scheduled restart job|Consumed |"
     r"Deactivated successfully|Start request repeated|"
     r"Killing process|State '.*' timed out|Unit process .* remains|Found left-over process"
 )
 # An engine logs these messages whenever it or one of its peers is stopped, so they explain no failure.
-_CONSEQUENCE = re.compile(
+_SHUTDOWN_NOISE = re.compile(
     r"starting up|shutting down|terminating connection|administrator command|not yet accepting|"
     r"check (the )?(server )?logs?|examine the log|see .* for details|received .*signal|exiting now|"
     r"errors?(\(s\))? found in|has no server available|SSLEOFError",
@@ -58,7 +58,7 @@ class JournalLine:
 
 
 def failure_reason(lines: Sequence[JournalLine], since_s: float = 0.0, only_fatal: bool = False) -> str:
-    """Return the latest of an engine's most severe error messages, without its prefix; "" if there is none.
+    """Return an engine's most severe error message (the latest, if tied), without its prefix, or "".
 
     Lines before ``since_s`` are ignored. With ``only_fatal``, only lines that the engine itself marks as fatal count.
     """
@@ -76,8 +76,8 @@ def failure_line(lines: Sequence[JournalLine], since_s: float = 0.0, only_fatal:
 def _severity(line: JournalLine) -> int:
     """Return the severity of a line. A line that explains no failure is `_IRRELEVANT`."""
     if (
-        (line.program == _SYSTEMD and _ROUTINE.search(line.text))
-        or _CONSEQUENCE.search(line.text)
+        (line.program == _SYSTEMD and _SYSTEMD_ROUTINE.search(line.text))
+        or _SHUTDOWN_NOISE.search(line.text)
         or _STACK_FRAME.search(line.text)
     ):
         return _IRRELEVANT

@@ -34,7 +34,7 @@ class Relays:
 
     @property
     def unreachable_hosts(self) -> list[str]:
-        """The hosts that do not answer, or were left out."""
+        """The hosts that do not answer, or that the operator excluded."""
         return [host for host in self.hosts if host not in self.fleet.wires]
 
     async def send_test_mail(self, address: str) -> dict[str, str]:
@@ -88,7 +88,7 @@ async def find_stranded_mail(old_design: Design, new_design: Design, fleet: Flee
 
 
 async def find_mail_left_behind(plan: Plan, fleet: Fleet) -> list[str]:
-    """Return the same messages as `find_stranded_mail`, but for the hosts whose relay a plan removes.
+    """Return the same messages as `find_stranded_mail`, but for the hosts that lose their relay in ``plan``.
 
     This function is for plans that move no members between hosts. If a relay cannot list its queue, the result has a
     message about that, and no error is raised.

@@ -86,5 +86,5 @@ def render_content(file: File, values: Mapping[str, str]) -> str:
 
 
 def server_side_values(file: File, values: Mapping[str, str]) -> list[str]:
-    """Return the names of a file's values that only its server has: certificates, which the server renews."""
+    """Return the names of the placeholders that the server fills in: the certificates, which it renews itself."""
     return sorted(name for name in values_in(file.content) if values[name] == value_mark(name))

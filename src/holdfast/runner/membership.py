@@ -39,7 +39,7 @@ async def join(ctx: RunContext, phase: Phase) -> None:
     running_members = tuple(member for member in ctx.reachable_members(*start_order) if member not in phase.joining)
     await _announce_new_members(ctx, running_members, phase.regrouped_components)
     # If backups, logs or metrics move to other hosts, set up those hosts first. The former hosts no longer receive
-    # data, so the new ones must not wait for a database, which may take hours to join.
+    # data, so this cannot wait until a database has joined, which may take hours.
     for name in dict.fromkeys(transfer.component for transfer in phase.transfers):
         await converge.apply_component(ctx, name)
     prerequisites = {
@@ -80,8 +80,8 @@ def non_interrupting_parts(
 ) -> list[Part]:
     """Return the changed parts of a member that need at most a reload, and the running units that may be reloaded.
 
-    ``is_group_growing`` means that the member's component is gaining members. In that case, the units that the member
-    has yet to start are included too. A member that has been alone runs no voting service yet, and the first new
+    ``is_group_growing`` means that the member's component is gaining members. In that case, units that have not
+    been started are included too. A component's only member runs no voting service yet, and the first new
     member cannot reach a quorum until that service runs.
     """
     effects = {change.key: change.effect for change in changes}
@@ -127,22 +127,22 @@ async def leave(ctx: RunContext, phase: Phase) -> None:
         order = sorted(members, key=lambda member: (member.host in ctx.fleet.wires, member in leaders, member))
         for retired_count, member in enumerate(order):
             await _retire(ctx, phase, member, readings[member], len(design.members_of(name)) - retired_count)
-    # Undo any fencing of the leaving hosts last, because such a host can do harm until its members have stopped.
+    # Lift the fencing of the leaving hosts last, because such a host can do harm until its members have stopped.
     for host, argv in list_forget_commands(phase):
         if host in ctx.fleet.wires:
             await ctx.fleet.run(host, argv, COMMAND_TIMEOUT_S)
 
 
 def list_forget_commands(phase: Phase) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Yield (host, argv) for each command that lifts the fencing of a host which leaves the cluster.
+    """Yield (host to run on, argv) for each ``forget`` command, which lifts the fencing of a leaving host.
 
-    The commands undo whatever a leaving member has done to keep that host out. Members that stay need no such
+    Each command runs for a leaving member that may have fenced a host. Members that stay need no such
     command, because they get new settings.
     """
     for member in sorted(phase.leaving):
         if make_argv := phase.before.components[member.component].membership.forget:
-            for released_host in phase.released:
-                yield member.host, make_argv(phase.before.contexts[member], released_host)
+            for leaving_host in phase.released:
+                yield member.host, make_argv(phase.before.contexts[member], leaving_host)
 
 
 async def _step_down(ctx: RunContext, phase: Phase, member: Member) -> None:

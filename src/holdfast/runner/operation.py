@@ -1,4 +1,4 @@
-"""Plan operations: lists of steps that change a running cluster, and that the operator sees beforehand."""
+"""An operation is a list of steps that change a running cluster. It is planned here, then shown to the operator."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -39,8 +39,8 @@ class MatchRelease:
 
     - ``release``: the live release.
     - ``roll_back_to``: a function that selects the given release, and returns the design with that release. It
-      returns None if the operator wants no rollback or the given release is gone. The live release then migrates the
-      data again.
+      returns None if the operator wants no rollback or the given release is gone. In that case, the live release
+      migrates the data again.
 
     The remaining fields are display text, as in `Task`.
     """
@@ -83,9 +83,9 @@ class Operation:
 def make_switchover_operation(
     design: Design, component: str, to_host: str, readings: Mapping[Member, Reading]
 ) -> Operation:
-    """Return the operation that moves a component's leader role to ``to_host``, or to any host if that is "".
+    """Return the operation that moves a component's leadership to ``to_host``, or to any host if ``to_host`` is "".
 
-    The operation has no steps if that host leads already. Raises RunError if there is no leader.
+    The operation has no steps if ``to_host`` is already the leader. Raises RunError if there is no leader.
     """
     engine = design.components[component]
     refuse_unknown_leader(readings, engine.leading.roles)
@@ -98,7 +98,7 @@ def make_switchover_operation(
 
 
 def switchover_command(layer: str, to_host: str) -> str:
-    """Return the command line by which a second run recognises a switchover."""
+    """Return the command line that identifies a switchover, so that a later run can resume it."""
     return f"switchover --layer {layer}" + (f" --to {to_host}" if to_host else "")
 
 
@@ -184,9 +184,9 @@ def plan_partial_restore(
     requested_at: datetime,
     readings: Mapping[Member, Reading],
 ) -> Task:
-    """Return the task that restores a table or database into the running database, on its leader's host.
+    """Return the task that restores a table or database into the running component ``database``, on its leader.
 
-    ``part`` is (database name,) or (database name, table name).
+    ``part`` selects the data to restore: (database name,) or (database name, table name).
     Raises RunError if there is no leader, or there are no backups.
     """
     leaders = [member for member in design.members_of(database) if is_leader(design, member, readings)]
@@ -202,7 +202,7 @@ def plan_partial_restore(
 def build_dump_commands(
     design: Design, database: str, target: RecoveryTarget, name: str
 ) -> dict[str, tuple[str, ...]]:
-    """Return, by host, the command that dumps the database called ``name`` from the backups."""
+    """Return, by host, the command that dumps the database ``name`` from the backups of component ``database``."""
     commands = design.hook_results(lambda engine: engine.backups.dump, database, target.arguments, name)
     return {member.host: argv for member, argv in commands.items()}
 
@@ -229,7 +229,7 @@ def pick_least_busy_host(design: Design, hosts: Iterable[str], readings: Mapping
     """Return the host that is best able to take on extra work, such as a restore test.
 
     The host with the fewest database leaders is chosen, because a database leader refuses a restore test. Among
-    equals, a host whose databases are healthy is preferred, and then a host without any leader, not even of a cache.
+    equals, a host whose databases are healthy is preferred, and then a host that has no leader of any component.
     """
 
     def rank(host: str) -> tuple[int, bool, bool, str]:
@@ -297,7 +297,7 @@ def refuse_changed_leader(
 
 
 def refuse_takeovers(plan: Plan, has_consent: bool) -> None:
-    """Raise RunError if a plan would stop an unmanaged service without consent, or a process outside systemd."""
+    """Raise RunError if a plan would stop a process outside systemd, or an unmanaged service without consent."""
     unstoppable = [change for change in plan.takeovers if not change.key.endswith((".service", ".socket"))]
     listing = "\n".join(f"{change.member.host}: {change.description}" for change in unstoppable or plan.takeovers)
     if unstoppable:

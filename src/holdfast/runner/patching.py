@@ -1,4 +1,4 @@
-"""Patching from the operator's side: send each host a `PatchOrder` to patch itself, and follow its progress."""
+"""Patching from the operator's side: send each host a `PatchOrder`, and report progress while it patches itself."""
 
 import asyncio
 import json
@@ -22,7 +22,7 @@ from holdfast.runner.fleet import Connect, Fleet, run_on_hosts
 from holdfast.runner.operation import Patch
 from holdfast.wire.base import Wire, WireError, single_chunk
 
-# A server with much memory spends minutes in its firmware's self-test when it reboots.
+# A server with a lot of memory spends minutes in its firmware's self-test when it reboots.
 REBOOT_TIMEOUT_S = 900.0
 # apt may have to wait for its lock, and then for a slow mirror.
 ANSWER_TIMEOUT_S = 900.0
@@ -47,7 +47,7 @@ def plan_patch_steps(
 ) -> tuple[Patch, ...]:
     """Return a step for each host that needs one.
 
-    Hosts with an unfinished patch come first. Hosts whose restart interrupts the most, such as leaders, come last.
+    Hosts with an unfinished patch come first. Hosts that are most disruptive to restart, such as leaders, come last.
     """
     due_hosts = [host for host, status in status_by_host.items() if status.is_due]
     hosts = find_hosts_to_roll_back(status_by_host) if order.roll_back else due_hosts
@@ -77,7 +77,7 @@ def plan_patch_steps(
 
 
 def find_hosts_to_roll_back(status_by_host: Mapping[str, PendingUpdates]) -> list[str]:
-    """Return the hosts that still have the versions installed by the latest patch run, or an unfinished patch."""
+    """Return the hosts whose patch is unfinished, or that still have the versions from the latest patch run."""
     last_patches = {host: status.last_turn for host, status in status_by_host.items()}
     latest = max(last_patches.values(), key=lambda last_patch: last_patch.begun_s)
     versions = {update.apt_argument for update in latest.updates}
@@ -127,7 +127,7 @@ def _list_interruptions(design: Design, host: str, readings: Mapping[Member, Rea
 
 
 async def carry_out(ctx: RunContext, step: Patch, connect: Connect) -> None:
-    """Send a host its order and follow its progress. Raises RunError, WireError."""
+    """Send a host its `PatchOrder` and follow its progress. Raises RunError, WireError."""
 
     def report(event: Event) -> None:
         ctx.on_event(replace(event, text=ctx.redact(event.text)))

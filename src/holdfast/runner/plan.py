@@ -36,7 +36,7 @@ class HostState:
     """A server's observed state.
 
     - ``states``: the state of every part, by the part's key.
-    - ``obsolete_files``: the SHA-256, by path, of files that Holdfast wrote and the design no longer has.
+    - ``obsolete_files``: the files that Holdfast wrote but that are no longer in the design, as {path: SHA-256}.
     - ``ledger``: the server's record of what Holdfast has installed there.
     - ``foreign_services``: running services that Holdfast does not manage and that conflict with the design.
     """
@@ -123,14 +123,14 @@ class Plan:
         """A digest of the changes: two plans with the same fingerprint do the same thing.
 
         It omits the reason why a step is due, which changes every second while servers start up. It also omits
-        migrations (see `Change.is_migration`), because one that an interrupted run began may finish at any moment.
+        migrations (see `Change.is_migration`), because an interrupted run's migration may finish at any moment.
         """
         compared = (change for change in self.changes if not change.is_migration)
         changes = [change.as_json() | ({"what": ""} if change.key.startswith("step:") else {}) for change in compared]
         return sha256(json.dumps([*changes, *self.moves], sort_keys=True).encode()).hexdigest()
 
     def as_json(self) -> dict[str, Any]:
-        """Return the plan as stable JSON data (``schema_version`` 1); the form in which it is saved."""
+        """Return the plan in its saved form: stable JSON data (``schema_version`` 1)."""
         return {
             "schema_version": 1,
             "cluster": self.cluster,
@@ -238,7 +238,7 @@ def _dependent_step_changes(
 
 
 def _is_running(member: Member, host_state: HostState) -> bool:
-    """Return whether any of the member's units is in its wanted state, which is taken to mean that it runs."""
+    """Return whether a member counts as running: at least one of its units is in the wanted state."""
     units = (name for name, entry in host_state.ledger["units"].items() if entry["member"] == member.name)
     return any(host_state.states.get(f"unit:{name}", {}).get("state") == "same" for name in units)
 
@@ -328,7 +328,7 @@ def parse_saved_plan(data: Mapping[str, Any]) -> Plan:
 
 
 def with_roles(plan: Plan, design: Design, readings: Mapping[Member, Reading]) -> Plan:
-    """Return the plan with a leader's restart marked as a failover if the leader will switch over first."""
+    """Return the plan adjusted for roles: a leader's restart gets `Effect.FAILOVER` if it needs a switchover."""
     return replace(plan, changes=tuple(_with_role(change, plan, design, readings) for change in plan.changes))
 
 

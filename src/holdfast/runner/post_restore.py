@@ -19,7 +19,7 @@ TIMEOUT_S, PAUSE_S = 60.0, 1.0
 
 
 async def fetch_migration_times(design: Design, fleet: Fleet, component: str) -> Mapping[str, datetime] | None:
-    """Return, by release, when an application's data was migrated for that release; None if no member can tell."""
+    """Map each release of an application to the time when its migrations ran; None if no member can tell."""
     make_query = design.components[component].releases.prepared_query
     for member in design.members_of(component):
         query = make_query(design.contexts[member]) if make_query else None

@@ -1,8 +1,8 @@
 """The release store: archives of the sources that went live, kept beside the cluster file for rollbacks.
 
-The name of a release consists of up to two digests: one for its own files, and one for its dependencies. Each digest
+The name of a release has one or two digests: one for its source, and one for its dependencies. Each digest
 names an archive in the store. A large source is split into *pieces*: large files, and bundles of small files. Each
-piece is an archive of its own, which several releases can share. The release's own archive then begins with a
+piece is an archive of its own, which several releases can share. The source archive then begins with a
 *piece index*, which lists its pieces. See `onhost/pieces.py`.
 """
 
@@ -34,8 +34,7 @@ TreeFile = tuple[str, Path, int]
 Tree = Iterable[TreeFile]
 # The number of releases kept per application, both beside the cluster file and on each server.
 RELEASES_KEPT = 5
-# During a rollback, a file holds the release history that the layer had before. The file's name is this prefix,
-# followed by the layer's name.
+# During a rollback, the layer's previous release history is kept in the file rollback-<layer>.
 ROLLBACK_PREFIX = "rollback-"
 # A source of at least this size is transferred in pieces, so that later releases send only the changed ones.
 _SPLIT_THRESHOLD_BYTES = 32 * 2**20
@@ -160,7 +159,7 @@ class Releases:
     def select_releases(self, release_by_layer: Mapping[str, str]) -> None:
         """Select a release for each layer in ``release_by_layer``; from now on the design uses these releases.
 
-        Afterwards, the archives that no layer needs are removed, so all layers must be passed in one call. If the
+        Pass all layers in one call, because it ends by removing the archives that are in no layer's history. If the
         mapping is empty, nothing is removed.
         """
         for layer, selected in release_by_layer.items():
@@ -187,7 +186,7 @@ class Releases:
         return recorded_history if recorded_history[:-1] == history else history
 
     def begin_rollback(self, layer: str) -> None:
-        """Record the history before a rollback, so that repeating an unfinished one does not go back further."""
+        """Save the history, so that an interrupted rollback returns to the same release when it is run again."""
         self._write(self.folder / f"{ROLLBACK_PREFIX}{layer}", {"line": self.history_before_rollback(layer)})
 
     def end_rollback(self, layer: str) -> None:
@@ -268,7 +267,7 @@ def split_tree(tree: Tree, folder: Path) -> SplitTree:
     separate_files = [remaining_files.pop(name) for name, size in sizes.items() if size >= LARGE_BYTES]
     for name, members in group_into_bundles(sizes).items():
         bundle_path = folder / PurePath(name).name
-        # Bundles are not compressed here, because most are written only to compute their hash, and have not changed.
+        # Do not compress bundles here: most are already stored, and are written only to compute their hash.
         with tarfile.open(bundle_path, "w") as tar:
             _add_to_tar([remaining_files.pop(member) for member in members], tar)
         separate_files.append((name, bundle_path, 0o644))

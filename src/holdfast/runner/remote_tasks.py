@@ -45,7 +45,7 @@ async def run_once(ctx: RunContext, member: Member, part: Once) -> None:
 
 
 async def follow(ctx: RunContext, host: str, task: Data) -> None:
-    """Wait for a task that an interrupted run of the same operation left running on a host. Raises RunError."""
+    """Wait for a task that is still running on a host after its operation was interrupted. Raises RunError."""
     ctx.report(f"{host}: an interrupted run began a task at {task['since']}, and it is still running: {task['what']}")
     await _run_task(ctx, host, task["what"], ())
 
@@ -61,8 +61,8 @@ async def _run_task(ctx: RunContext, host: str, description: str, argv: tuple[st
                 ctx.report(f"{host}: {ctx.redact(event['text'])}")
             elif event["event"] == "progress":
                 is_working = meter.record_sample(Progress(event.get("disk_bytes")), time.monotonic())
-                rate = f"  ({pace} on disk)" if is_working and (pace := meter.format_pace()) else ""
-                text = f"{host}: {ctx.redact(event['text'])}{rate}"
+                pace_suffix = f"  ({pace} on disk)" if is_working and (pace := meter.format_pace()) else ""
+                text = f"{host}: {ctx.redact(event['text'])}{pace_suffix}"
                 ctx.on_event(Event(text, is_progress=event["replaces_progress"]))
             answer = event.get("answer", answer)
     except HelperError as error:

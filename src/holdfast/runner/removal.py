@@ -57,8 +57,8 @@ async def release_host(ctx: RunContext, host: str) -> None:
     """Remove Holdfast from a host that leaves a running cluster, after its members have stopped. Raises RunError."""
     for member in ctx.design.members_on(host):
         engine = ctx.design.components[member.component]
-        if engine.system and (discard := engine.membership.disposable_folders(ctx.design.contexts[member])):
-            await stop_member(ctx, member, folders_to_delete=discard)
+        if engine.system and (folders := engine.membership.disposable_folders(ctx.design.contexts[member])):
+            await stop_member(ctx, member, folders_to_delete=folders)
     await clear_host(ctx, host)
 
 
@@ -69,8 +69,8 @@ async def clear_host(ctx: RunContext, host: str) -> None:
         member for member in ctx.design.members_on(host) if ctx.design.components[member.component].system
     ]
     units = [part for member in system_members for part in ctx.design.parts[member] if isinstance(part, Unit)]
-    masked = [unit.name for unit in units if not unit.running]
-    request = {"vault": ctx.vault_id, "system": [member.name for member in system_members], "unmask": masked}
+    masked_units = [unit.name for unit in units if not unit.running]
+    request = {"vault": ctx.vault_id, "system": [member.name for member in system_members], "unmask": masked_units}
     answer = await ctx.ask(host, "retire", request)
     for path in answer["kept_files"]:
         ctx.report(f"{host}: {path} was changed by hand; it is left alone")

@@ -1,4 +1,4 @@
-"""Plan the steps of a restore that give each application the release which matches its restored data."""
+"""Plan the part of a restore in which each application returns to the release that matches its data."""
 
 import asyncio
 from collections.abc import Callable, Mapping

@@ -35,7 +35,7 @@ _DISK_FULL_REMEDY = "holdfast apply shows what fills the disk, and frees a reser
 
 @dataclass(frozen=True, slots=True, order=True)
 class BlockedConnection:
-    """A connection that the design requires but that fails. ``refused``: it was rejected instead of timing out."""
+    """A required connection that fails. ``refused`` is True if it was rejected, and False if it timed out."""
 
     source: str
     target: str
@@ -62,20 +62,20 @@ async def with_root_causes(
     }
     if not unhealthy and not thorough:
         return dict(readings)
-    part_values = values()
+    placeholder_values = values()
 
     async def inspect_host(host: str, wire: Wire) -> tuple[Data, Data]:
         host_members = [member for member in design.members_on(host) if member in unhealthy]
         parts = (part for member in host_members for part in _diagnostic_parts(design, member))
-        look_request = {"parts": [serialize_for_look(part, part_values) for part in parts], "partial": True}
+        look_request = {"parts": [serialize_for_look(part, placeholder_values) for part in parts], "partial": True}
         look_answer = await agent.ask(wire, "look", look_request) if look_request["parts"] else {}
         evidence_request = build_evidence_request(design, host_members, host, frozenset(fleet.wires))
         return look_answer, await agent.ask(wire, "evidence", evidence_request)
 
     answers, _ = await run_on_hosts(fleet, inspect_host)
-    names = {host.address: host.name for host in design.spec.hosts}
-    failed_connections = frozenset(
-        BlockedConnection(host, names[address], port, failure == "refused")
+    host_by_address = {host.address: host.name for host in design.spec.hosts}
+    blocked_connections = frozenset(
+        BlockedConnection(host, host_by_address[address], port, failure == "refused")
         for host, (_, evidence) in answers.items()
         for address, port, failure in evidence["closed_ports"]
     )
@@ -84,16 +84,16 @@ async def with_root_causes(
         if member.host in answers:
             look_answer, evidence = answers[member.host]
             causes = causes_of(design, member, look_answer, evidence)
-            causes += find_connection_causes(design, member, failed_connections, readings)
+            causes += find_connection_causes(design, member, blocked_connections, readings)
             log_reason = find_logged_reason(design, member, evidence, readings[member].state)
             explained_readings[member] = prepend_causes(readings[member], causes, log_reason)
-    return _add_port_warnings(design, explained_readings, failed_connections)
+    return _add_port_warnings(design, explained_readings, blocked_connections)
 
 
 def build_evidence_request(
     design: Design, members: Sequence[Member], host: str, reachable_hosts: frozenset[str]
 ) -> Data:
-    """Return the request for evidence about a host's members and its connections to services on other hosts."""
+    """Build a request for the state of the members' units and folders, and of the host's outgoing connections."""
     parts = (part for member in members for part in design.parts[member])
     folders = {part.path: part.owner for part in parts if isinstance(part, Directory)}
     addresses = {host_spec.name: host_spec.address for host_spec in design.spec.hosts}
@@ -118,7 +118,7 @@ def units_of(design: Design, member: Member) -> tuple[str, ...]:
 
 
 def causes_of(design: Design, member: Member, look_answer: Data, evidence: Data) -> tuple[Finding, ...]:
-    """Return the causes of a member's problem that its own host shows, the most fundamental first."""
+    """Return the causes found on an unhealthy member's own host, the most fundamental first."""
     folders = [part.path for part in design.parts[member] if isinstance(part, Directory)]
     folders += [path for name in units_of(design, member) for path in evidence["data_folders"].get(name, ())]
     problem_folders = {path: evidence["folders"][path] for path in folders if path in evidence["folders"]}
@@ -208,45 +208,45 @@ def _find_drift_causes(design: Design, member: Member, look_answer: Data) -> Ite
     """Yield the changes made to a member outside Holdfast since the last apply."""
     if not look_answer:
         return
-    ledger, states = look_answer["ledger"], look_answer["states"]
+    ledger, comparisons = look_answer["ledger"], look_answer["states"]
     is_design_applied = ledger["design"] == design.digest
     for part in _diagnostic_parts(design, member):
-        state = states[key_of(part)]
-        if state["state"] == "same":
+        comparison = comparisons[key_of(part)]
+        if comparison["state"] == "same":
             continue
         if isinstance(part, File | Program):
             written_sha256 = ledger["files"].get(part.path, {}).get("sha256")
-            if written_sha256 and state["state"] == "absent":
+            if written_sha256 and comparison["state"] == "absent":
                 yield Finding(f"{part.path} is missing", remedy=f"{_APPLY} writes it again")
-            elif written_sha256 and state.get("sha256") != written_sha256:
+            elif written_sha256 and comparison.get("sha256") != written_sha256:
                 remedy = f"holdfast check drift shows the change, {_APPLY} undoes it"
                 yield Finding(f"{part.path} was changed by hand", remedy=remedy)
-            elif written_sha256 and state.get("reason") not in ("content", "comments"):
-                yield Finding(f"{part.path} is {state.get('reason')}", remedy=_APPLY)
+            elif written_sha256 and comparison.get("reason") not in ("content", "comments"):
+                yield Finding(f"{part.path} is {comparison.get('reason')}", remedy=_APPLY)
         elif is_design_applied:
             name = part.path if isinstance(part, Directory) else f"{type(part).__name__.lower()} {part.name}"
-            yield Finding(f"{name} is {state.get('reason') or 'missing'}", remedy=_APPLY)
+            yield Finding(f"{name} is {comparison.get('reason') or 'missing'}", remedy=_APPLY)
 
 
 def find_connection_causes(
     design: Design,
     member: Member,
-    failed_connections: Iterable[BlockedConnection],
+    blocked_connections: Iterable[BlockedConnection],
     readings: Mapping[Member, Reading],
 ) -> tuple[Finding, ...]:
     """Return causes for the blocked connections that a member depends on."""
     servers = {binding.server for binding in design.bindings if binding.client == member}
-    relevant = []
-    for connection in sorted(failed_connections):
+    relevant_connections = []
+    for connection in sorted(blocked_connections):
         for listener in find_listening_members(design, connection):
             is_server_or_peer = listener in servers or listener.component == member.component
             affects_member = listener == member or (connection.source == member.host and is_server_or_peer)
             # A service that is down refuses connections too; that is not a blocked port.
             if affects_member and (not connection.refused or readings[listener].state is State.OK):
-                relevant.append(connection)
-    hosts = _format_list(sorted({connection.target for connection in relevant}))
+                relevant_connections.append(connection)
+    hosts = _format_list(sorted({connection.target for connection in relevant_connections}))
     remedy = f"a firewall rule or the network blocks the connection: nft list ruleset on {hosts} shows the rules"
-    return tuple(Finding(sentence, remedy=remedy) for sentence in describe_blocked_connections(relevant))
+    return tuple(Finding(sentence, remedy=remedy) for sentence in describe_blocked_connections(relevant_connections))
 
 
 def find_listening_members(design: Design, connection: BlockedConnection) -> tuple[Member, ...]:
@@ -298,7 +298,7 @@ def prepend_causes(reading: Reading, causes: tuple[Finding, ...], log_reason: st
 def _add_port_warnings(
     design: Design, readings: dict[Member, Reading], connections: Iterable[BlockedConnection]
 ) -> dict[Member, Reading]:
-    """Add a warning to each healthy member whose port is blocked for another host."""
+    """Add a warning to each healthy member whose port cannot be reached from another host."""
     timed_out_connections = group_by_key(
         (member, connection)
         for connection in connections

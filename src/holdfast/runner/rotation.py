@@ -71,18 +71,20 @@ def list_restarts_by_phase(design: Design) -> dict[Phase, tuple[str, ...]]:
     restarts_by_phase, phases = {}, list(Phase)
     for previous_phase, phase in pairwise(phases):
         if phases.index(phase) >= phases.index(design.spec.rotation):
-            new_values = credential_names if phase is Phase.SWITCH else ca_names
-            restarts_by_phase[phase] = _find_restarted_components(designs[previous_phase], designs[phase], new_values)
+            changed_value_names = credential_names if phase is Phase.SWITCH else ca_names
+            restarts_by_phase[phase] = _find_restarted_components(
+                designs[previous_phase], designs[phase], changed_value_names
+            )
     return restarts_by_phase
 
 
-def _find_restarted_components(before: Design, after: Design, changed_values: set[str]) -> tuple[str, ...]:
+def _find_restarted_components(before: Design, after: Design, changed_value_names: set[str]) -> tuple[str, ...]:
     components = {
         member.component
         for member, parts in after.parts.items()
         for part in parts
         if isinstance(part, File) and part.effect is Effect.RESTART
-        if part not in before.parts[member] or values_in(part.content) & changed_values
+        if part not in before.parts[member] or values_in(part.content) & changed_value_names
     }
     return tuple(sorted(components))
 

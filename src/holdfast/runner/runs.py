@@ -19,7 +19,7 @@ from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, make_private_folder
 
 # The files in a run's folder. The list of past runs is built from the SUMMARY_FILES alone.
 SUMMARY_FILES, DETAIL_FILES = ("run.json", "result.json"), ("plan.json", "journal.jsonl")
-# The file in which each verb stores its measurements.
+# The file that holds the measurements of a run, by verb (the first word of the command).
 RESULT_FILES = {
     "audit": "audit.json",
     "drill": "proof.json",
@@ -38,7 +38,7 @@ class RunSummary:
     - ``id``: a short name for the run, the same on every computer.
     - ``by``: the operator.
     - ``command``: the verb with its arguments.
-    - ``lab``: whether the hosts were lab machines; None for a run of a version that did not record this.
+    - ``lab``: whether the hosts were lab machines; None in runs recorded by older versions of Holdfast.
     """
 
     folder: str
@@ -59,7 +59,7 @@ def get_operator_name() -> str:
 
 
 class Run:
-    """The journal of one run: events as JSON lines, then its result."""
+    """The folder of one run, which holds its events and its result."""
 
     def __init__(self, cluster_file: Path, command: str, digest: str) -> None:
         started_at, verb = datetime.now(UTC), command.partition(" ")[0]
@@ -73,7 +73,7 @@ class Run:
         )
 
     def append_event(self, event: Event) -> None:
-        """Append an event to the journal."""
+        """Append an event to ``journal.jsonl``."""
         data = {"at": datetime.now(UTC).isoformat(timespec="milliseconds"), "text": event.text}
         with (self.folder / "journal.jsonl").open("a") as file:
             file.write(json.dumps(data) + "\n")
@@ -87,7 +87,7 @@ class Run:
         files.replace(self.folder.resolve() / name, text)
 
     def end(self, result: str) -> None:
-        """Flush the journal to disk, then write the run's result."""
+        """Flush the events to disk, then write the run's result."""
         with (self.folder / "journal.jsonl").open("a") as file:
             os.fsync(file.fileno())
         self.write("result.json", {"ended": datetime.now(UTC).isoformat(timespec="milliseconds"), "result": result})

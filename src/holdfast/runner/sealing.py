@@ -57,13 +57,13 @@ class CurrentFile:
 
 
 def seal(key: str, name: str, data: bytes) -> bytes:
-    """Encrypt data with the recovery key (AES-256-GCM). Opening it fails if the data or its ``name`` has changed."""
+    """Encrypt data with the recovery key (AES-256-GCM). Decryption fails if the data or its ``name`` has changed."""
     nonce = os.urandom(_NONCE_BYTES)
     return nonce + _cipher(key).encrypt(nonce, data, name.encode())
 
 
 def open_current(key: str, sealed: bytes) -> CurrentFile | None:
-    """Open a ``current`` file; return None for a wrong key, or for any other file that was given that name."""
+    """Decrypt a ``current`` file; return None if the key is wrong, or the file was altered or swapped."""
     if archive := unseal(key, CURRENT, sealed):
         return CurrentFile(archive, Stamp(**_read_json_member(archive, STAMP)), _read_json_member(archive, MANIFEST))
     return None
@@ -78,7 +78,7 @@ def is_obsolete(key: str, sealed: bytes) -> bool:
 
 
 def sealed_name(key: str, checksum: str) -> str:
-    """Return the name of the sealed release whose archive has this SHA-256.
+    """Return the file name of a sealed release. ``checksum`` is the SHA-256 of the release's archive.
 
     Copies of the state are synchronised by file name alone, so the name must change with the content and the key.
     """
@@ -86,7 +86,7 @@ def sealed_name(key: str, checksum: str) -> str:
 
 
 def open_release(key: str, checksum: str, sealed: bytes) -> bytes | None:
-    """Return the archive with this SHA-256, or None if ``sealed`` holds anything else."""
+    """Decrypt a release's archive; return None if that fails, or if its SHA-256 is not ``checksum``."""
     archive = unseal(key, sealed_name(key, checksum), sealed)
     return archive if archive and sha256(archive).hexdigest() == checksum else None
 

@@ -22,7 +22,7 @@ async def send_pieces(
     piece_path: Callable[[str], Path],
     on_event: EventCallback,
 ) -> None:
-    """Send those of the ``pieces`` that a host lacks. Raises HelperError, WireError.
+    """Send the ``pieces`` that a host does not have yet. Raises HelperError, WireError.
 
     ``path`` is the directory on the host into which the archive will be unpacked; the host stores the pieces beside
     it. ``piece_path`` returns the local file of a piece.
@@ -30,13 +30,15 @@ async def send_pieces(
     if not (piece_names := sorted(pieces)):
         return
     answer = await agent.ask(wire, "unpack", {"path": path, "pieces": piece_names})
-    to_send = [piece for piece in piece_names if piece in answer["missing"]]
+    missing_pieces = [piece for piece in piece_names if piece in answer["missing"]]
     sent_bytes = 0
-    for number, piece in enumerate(to_send, 1):
+    for number, piece in enumerate(missing_pieces, 1):
         file = piece_path(piece)
         await send_for_unpacking(wire, file, path=path, piece=piece)
         sent_bytes += file.stat().st_size
-        message = f"{host}: sent piece {number} of {len(to_send)} of the release, {sent_bytes / 1e6:.0f} MB so far"
+        message = (
+            f"{host}: sent piece {number} of {len(missing_pieces)} of the release, {sent_bytes / 1e6:.0f} MB so far"
+        )
         on_event(Event(message, is_progress=True))
 
 

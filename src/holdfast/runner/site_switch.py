@@ -1,7 +1,7 @@
 """Switch to the other site.
 
-A *term* is a numbered period during which one site is in charge. The members that store it are the *term keepers*. A
-switch only begins a new term; the servers then do the rest by themselves.
+A *term* is a numbered period during which one site is in charge. The *term keepers* are the members that store
+the current term. A switch only begins a new term; the servers then do the rest by themselves.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -56,45 +56,47 @@ def plan_site_switch(
     """
     keepers = [member for member in find_term_keepers(design) if site_state.TERM_FACT in readings[member].facts]
     keeper_readings = {member: readings[member] for member in keepers}
-    new_site = {member: readings[member] for member in keepers if design.spec.host(member.host).site == target_site}
-    old_site = {member: readings[member] for member in keepers if member not in new_site}
+    new_site_readings = {
+        member: readings[member] for member in keepers if design.spec.host(member.host).site == target_site
+    }
+    old_site_readings = {member: readings[member] for member in keepers if member not in new_site_readings}
     other_site = next(site.name for site in design.spec.sites if site.name != target_site)
-    if 2 * len(new_site) <= len(design.spec.at(target_site).hosts):
+    if 2 * len(new_site_readings) <= len(design.spec.at(target_site).hosts):
         raise RunError(
             f"{target_site} can take over only if a majority of its hosts answers; holdfast status says what is wrong"
         )
     current_term = newest_term(keeper_readings)
     # If the current term already names the target site, this command repeats an earlier one and continues its term.
-    # The exception is an operator who gives up the other site in the middle of a switch: that needs a new term.
+    # However, giving up the other site in the middle of a switch needs a new term.
     is_resuming = current_term.site == target_site and (
-        not is_other_lost or all(_is_serving(reading, current_term) for reading in new_site.values())
+        not is_other_lost or all(_is_serving(reading, current_term) for reading in new_site_readings.values())
     )
     term = current_term if is_resuming else Term(current_term.number + 1, target_site, is_other_lost)
     if not is_resuming and not is_other_lost and (reasons := list(_list_switch_obstacles(design, keeper_readings))):
         hint = f"Nothing was changed. If {other_site} is gone: holdfast site switch {target_site} --lost {other_site}"
         raise RunError("\n  ".join((f"{target_site} cannot take over without loss now:", *reasons)) + f"\n{hint}")
-    first_keeper = min(new_site)
+    first_keeper = min(new_site_readings)
     make_argv = design.components[first_keeper.component].leading.begin_term
     assert make_argv
 
     def pending(current: Readings) -> list[Member]:
         for milestone in _list_milestones(current[first_keeper], term):
             on_milestone(milestone)
-        return [member for member in new_site if not _is_serving(current[member], term)]
+        return [member for member in new_site_readings if not _is_serving(current[member], term)]
 
     promote_task = Task(
         first_keeper,
         make_argv(term),
         description=f"term {term.number}: {target_site} takes over from {other_site}",
-        reason=_describe_data_loss(new_site, old_site, target_site, other_site)
+        reason=_describe_data_loss(new_site_readings, old_site_readings, target_site, other_site)
         if is_other_lost
         else f"{other_site} stops writing, {target_site} catches up, then takes writes",
         interruption=_CACHES_NOTE if is_other_lost else f"writes pause for a few seconds; {_CACHES_NOTE}",
         pending=pending,
     )
     steps: tuple[Task, ...] = (promote_task,)
-    if is_other_lost and old_site:
-        steps = (_make_fence_task(old_site, make_argv(term), term, other_site), promote_task)
+    if is_other_lost and old_site_readings:
+        steps = (_make_fence_task(old_site_readings, make_argv(term), term, other_site), promote_task)
     lost_option = f" --lost {other_site}" if is_other_lost else ""
     return Operation(f"site switch {target_site}{lost_option}", steps)
 
@@ -106,17 +108,19 @@ def build_backup_start_commands(site: Design) -> dict[Member, tuple[str, ...]]:
 
 async def start_backups(site: Design, connect: Connect, excluded_hosts: frozenset[str]) -> list[str]:
     """Start a site's backups; return the hosts where that failed. A failure does not undo the switch."""
-    starts = build_backup_start_commands(site)
+    commands = build_backup_start_commands(site)
 
     async def start(host: str, wire: Wire) -> bool:
         results = [
-            await wire.run(argv, timeout_s=START_TIMEOUT_S) for member, argv in starts.items() if member.host == host
+            await wire.run(argv, timeout_s=START_TIMEOUT_S)
+            for member, argv in commands.items()
+            if member.host == host
         ]
         return not any(result.exit_code for result in results)
 
     async with connect_fleet(site, connect, excluded_hosts) as fleet:
         started, _ = await run_on_hosts(fleet, start)
-    return sorted({member.host for member in starts if not started.get(member.host)})
+    return sorted({member.host for member in commands if not started.get(member.host)})
 
 
 def list_removal_obstacles(design: Design, site: str, readings: Readings) -> Iterator[str]:
@@ -134,18 +138,18 @@ def list_removal_obstacles(design: Design, site: str, readings: Readings) -> Ite
         yield f"{other_site} must take writes before {site} leaves, and {host_list} cannot confirm that. {hint}"
 
 
-def _make_fence_task(old_site: Readings, argv: tuple[str, ...], term: Term, old_site_name: str) -> Task:
+def _make_fence_task(old_site_readings: Readings, argv: tuple[str, ...], term: Term, old_site_name: str) -> Task:
     def may_write(reading: Reading) -> bool:
         knows_term = reading.facts.get(site_state.TERM_FACT) == str(term.number)
         return not knows_term or bool(reading.facts[site_state.WRITING_FACT])
 
     return Task(
-        min(old_site),
+        min(old_site_readings),
         argv,
         description=f"term {term.number}: {old_site_name} stops serving",
-        reason=f"{min(old_site).host} still answers, and may not learn of the switch from {term.site}",
+        reason=f"{min(old_site_readings).host} still answers, and may not learn of the switch from {term.site}",
         interruption=f"nobody can write until {term.site} has taken over",
-        pending=lambda current: [member for member in old_site if may_write(current[member])],
+        pending=lambda current: [member for member in old_site_readings if may_write(current[member])],
     )
 
 
@@ -185,25 +189,27 @@ def find_replicated_until(readings: Readings) -> dict[str, datetime]:
     return {layer: datetime.fromtimestamp(unix_time, UTC) for layer, unix_time in unix_times.items()}
 
 
-def _describe_data_loss(new_site: Readings, old_site: Readings, new_name: str, old_name: str) -> str:
+def _describe_data_loss(
+    new_site_readings: Readings, old_site_readings: Readings, new_name: str, old_name: str
+) -> str:
     warning = (
         f"Data that only {old_name} has is lost. If {old_name} still runs but neither {new_name} "
         f"nor this computer reaches it, both sites will take writes: make sure that {old_name} is off"
     )
-    if find_site_in_charge(new_site) == new_name:
+    if find_site_in_charge(new_site_readings) == new_name:
         return warning
-    sentences, complete_times = [], find_replicated_until(new_site)
-    for layer, until in complete_times.items():
+    sentences, replicated_until = [], find_replicated_until(new_site_readings)
+    for layer, until in replicated_until.items():
         time_text = f"{until:%Y-%m-%d %H:%M:%S}.{until.microsecond // 1000:03} UTC"
         age_s = (datetime.now(UTC) - until).total_seconds()
         sentences.append(f"{new_name} has all writes to {layer} up to {time_text}, {age_s:.0f} s ago")
-    new_counts = _highest_by_layer(new_site, site_state.TRANSACTIONS_PREFIX)
-    old_counts = _highest_by_layer(old_site, site_state.TRANSACTIONS_PREFIX)
-    for layer in complete_times:
+    new_counts = _highest_by_layer(new_site_readings, site_state.TRANSACTIONS_PREFIX)
+    old_counts = _highest_by_layer(old_site_readings, site_state.TRANSACTIONS_PREFIX)
+    for layer in replicated_until:
         if layer in new_counts and layer in old_counts:
             lost_count = max(old_counts[layer] - new_counts[layer], 0)
             sentences.append(f"So far {old_name} has up to {lost_count:,.0f} more transactions in {layer}")
-    layer_lists = (reading.facts[site_state.NOT_WRITING_FACT].split(", ") for reading in new_site.values())
-    for layer in sorted(set[str]().union(*layer_lists) - {"", *complete_times}):
+    layer_lists = (reading.facts[site_state.NOT_WRITING_FACT].split(", ") for reading in new_site_readings.values())
+    for layer in sorted(set[str]().union(*layer_lists) - {"", *replicated_until}):
         sentences.append(f"{new_name} does not report a complete copy of {layer}: much of it may be missing")
     return ". ".join((*sentences, warning))

@@ -47,7 +47,7 @@ from holdfast.wire.base import Wire
 def transition_to(
     design: Design, folder: Path, excluded_hosts: frozenset[str], connect_former_host: ConnectFormerHost
 ) -> Transition:
-    """Return the transition from the layout in the operator's state folder to a design. Raises RunError."""
+    """Return the transition to ``design``, starting from the layout stored in ``folder``. Raises RunError."""
     layout = read_layout(folder)
     if not layout:
         if former_layout := read_layout(folder, FORMER_LAYOUT):
@@ -84,7 +84,7 @@ class TwoSiteTransition(Transition):
         return () if is_current else ("record the layout of each site",)
 
     def record_layout(self, layout: Layout) -> None:
-        """Record the layout. Excluded hosts are marked as outdated if they have missed members joining or leaving."""
+        """Record the layout. An excluded host is marked as outdated if it has missed a change of members."""
         outdated_hosts = self.excluded_hosts.intersection(
             layout.host_names if self.phases else self.current_layout.outdated_hosts
         )
@@ -187,14 +187,14 @@ class SiteRemoval(Transition):
             fleet = _extend_fleet(ctx.fleet, former_wires)
             for member in find_term_keepers(phase.before.at(remaining_site)):
                 if member.host in fleet.wires:
-                    # A host that has rebooted since an interrupted apply would wait for the other site for ever.
+                    # Otherwise a host that rebooted during the removal would wait for the removed site for ever.
                     open_gate_argv = phase.before.components[member.component].leading.open_gate
                     await fleet.run(member.host, open_gate_argv, COMMAND_TIMEOUT_S)
         await Transition.carry_out(self, ctx, plan, command, values, push_state)
         two_site_design = removal_phase(layout_during_removal(phase, layout_of(ctx.design)), ctx.design).before
         await _forget_sites(ctx, two_site_design.at(remaining_site))
-        # Make a new backup. The newest one may be older than the last site switch, and so lack what the other site
-        # wrote. The record of that switch is gone now, so a restore could no longer detect this.
+        # Make a new backup. The latest backup may predate the last site switch, and so lack the other site's
+        # writes. The record of that switch is gone now, so a restore could no longer detect this.
         for task in backup_tasks(ctx.design, datetime.now(UTC), self.excluded_hosts):
             await remote_tasks.carry_out(ctx, task)
         write_layout(self.folder, layout_of(ctx.design))
@@ -205,7 +205,7 @@ def _extend_fleet(fleet: Fleet, former_wires: Mapping[Host, Wire]) -> Fleet:
 
 
 async def _forget_sites(ctx: RunContext, site: Design, new_layers: Container[str] = ()) -> None:
-    """Remove the traces of a second site from the data of ``site``. The ``new_layers`` have no data yet."""
+    """Remove all traces of a second site from the data of ``site``. Skip ``new_layers``, which have no data yet."""
     for member, context in site.contexts.items():
         argv = site.components[member.component].membership.forget_sites(context)
         if argv and member.host in ctx.fleet.wires and context.layer.name not in new_layers:

@@ -1,7 +1,7 @@
 """Store the cluster's state (vault, releases, history) on its servers, so that another computer can take over.
 
 The copies are sealed with the recovery key, and every change to the cluster updates them on all servers.
-Names, numbers and contents that come back from a server are untrusted until `sealing` has opened them.
+Names, numbers and contents that come back from a server are untrusted until `sealing` has verified them.
 
 Each version of the state has a *stamp*; see `Stamp`. A server also keeps an unsealed copy of the stamp in its ledger,
 the file that records what Holdfast has installed there.
@@ -43,7 +43,7 @@ KEY_VARIABLE = "HOLDFAST_RECOVERY_KEY"
 # The last layout (the record of what runs where) of a cluster that lost all its servers. It is kept because it shows
 # which site numbers already have a folder of off-site backups.
 FORMER_LAYOUT = "former-layout.json"
-# The number of recent runs whose plans and journals are included in the state.
+# The number of recent runs whose plans and events are included in the state.
 DETAILED_RUNS = 200
 _TOP_LEVEL_FILES = (VAULT, HOST_KEYS, "ca.crt", LAYOUT, FORMER_LAYOUT, STAMP)
 # These files are not restored after a total loss. All servers are new then, and have other SSH host keys.
@@ -70,7 +70,7 @@ class JoinResult:
 class _SealedCopy:
     """The sealed files on one server, in one storage or in one folder.
 
-    - ``current``: the opened file ``current``; None if the key does not decrypt it.
+    - ``current``: the decrypted file ``current``; None if the key does not decrypt it.
     - ``claimed_stamp``: the unverified stamp from a server's ledger.
     - ``is_obsolete``: whether Holdfast 0.1.0 sealed the files.
     """
@@ -133,19 +133,23 @@ async def push(design: Design, fleet: Fleet, folder: Path, key: str, command: st
     replace(folder.resolve() / STAMP, json.dumps(asdict(stamp)) + "\n", 0o600)
     releases = Releases(folder)
     manifest = {digest: releases.checksum(digest) for digest in sorted(releases.stored_digests())}
-    digests = {sealing.sealed_name(key, checksum): digest for digest, checksum in manifest.items()}
+    digest_by_name = {sealing.sealed_name(key, checksum): digest for digest, checksum in manifest.items()}
     inline_files = {
         CURRENT: base64.b64encode(sealing.seal(key, CURRENT, _pack_current(folder, manifest, interim))).decode()
     }
-    request = {"names": [CURRENT, *digests], "stamp": asdict(stamp) | {"interim": interim}, "files": inline_files}
+    request = {
+        "names": [CURRENT, *digest_by_name],
+        "stamp": asdict(stamp) | {"interim": interim},
+        "files": inline_files,
+    }
 
     @cache
     def seal_release(name: str) -> bytes:
-        return sealing.seal(key, name, releases.archive_path(digests[name]).read_bytes())
+        return sealing.seal(key, name, releases.archive_path(digest_by_name[name]).read_bytes())
 
     async def push_to_host(host: str, wire: Wire) -> None:
         missing = (await agent.ask(wire, "state", request | {"private": _is_private(design, host)}))["missing"]
-        for name in (candidate for candidate in digests if candidate in missing):
+        for name in (candidate for candidate in digest_by_name if candidate in missing):
             upload = {"file_to_store": name, "size_bytes": len(seal_release(name))}
             await agent.ask(wire, "state", upload, single_chunk(seal_release(name)))
         if missing:
@@ -157,7 +161,7 @@ async def push(design: Design, fleet: Fleet, folder: Path, key: str, command: st
 
 
 def _is_private(design: Design, host: str) -> bool:
-    """Return whether only root may read the state on a host. This is false if a member there backs the state up."""
+    """Return whether only root may read the state on a host. False if a member there must read it for backups."""
     parts = (part for member in design.members_on(host) for part in design.parts[member])
     return not any(isinstance(part, Directory) and part.path == STATE_FOLDER for part in parts)
 
@@ -171,11 +175,11 @@ def _pack_current(folder: Path, manifest: Mapping[str, str], interim: bool) -> b
 def _list_small_files(folder: Path, interim: bool) -> Iterator[tuple[str, Path, int]]:
     """Yield all state files except the archives of releases, in the form that `pack_to_bytes` expects."""
     runs = sorted((folder / "runs").glob("*"))
-    journals = [run / name for run in runs for name in SUMMARY_FILES]
-    journals += [run / name for run in runs[-DETAILED_RUNS:] for name in DETAIL_FILES]
+    run_files = [run / name for run in runs for name in SUMMARY_FILES]
+    run_files += [run / name for run in runs[-DETAILED_RUNS:] for name in DETAIL_FILES]
     rollbacks = sorted(folder.glob(f"{ROLLBACK_PREFIX}*")) if interim else []
     top_level_files = (folder / name for name in _TOP_LEVEL_FILES)
-    for path in (*top_level_files, *sorted(folder.glob("release*")), *rollbacks, *journals):
+    for path in (*top_level_files, *sorted(folder.glob("release*")), *rollbacks, *run_files):
         if path.is_file():
             yield str(path.relative_to(folder)), path, 0o600
 
@@ -208,7 +212,7 @@ async def pull_runs(fleet: Fleet, key: str, folder: Path) -> None:
 
 
 async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_SealedCopy]:
-    """Return the hosts' copies. If there are none, raise NoStateError if all hosts answered, else RunError."""
+    """Return the hosts' copies. Raises RunError if none is found (NoStateError if every host has answered)."""
 
     async def fetch_copy(host: str, wire: Wire) -> _SealedCopy | None:
         answer = await agent.ask(wire, "state", {"file_to_read": CURRENT})
@@ -298,17 +302,17 @@ def _select_newest(copies: Sequence[_SealedCopy]) -> CurrentFile:
     """Return the state with the highest sealed stamp. Raises WrongKeyError, or RunError for a state of 0.1.0."""
     if all(copy.is_obsolete for copy in copies):
         raise RunError(f"the cluster's state was written by {OBSOLETE_VERSION}")
-    opened_states = [copy.current for copy in copies if copy.current]
-    newest = max(opened_states, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
-    # The key may have been replaced: it then opens only the copies on servers that missed the replacement. To detect
-    # this, count the unopened copies that claim to be newer. The opened copies must outnumber them.
+    decrypted_states = [copy.current for copy in copies if copy.current]
+    newest = max(decrypted_states, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
+    # If the key has been replaced, it decrypts only the copies on servers that missed the replacement. To detect
+    # this, count the unreadable copies that claim to be newer. The readable ones must outnumber them.
     claimed_stamps = [copy.claimed_stamp for copy in copies if not copy.current]
-    if newest and sum(stamp.has_changes_beyond(newest.stamp) for stamp in claimed_stamps) < len(opened_states):
+    if newest and sum(stamp.has_changes_beyond(newest.stamp) for stamp in claimed_stamps) < len(decrypted_states):
         return newest
     raise WrongKeyError("that is not this cluster's recovery key: it is mistyped, or it was replaced")
 
 
-def _warn_about_copies(copies: Sequence[_SealedCopy], stamp: Stamp) -> Iterator[str]:
+def _list_copy_warnings(copies: Sequence[_SealedCopy], stamp: Stamp) -> Iterator[str]:
     for copy in copies:
         if not copy.current:
             yield f"this recovery key does not open the state on {copy.location}: it needs another key or was altered"
@@ -324,7 +328,7 @@ async def _install_newest(
     if read_stamp(folder).number > current.stamp.number:
         raise RunError(f"{folder} is newer than the stored state of {current.stamp.at}: nothing was changed")
     _refuse_other_origin(current, folder)
-    releases, warnings = Releases(folder), list(_warn_about_copies(copies, current.stamp))
+    releases, warnings = Releases(folder), list(_list_copy_warnings(copies, current.stamp))
     local_digests = releases.stored_digests()
     for digest, checksum in sorted(current.manifest.items()):
         if digest in local_digests and releases.checksum(digest) == checksum:
@@ -355,7 +359,7 @@ def _refuse_other_origin(current: CurrentFile, folder: Path) -> None:
 
 
 async def _fetch_verified_release(copies: Sequence[_SealedCopy], key: str, checksum: str) -> bytes | None:
-    """Return the archive with this SHA-256 from any copy. Raises RunError if it is not found and a read failed."""
+    """Fetch the archive with this SHA-256. If no copy has it, return None, or raise RunError after a read error."""
     name, reasons = sealing.sealed_name(key, checksum), []
     for copy in (candidate for candidate in copies if name in candidate.names):
         try:

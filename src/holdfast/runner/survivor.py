@@ -43,14 +43,14 @@ OPEN_PORTS_SCRIPT = (
 
 
 def format_command(survivor: str) -> str:
-    """Return the command as the lock and tasks record it. A second run finds unfinished work by this text."""
+    """Return the command text stored with the lock and tasks. A later run uses it to find unfinished work."""
     return f"restore --survivor {survivor}"
 
 
 def make_departure_phase(layout: Layout, single_host_design: Design) -> Phase:
     """Return the phase that shrinks a layout to the single host of ``single_host_design``.
 
-    The phase releases all the lost hosts.
+    The lost hosts are listed in ``Phase.released``.
     """
     lost_hosts = layout.host_names - {single_host_design.spec.hosts[0].name}
     return plan_phases(layout, single_host_design, frozenset(lost_hosts))[0]
@@ -62,11 +62,13 @@ def collect_survival_commands(design: Design) -> dict[Member, Survival]:
 
 
 def refuse_missing_copies(design: Design, phase: Phase) -> None:
-    """Raise RunError if the survivor never had, or was still receiving, data that the cluster requires."""
+    """Raise RunError if the survivor lacks a complete copy of any data that the cluster requires."""
     for member, survival in collect_survival_commands(phase.after).items():
         # A member that offers no service in the current design only votes, and has no data.
-        serves = member in design.declarations and design.declarations[member].offers
-        if survival.assess_argv and not (serves and member.host in phase.start.settled_copies(member.component)):
+        offers_service = member in design.declarations and design.declarations[member].offers
+        if survival.assess_argv and not (
+            offers_service and member.host in phase.start.settled_copies(member.component)
+        ):
             raise RunError(
                 f"{member.host} has no complete copy of layer {phase.after.contexts[member].layer.name}; nothing was "
                 "changed. Bring back a host that has one, or restore the backups (docs/how-to/backups.md)"
@@ -138,7 +140,7 @@ async def _update_programs(ctx: RunContext, survivor: str) -> None:
     await install_program(ctx, (survivor,))
     launchers = {}
     for member in ctx.design.members_on(survivor):
-        # A file that is tied to a unit waits for the apply, which also writes the settings of that unit.
+        # Skip the files that belong to a unit: the next apply writes them together with that unit's settings.
         files = [part for part in ctx.design.parts[member] if isinstance(part, File) and not part.unit]
         launchers[member] = [file for file in files if is_launcher(file)]
     await act_on_hosts(ctx, launchers)
@@ -192,7 +194,7 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
                 await remote_tasks.carry_out(ctx, task)
             # The survivor writes its off-site backups to a new folder. Record the number of that folder, so that a
             # cluster that is rebuilt later does not start from the outdated backups in the old folder.
-            last_folder = design.spec.site_number if offsite_folder_of(design.spec) else 0
-            write_layout(cluster.vault.path.parent, replace(layout_of(design), highest_folder_number=last_folder))
+            folder_number = design.spec.site_number if offsite_folder_of(design.spec) else 0
+            write_layout(cluster.vault.path.parent, replace(layout_of(design), highest_folder_number=folder_number))
             run.end("done")
             await cluster.save_state(ctx, command)

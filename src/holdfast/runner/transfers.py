@@ -29,8 +29,8 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.lock import heartbeats
 from holdfast.wire.base import Wire, WireError
 
-# The maximum number of passes of a copy, which is repeated if files vanish during it. Engines delete files only every
-# few hours, so a few passes are enough.
+# Copying is repeated if files vanish meanwhile, up to this number of passes. Engines delete files only every few
+# hours, so a few passes are enough.
 MAX_PASSES = 5
 # flock(1) holds the lock of a history for as long as this script runs. The script reads the operator's heartbeats
 # from standard input, and exits a minute after the last one.
@@ -66,13 +66,13 @@ class HistoryStore:
 
     @asynccontextmanager
     async def locked(self) -> AsyncIterator[None]:
-        """Wait for running maintenance of the history to end, and block further maintenance."""
+        """Hold the history's lock: wait until any maintenance has ended, and block further maintenance."""
         if not self.history.lock:
             yield
             return
-        lock = ("runuser", "-u", self.history.user, "--", "flock", f"--timeout={DATA_TIMEOUT_S}", self.history.lock)
+        flock = ("runuser", "-u", self.history.user, "--", "flock", f"--timeout={DATA_TIMEOUT_S}", self.history.lock)
         try:
-            async with aclosing(self.wire.lines((*lock, "bash", "-c", HOLD_LOCK_SCRIPT), heartbeats())) as lines:
+            async with aclosing(self.wire.lines((*flock, "bash", "-c", HOLD_LOCK_SCRIPT), heartbeats())) as lines:
                 await anext(lines)
                 yield
         except WireError as error:
@@ -107,7 +107,7 @@ def _warn_of_gap(ctx: RunContext, history: History, keeper: str, dead_host: str)
 
 
 async def has_lost_copy(ctx: RunContext, transfer: Transfer) -> bool:
-    """Return whether a seeded host is empty again, as after a reinstall, and can be reseeded. Raises RunError."""
+    """Return whether the target has lost its copy since seeding, and can be seeded again. Raises RunError."""
     final_keepers = history_hosts(layout_of(ctx.design), transfer.component)
     if transfer.target not in final_keepers or transfer.source not in ctx.fleet.wires:
         return False
@@ -121,8 +121,8 @@ async def has_lost_copy(ctx: RunContext, transfer: Transfer) -> bool:
 
 
 async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
-    """Give new hosts a copy of the history, before their engines start. Raises RunError."""
-    pairs = []
+    """Give new keepers a copy of the history, before their engines start. Raises RunError."""
+    store_pairs = []
     for transfer in transfers:
         for member, history in _list_histories(ctx, transfer.component, transfer.target):
             users = [part for part in ctx.design.parts[member] if isinstance(part, User)]
@@ -137,9 +137,9 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
                 ctx.report(f"{target.host}: its old history was moved to {moved_to}; delete it to free space")
             # This first pass may take hours, so it does not take the lock, and backups continue meanwhile.
             if await mirror(ctx, source, target):
-                pairs.append((source, target))
-    # A history without immutable files cannot catch up later. It is copied last, so that it misses the least.
-    for source, target in sorted(pairs, key=lambda pair: not pair[0].history.immutable_files):
+                store_pairs.append((source, target))
+    # A history without immutable files cannot catch up later. It is copied last, so that its copy is recent.
+    for source, target in sorted(store_pairs, key=lambda pair: not pair[0].history.immutable_files):
         ctx.report(f"copying new files in {source.history.folder} on {source.host}, once maintenance has ended")
         async with source.locked():
             await _mirror_until_stable(ctx, source, target)
@@ -261,7 +261,7 @@ async def _copy(
 
 
 def _list_histories(ctx: RunContext, component: str, host: str) -> Iterator[tuple[Member, History]]:
-    """Yield each member on a host that has a history in the component's layer, with that history."""
+    """Yield (member, history) for each history that the component's layer has on ``host``."""
     for member in ctx.design.members_on(host):
         context, membership = ctx.design.contexts[member], ctx.design.components[member.component].membership
         if context.layer.name == layer_of(ctx.design, component) and (history := membership.history(context)):

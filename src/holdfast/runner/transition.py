@@ -2,7 +2,7 @@
 
 The *layout* is the stored record of which members run on which hosts. It is written before each step that changes it,
 so the next apply can resume an interrupted transition, with the same cluster file or a different one. A member that
-is still joining or leaving is marked there as *unsettled*. The *previous file* is the cluster file before the edit.
+is still joining or leaving is marked there as *unsettled*.
 """
 
 import json
@@ -91,8 +91,8 @@ def write_layout(folder: Path, layout: Layout) -> None:
 
 def forget_layout(folder: Path) -> None:
     """Forget a cluster's servers after all were lost, so that the next apply may name any other hosts."""
-    if (layout := folder.resolve() / LAYOUT).exists():
-        files.move(layout, layout.with_name(FORMER_LAYOUT))
+    if (layout_file := folder.resolve() / LAYOUT).exists():
+        files.move(layout_file, layout_file.with_name(FORMER_LAYOUT))
 
 
 def refuse_layout(folder: Path, design: Design) -> None:
@@ -133,7 +133,7 @@ class Transition:
         write_layout(self.folder, layout)
 
     async def check_and_describe(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
-        """Describe the steps. Raises RunError if they are unsafe now, UnreachableError if an old host is down."""
+        """Describe the steps. Raises RunError if they are unsafe now, UnreachableError if a leaving host is down."""
         if not self.phases:
             return ()
         known_hosts = {identifier for host in self.phases[0].start.hosts for identifier in (host.name, host.address)}
@@ -182,15 +182,15 @@ class Transition:
             enumerate((repository for name in names for repository in first_phase.start.archives[name]), start=1)
         )
         dropped_repositories = set(repositories.values()) - surviving_repositories - self.excluded_hosts
-        # During a transfer the listings cannot be compared, because hosts are configured with different repositories.
+        # During a transfer the inventories cannot be compared, because the hosts use different repositories.
         if first_phase.start.transfers or not dropped_repositories:
             return []
         if await is_standby_site(first_phase.before, fleet):
             # A standby site cannot make backups, and starts with a full one when it takes over.
             return []
         inventories = await list_backups(first_phase.before, fleet, thorough=False)
-        # ``repositories`` is numbered as in the previous file, and the servers report the same numbers.
-        backed_up = {
+        # ``repositories`` is numbered as in the previous cluster file, and the servers report the same numbers.
+        backed_up_databases = {
             inventory.database
             for inventory in inventories
             if repositories.get(inventory.repository_number, inventory.location) in surviving_repositories
@@ -198,14 +198,16 @@ class Transition:
         }
         # A database is missing from the inventories if its listing failed. After an interrupted apply that is
         # expected, because a half-changed member cannot list its backups.
-        unlisted_names = []
+        unlisted_databases = []
         if not first_phase.start.unsettled_members:
-            unlisted_names = find_unlisted_backups(first_phase.before, self.excluded_hosts, inventories)
+            unlisted_databases = find_unlisted_backups(first_phase.before, self.excluded_hosts, inventories)
         return [
             f"no remaining repository has a backup of {name}. "
             "Run holdfast backup run with the previous cluster file first"
-            + (f"; if {name} is new, add it in a separate apply" if name in unlisted_names else "")
-            for name in sorted({*unlisted_names, *(inventory.database for inventory in inventories)} - backed_up)
+            + (f"; if {name} is new, add it in a separate apply" if name in unlisted_databases else "")
+            for name in sorted(
+                {*unlisted_databases, *(inventory.database for inventory in inventories)} - backed_up_databases
+            )
         ]
 
     @asynccontextmanager
@@ -362,8 +364,8 @@ def make_phase_fleet(design: Design, fleet: Fleet, former_wires: Mapping[Host, W
 async def _replan(ctx: RunContext) -> Plan:
     host_states, failures = await inspect_hosts(ctx.design, ctx.fleet, ctx.values)
     plan = make_plan(ctx.design, host_states, failures, ctx.secret_names)
-    # A takeover stops a service that Holdfast does not manage. Those that the operator confirmed are already done, so
-    # any takeover in this plan is unconfirmed.
+    # A takeover stops a service that Holdfast does not manage. The confirmed takeovers are already done, so the
+    # operator has not agreed to any in this plan.
     if reasons := failures | {change.member.host: change.description for change in plan.takeovers}:
         raise RunError("; ".join(f"{host}: {reason}" for host, reason in reasons.items()))
     return plan

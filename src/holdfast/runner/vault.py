@@ -55,7 +55,7 @@ SEPARATE_CAS = "pki/apart"
 ID = "vault/id"
 CLUSTER = "vault/cluster"
 RECOVERY = "vault/recovery"
-# Shorter secrets, such as a number that an operator has set, occur in many harmless texts and are not masked.
+# Secrets shorter than this are not masked in output, because they also occur in harmless text.
 MIN_SECRET_LENGTH = 6
 # Values under these prefixes are not secrets of a layer.
 _RESERVED_PREFIXES = ("pki/", "vault/", "rotation/", f"{PUBLIC_KEY_PREFIX}/", OPERATOR_SECRET_PREFIX, TOKEN_PREFIX)
@@ -113,7 +113,7 @@ class Vault:
                 "keep each cluster file in a folder of its own"
             )
         for secret in design.secrets():
-            self._provide_secret(secret)
+            self._ensure_secret(secret)
         computed_values = {ID: self.id, OWN_NAMES: value_mark(OWN_NAMES)} | self._ensure_certificates(design, now)
         computed_values[GENERATION] = self._values.get(GENERATION, "")
         computed_values |= {
@@ -123,7 +123,7 @@ class Vault:
         }
         if design.spec.ssh.operators:
             computed_values[LAB_KEY] = _read_lab_public_key(self.path.parent / LAB_KEY_FILE)
-        # A secret that is added during a rotation has no old and new value, so its one value serves as both.
+        # A secret that is added during a rotation has only one value, which serves as both the old and the new one.
         rotating_secrets = design.secrets() if self.phase.overlaps else ()
         rotation_defaults = {
             make_name(secret.name): self._values[secret.name]
@@ -184,7 +184,7 @@ class Vault:
             values[old_value_name(f"{BROWSER_CA}.crt")] = values[f"{BROWSER_CA}.crt"]
             values |= {name: values[new_value_name(name)] for name in values if new_value_name(name) in values}
         elif phase is Phase.REVOKE:
-            # A new generation makes the servers replace the keys that they share. Start it only now: the earlier
+            # A new generation makes the servers replace their shared keys. It must not start sooner: the earlier
             # phases accept the old certificates, so a thief could have used a stolen one to fetch the new keys.
             self.start_generation()
         elif phase is Phase.NONE:
@@ -245,7 +245,7 @@ class Vault:
             self._values[f"{LOST_HOST_PREFIX}{now:.0f}/{host}"] = records.to_json(lost_host)
 
     def record_import(self, layer: str) -> None:
-        """Record a finished import. If the application has `closed_until_import` set, the next apply opens it."""
+        """Record a finished import. The next apply then opens a `closed_until_import` application to visitors."""
         self._values[f"{IMPORTED_PREFIX}{layer}"] = "yes"
 
     def forget_imports(self) -> None:
@@ -253,7 +253,7 @@ class Vault:
         self._values = {name: text for name, text in self._values.items() if not name.startswith(IMPORTED_PREFIX)}
 
     def store_public_keys(self, public_keys: Mapping[str, str]) -> None:
-        """Store the hosts' public keys, which the other hosts still need while one is down."""
+        """Store the hosts' public keys, so that a host's key is available even while that host is down."""
         self._values |= public_keys
 
     @property
@@ -290,7 +290,7 @@ class Vault:
 
     @property
     def has_unsaved_changes(self) -> bool:
-        """Whether there are unsaved changes."""
+        """Whether any value has changed since the vault was opened or last saved."""
         return self._values != self._saved
 
     def save(self) -> None:
@@ -308,7 +308,7 @@ class Vault:
             bundle = browser_ca + self._values.get(old_value_name(f"{BROWSER_CA}.crt"), "")
             files.replace(self.path.parent.resolve() / "ca.crt", bundle)
 
-    def _provide_secret(self, secret: Secret) -> None:
+    def _ensure_secret(self, secret: Secret) -> None:
         if secret.set_by_operator:
             return
         if secret.file:

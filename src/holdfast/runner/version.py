@@ -1,4 +1,4 @@
-"""Allow a cluster to be changed only by the Holdfast version that applied it last, or a newer one."""
+"""Prevent an older version of Holdfast from changing a cluster that a newer version has changed."""
 
 import re
 

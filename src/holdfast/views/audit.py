@@ -9,7 +9,7 @@ from holdfast.views.findings import finding_lines
 from holdfast.views.page import BLANK, Line, as_page, make_line
 from holdfast.views.report.document import banner, html_document, markdown_to_html
 from holdfast.views.report.markdown import bullets, escape_markdown, table
-from holdfast.views.symbols import SEVERITIES, StyledSymbol
+from holdfast.views.symbols import SEVERITY_SYMBOLS, StyledSymbol
 from holdfast.views.text import capitalize_first, clean, counted, format_list
 
 CLEAN_SYMBOL, UNKNOWN_SYMBOL = StyledSymbol("●", "bold green"), StyledSymbol("?", "magenta")
@@ -43,16 +43,16 @@ def audit_lines(audit: Audit) -> Iterator[Line]:
     """Render an audit for the terminal, with the most severe findings first."""
     marker = UNKNOWN_SYMBOL if audit.incomplete_checks else CLEAN_SYMBOL
     if audit.findings:
-        marker = SEVERITIES[audit.findings[0].severity]
+        marker = SEVERITY_SYMBOLS[audit.findings[0].severity]
     yield make_line((f"{marker.symbol} {audit.cluster}", marker.style), f": {headline(audit)}")
     yield BLANK
     new_findings = set(audit.new_findings)
     for finding in audit.findings:
         label = f"{finding.severity.label} new" if finding in new_findings else finding.severity.label
         yield from finding_lines(finding, label)
-    for failed_check in audit.incomplete_checks:
-        prefix = f"{format_list(failed_check.hosts)}: " if failed_check.hosts else ""
-        yield make_line(UNKNOWN_SYMBOL, f" {prefix}{clean(failed_check.reason)}", hang=2)
+    for incomplete_check in audit.incomplete_checks:
+        prefix = f"{format_list(incomplete_check.hosts)}: " if incomplete_check.hosts else ""
+        yield make_line(UNKNOWN_SYMBOL, f" {prefix}{clean(incomplete_check.reason)}", hang=2)
     if audit.previous_audit_at:
         counts = f"{len(audit.new_findings)} new, {len(audit.resolved_findings)} gone"
         yield BLANK
@@ -64,9 +64,9 @@ def audit_lines(audit: Audit) -> Iterator[Line]:
         yield make_line((f"{check.name}: {clean(check.scope)}", "dim"))
 
 
-def format_minute(iso: str) -> str:
+def format_minute(timestamp: str) -> str:
     """Format an ISO timestamp as date, hour and minute."""
-    return clean(iso)[:16].replace("T", " ")
+    return clean(timestamp)[:16].replace("T", " ")
 
 
 def audit_markdown(audit: Audit) -> str:

@@ -14,7 +14,7 @@ from holdfast.views.page import BLANK, Line, as_page, columns, make_line
 from holdfast.views.text import clean
 
 _TITLES = ("repository", "restorable from (UTC)", "to", "backups", "size", "last restore test")
-_VERDICTS = {
+_VERDICT_MESSAGES = {
     Verdict.DELETABLE: "a thief with the keys of {} can delete these backups",
     Verdict.LOCKED: "a thief with the keys of {} cannot delete new files",
     Verdict.PROTECTED: "a thief with the keys of {} cannot delete these backups",
@@ -26,7 +26,7 @@ _VERDICTS = {
 def backups_lines(repositories: Sequence[BackupListing], canaries: Sequence[Canary] = ()) -> Iterator[Line]:
     """Render each database's repositories and their problems, followed by the ``canaries``.
 
-    A canary is the result of trying to delete a test file in an off-site storage with the credentials of a server.
+    A canary records whether a server's credentials were able to delete a test file in an off-site storage.
     """
     if not repositories:
         yield make_line(("✖ there are no backups", "bold red"), ": add `backup: {}` under `layers`")
@@ -45,7 +45,7 @@ def backups_lines(repositories: Sequence[BackupListing], canaries: Sequence[Cana
 
 
 def _canary_line(canary: Canary) -> Line:
-    message = f"{canary.place}: {_VERDICTS[canary.verdict].format(canary.host)}: {clean(canary.why)}"
+    message = f"{canary.place}: {_VERDICT_MESSAGES[canary.verdict].format(canary.host)}: {clean(canary.why)}"
     if canary.verdict is Verdict.PROTECTED:
         return make_line((f"✔ {message}", "green"), hang=2)
     return make_line((f"▲ {message}", "yellow"), '. See "Out of reach of a thief" in docs/how-to/backups.md', hang=2)

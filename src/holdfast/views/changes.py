@@ -14,22 +14,22 @@ from holdfast.model.task import Task
 from holdfast.runner.operation import MatchRelease, Patch, Restart
 from holdfast.runner.plan import Change, Plan
 from holdfast.views.page import BLANK, Line, as_page, columns, make_line
-from holdfast.views.symbols import ACTIONS, EFFECTS
+from holdfast.views.symbols import ACTION_STYLES, EFFECT_STYLES
 from holdfast.views.text import clean, counted, format_list
 
-# Up to this many additions to a member are listed; more are only counted.
+# If a new member has more additions than this, they are counted instead of listed.
 _MAX_LISTED_ADDITIONS = 2
 _RESTART_NOTICE = (
     "Whenever their peers change, the remaining members may restart one at a time; a leader switches over first."
 )
-_KINDS = ("program", "package", "user", "directory", "archive", "file", "link", "unit", "step")
+_PART_KINDS = ("program", "package", "user", "directory", "archive", "file", "link", "unit", "step")
 
 
 @as_page
 def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> Iterator[Line]:
     """Render a plan. ``diffs`` adds the changed lines of each file; ``verbose`` lists every change separately."""
     for takeover in plan.takeovers:
-        host_label = (f"✖ {takeover.member.host}", EFFECTS[Effect.TAKEOVER])
+        host_label = (f"✖ {takeover.member.host}", EFFECT_STYLES[Effect.TAKEOVER])
         yield make_line(host_label, f": {clean(takeover.description)}", hang=2)
     if plan.takeovers:
         yield BLANK
@@ -61,13 +61,13 @@ def step_lines(*steps: Task | Plan | Restart | MatchRelease | Patch) -> Iterator
             continue
         yield make_line((step.description, "bold"), hang=2)
         yield make_line(step.reason, indent=2)
-        interruption = (f"interrupts: {step.interruption}", EFFECTS[Effect.RESTART])
+        interruption = (f"interrupts: {step.interruption}", EFFECT_STYLES[Effect.RESTART])
         yield make_line(interruption if step.interruption else ("interrupts nothing", "green"), indent=2)
 
 
 @as_page
 def removal_lines(design: Design, without: frozenset[str]) -> Iterator[Line]:
-    """Render what removing a cluster does, and which data stays. The hosts in ``without`` are not touched."""
+    """Render the effects of removing a cluster, and the data that stays. The hosts in ``without`` are skipped."""
     hosts = [host.name for host in design.spec.hosts if host.name not in without]
     data_folders = ((member, folder) for member in design.members for folder in data_folders_of(design, member))
     hosts_by_folder = group_by_key(((member.component, folder), member.host) for member, folder in data_folders)
@@ -82,9 +82,9 @@ def removal_lines(design: Design, without: frozenset[str]) -> Iterator[Line]:
 
 
 def _select_changes_to_summarize(changes: Sequence[Change], on_new_host: bool) -> Sequence[Change]:
-    """Return those changes of a member that are shown only as a count.
+    """Return the changes to count instead of listing them. All ``changes`` belong to one member.
 
-    On a new host, these are the additions, steps and units. On other hosts, changes are summarized only if the member
+    On a new host, these are the additions, steps and units. On other hosts, changes are counted only if the member
     itself is new.
     """
     if on_new_host:
@@ -114,20 +114,20 @@ def _summary_rows(changes_by_member: Mapping[Member, Sequence[Change]]) -> Itera
         for member, changes in changes_by_member.items()
     )
     for (component, part_counts, effect), hosts in rows.items():
-        name = Text.assemble(("+", ACTIONS["+"]), " ", (component, "bold"))
+        name = Text.assemble(("+", ACTION_STYLES["+"]), " ", (component, "bold"))
         yield name, Text(f"on {format_list(hosts)}"), Text(f"{part_counts}  ").append_text(_effect_label(effect))
 
 
 def count_part_kinds(changes: Iterable[Change]) -> str:
     """Count the changed parts by kind: ``3 packages, 1 user, 5 files``."""
     counts = Counter(change.key.partition(":")[0] for change in changes)
-    return ", ".join(counted(counts[kind], kind) for kind in _KINDS if counts[kind])
+    return ", ".join(counted(counts[kind], kind) for kind in _PART_KINDS if counts[kind])
 
 
 def _member_block(member: Member, changes: Sequence[Change], diffs: bool) -> Iterable[Line]:
     actions = {change.action for change in changes}
     action = actions.pop() if len(actions) == 1 else "~"
-    yield make_line((action, ACTIONS[action]), " ", (member.name, "bold"), indent=2)
+    yield make_line((action, ACTION_STYLES[action]), " ", (member.name, "bold"), indent=2)
     for change in changes:
         yield _change_line(change)
         if diffs:
@@ -136,7 +136,7 @@ def _member_block(member: Member, changes: Sequence[Change], diffs: bool) -> Ite
 
 
 def _change_line(change: Change) -> Line:
-    text = Text.assemble((change.action, ACTIONS[change.action]), " ", clean(change.description))
+    text = Text.assemble((change.action, ACTION_STYLES[change.action]), " ", clean(change.description))
     if change.effect is not Effect.NONE:
         text.append("  ").append_text(_effect_label(change.effect))
     if change.drift:
@@ -145,7 +145,7 @@ def _change_line(change: Change) -> Line:
 
 
 def _effect_label(effect: Effect) -> Text:
-    return Text("" if effect is Effect.NONE else f"[{effect.label}]", EFFECTS[effect])
+    return Text("" if effect is Effect.NONE else f"[{effect.label}]", EFFECT_STYLES[effect])
 
 
 def clean_line(line: str) -> str:
@@ -182,7 +182,7 @@ def _describe_interruptions(plan: Plan) -> Text:
         Effect.FAILOVER: f"{counted(counts[Effect.FAILOVER], 'failover')} (planned, by switchover)",
         Effect.RESTART: f"{counted(counts[Effect.RESTART], 'restart')} (one member at a time)",
     }
-    if phrases := [Text(phrase, EFFECTS[effect]) for effect, phrase in descriptions.items() if counts[effect]]:
+    if phrases := [Text(phrase, EFFECT_STYLES[effect]) for effect, phrase in descriptions.items() if counts[effect]]:
         return Text("interrupts: ").append_text(Text(", ").join(phrases))
     reloads = counts[Effect.RELOAD]
     return Text("interrupts nothing" + (f" ({counted(reloads, 'reload')})" if reloads else ""), "green")

@@ -8,14 +8,14 @@ from holdfast.model.probes import State
 from holdfast.views.findings import finding_lines
 from holdfast.views.go_live import Checklist, Result
 from holdfast.views.page import BLANK, Line, as_page, make_line
-from holdfast.views.symbols import SEVERITIES, STATES, StyledSymbol
+from holdfast.views.symbols import SEVERITY_SYMBOLS, STATE_SYMBOLS, StyledSymbol
 
 _SYMBOLS = {
-    Result.OK: STATES[State.OK],
+    Result.OK: STATE_SYMBOLS[State.OK],
     Result.SKIPPED: StyledSymbol("·", "dim"),
-    Result.MANUAL: SEVERITIES[Severity.LOW],
-    Result.UNKNOWN: STATES[State.UNKNOWN],
-    Result.OPEN: SEVERITIES[Severity.HIGH],
+    Result.MANUAL: SEVERITY_SYMBOLS[Severity.LOW],
+    Result.UNKNOWN: STATE_SYMBOLS[State.UNKNOWN],
+    Result.OPEN: SEVERITY_SYMBOLS[Severity.HIGH],
 }
 
 

@@ -8,9 +8,8 @@ from holdfast.model.outage import UNTIL_REPAIRED, Impact, Outage
 from holdfast.views.page import BLANK, Line, as_page, make_line
 from holdfast.views.text import format_list
 
-# The most failures to name in one group.
-MAX_NAMES = 8
-IMPACTS = {
+MAX_NAMES_PER_GROUP = 8
+IMPACT_DESCRIPTIONS = {
     Impact.CACHE: "requests that depend on the cache fail",
     Impact.UPLOADS: "uploaded files are unavailable",
     Impact.SOME_VISITORS: "some visitors cannot reach the service",
@@ -56,7 +55,7 @@ def _group_lines(costs: Iterable[Cost]) -> Iterator[Line]:
     if not groups:
         yield make_line("  nothing more")
     for outages, names in groups.items():
-        yield make_line("  ", (format_list(names, MAX_NAMES), "bold"), hang=4)
+        yield make_line("  ", (format_list(names, MAX_NAMES_PER_GROUP), "bold"), hang=4)
         for name, outage in outages:
             yield make_line(f"{name}: {describe_outage(outage)}", indent=4, hang=2)
         if not outages:
@@ -78,7 +77,7 @@ def describe_visitor_impact(cost: Cost) -> str:
     phrases = []
     for impact, seconds in reversed(tuple(cost.impact_durations_s.items())):
         if seconds == UNTIL_REPAIRED:
-            phrases.append(f"{IMPACTS[impact]} until the failure is repaired")
+            phrases.append(f"{IMPACT_DESCRIPTIONS[impact]} until the failure is repaired")
         elif cost.longest_impact_s < UNTIL_REPAIRED:
-            phrases.append(f"{IMPACTS[impact]} for up to {seconds:g} s")
+            phrases.append(f"{IMPACT_DESCRIPTIONS[impact]} for up to {seconds:g} s")
     return "; ".join(phrases) or "visitors notice nothing"

@@ -1,10 +1,10 @@
-"""Render findings. Every check uses `finding_lines`, so that they all look alike."""
+"""Render findings. Every check uses `finding_lines`, so that all findings look alike."""
 
 from collections.abc import Iterator, Sequence
 
 from holdfast.model.finding import Finding
 from holdfast.views.page import BLANK, Line, as_page, make_line, remedy_line
-from holdfast.views.symbols import SEVERITIES, StyledSymbol
+from holdfast.views.symbols import SEVERITY_SYMBOLS, StyledSymbol
 from holdfast.views.text import clean, counted, format_list
 
 
@@ -13,7 +13,7 @@ def finding_lines(finding: Finding, label: str = "", styled_symbol: StyledSymbol
 
     ``label`` is printed after the symbol. ``styled_symbol`` replaces the symbol and colour of the finding's severity.
     """
-    styled_symbol = styled_symbol or SEVERITIES[finding.severity]
+    styled_symbol = styled_symbol or SEVERITY_SYMBOLS[finding.severity]
     marker = (f"{styled_symbol.symbol} {label}".rstrip(), styled_symbol.style)
     location = (clean(finding.location) or format_list(finding.hosts), "bold")
     yield make_line(marker, " ", location, f": {clean(finding.message)}", hang=2)

@@ -1,4 +1,4 @@
-"""The checklist for going live. `ITEMS` is the source of `holdfast check go-live` and of its documentation page."""
+"""The checklist for going live. Both `holdfast check go-live` and its documentation page are built from `ITEMS`."""
 
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
@@ -20,12 +20,12 @@ from holdfast.runner.plan import Plan
 from holdfast.views.description.subject import RunRecord, Subject
 from holdfast.views.text import counted, format_list, unique
 
-# Older test results no longer count as evidence.
+# Tests older than this no longer count as evidence.
 MAX_AGE = timedelta(days=30)
 
 
 class Result(StrEnum):
-    """An item's status.
+    """The result of checking an item.
 
     ``OPEN`` means that the item is not done yet, ``UNKNOWN`` that the check got no answer, and ``MANUAL`` that only a
     person can check the item.
@@ -39,7 +39,7 @@ class Result(StrEnum):
 
 
 class Outcome(NamedTuple):
-    """An item's status and the reason for it."""
+    """An item's result and the reason for it."""
 
     result: Result
     reason: str = ""
@@ -174,11 +174,11 @@ def _check_restore(facts: ChecklistFacts) -> Outcome:
 def _check_ransomware(facts: ChecklistFacts) -> Outcome:
     if not facts.subject.offsite_locations:
         return _NO_STORAGE
-    # A canary is the result of trying to delete a test file in a storage with a server's credentials.
-    results = [result for result in facts.canaries() if result.verdict is not canary.Verdict.UNKNOWN]
-    untested_storages = sorted(set(facts.subject.offsite_locations) - {result.place for result in results})
+    # Each canary records an attempt to delete a test file from a storage, using a server's credentials.
+    attempts = [attempt for attempt in facts.canaries() if attempt.verdict is not canary.Verdict.UNKNOWN]
+    untested_storages = sorted(set(facts.subject.offsite_locations) - {attempt.place for attempt in attempts})
     problems = (
-        f"{result.place}: {result.why}" for result in results if result.verdict is not canary.Verdict.PROTECTED
+        f"{attempt.place}: {attempt.why}" for attempt in attempts if attempt.verdict is not canary.Verdict.PROTECTED
     )
     return _make_outcome(problems, (f"{storage} could not be tested" for storage in untested_storages))
 
@@ -251,7 +251,7 @@ def _check_drills(facts: ChecklistFacts) -> Outcome:
     )
 
 
-# The items are in the order in which to do them: those that change the cluster come before the tests.
+# The operator works through the items in this order. Those that change the cluster come before the tests.
 ITEMS = (
     Item(
         "design",

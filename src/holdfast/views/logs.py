@@ -10,10 +10,10 @@ ERROR, WARNING = LEVELS.index("error"), LEVELS.index("warning")
 def log_line(line: LogLine) -> Line:
     """Format a log line as time, host, unit and message. Errors are red, and warnings yellow."""
     unit = clean(line.unit.removesuffix(".service"))
-    head = f"{line.at.astimezone():%Y-%m-%d %H:%M:%S}  {clean(line.host)}  {unit}  "
+    prefix = f"{line.at.astimezone():%Y-%m-%d %H:%M:%S}  {clean(line.host)}  {unit}  "
     colour = ""
     if line.level <= ERROR:
         colour = "red"
     elif line.level == WARNING:
         colour = "yellow"
-    return make_line((head, "dim"), (clean(line.text), colour), hang=2)
+    return make_line((prefix, "dim"), (clean(line.text), colour), hang=2)

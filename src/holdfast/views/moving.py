@@ -14,7 +14,7 @@ MAX_TABLES_SHOWN = 20
 
 
 def describe_dump_contents(name: str, contents: DumpContents) -> Iterable[str]:
-    """Yield a dump's table and row counts, and the objects that are not loaded as written."""
+    """Yield a dump's table and row counts, and the objects that the import changes or skips."""
     yield f"{name}: {counted(len(contents.rows), 'table')}, {counted(sum(contents.rows.values()), 'row')}"
     for sentence, objects in contents.changes.items():
         yield f"- {sentence}: {clean(format_list(tuple(objects)))}"
@@ -23,18 +23,18 @@ def describe_dump_contents(name: str, contents: DumpContents) -> Iterable[str]:
 def arrival_lines(
     sent_rows: Mapping[str, int], loaded_rows: Mapping[str, int | None], files: Mapping[str, tuple[Size, Size]]
 ) -> RenderableType:
-    """Render a table that compares the rows, files and bytes that were sent with those that arrived.
+    """Render the numbers of rows, files and bytes that were sent, beside the numbers that arrived.
 
     Every database table whose counts differ is listed, followed by the largest other tables. ``sent_rows`` and
-    ``loaded_rows`` map tables to their row counts. ``files`` maps each folder to its sent and its arrived size.
+    ``loaded_rows`` map tables to their row counts. ``files`` maps each folder to (size sent, size received).
     """
-    rows = [heading_row("", "sent", "arrived")]
+    report_rows = [heading_row("", "sent", "arrived")]
     if sent_rows:
-        rows += [_comparison_row(*counts) for counts in _count_rows(sent_rows, loaded_rows)]
+        report_rows += [_comparison_row(*counts) for counts in _count_rows(sent_rows, loaded_rows)]
     for location, (sent_size, arrived_size) in files.items():
-        rows.append(_comparison_row(f"files {location}", sent_size.file_count, arrived_size.file_count))
-        rows.append(_comparison_row(f"bytes {location}", sent_size.size_bytes, arrived_size.size_bytes))
-    return Page(columns(rows))
+        report_rows.append(_comparison_row(f"files {location}", sent_size.file_count, arrived_size.file_count))
+        report_rows.append(_comparison_row(f"bytes {location}", sent_size.size_bytes, arrived_size.size_bytes))
+    return Page(columns(report_rows))
 
 
 def _count_rows(

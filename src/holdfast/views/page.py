@@ -79,9 +79,10 @@ def columns(rows: Iterable[Sequence[Text]], indent: int = 0) -> tuple[Line, ...]
     If a line is too long for the terminal, its continuation lines are indented to the start of the last column.
     """
     table = [list(row) for row in rows]
-    count = max((len(row) for row in table), default=0)
+    column_count = max((len(row) for row in table), default=0)
     widths = [
-        max((row[index].cell_len for row in table if index < len(row)), default=0) for index in range(count - 1)
+        max((row[index].cell_len for row in table if index < len(row)), default=0)
+        for index in range(column_count - 1)
     ]
     hang = indent + sum(widths) + COLUMN_GAP * len(widths)
     return tuple(Line(_join_cells(row, widths, indent), hang) for row in table)

@@ -12,7 +12,7 @@ from holdfast.views.text import unique
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A client member's use of one kind of service, such as ``sql``, that a server member offers.
+    """The dependency of a client member on a server member for one kind of service, such as ``sql``.
 
     A link combines all bindings of the design that have this client, server and kind.
 
@@ -110,8 +110,8 @@ def layer_of(design: Design, component: str) -> str:
     kind = design.components[component].kind
     if kind or offered_ports(design, component):
         return kind
-    neighbours = (binding.server.component for binding in design.bindings if binding.client.component == component)
-    return next((layer for name in neighbours if (layer := design.components[name].kind)), "")
+    servers = (binding.server.component for binding in design.bindings if binding.client.component == component)
+    return next((layer for name in servers if (layer := design.components[name].kind)), "")
 
 
 def peer_reasons(design: Design, component: str) -> tuple[str, ...]:

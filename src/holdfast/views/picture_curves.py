@@ -7,7 +7,7 @@ from holdfast.model.member import Member
 from holdfast.views.picture import Link
 from holdfast.views.picture_layout import BOX_HEIGHT, GUTTER, Box, PictureLayout
 
-# The margin at each end of a box's edge in which no curve attaches.
+# Curves attach at least this far from the corners of a box.
 _ATTACHMENT_MARGIN = 24
 # A curve avoids boxes by running down the gutter, which is the free space beside the boxes of a host. Each gutter has
 # two vertical tracks for curves, which are this far apart.
@@ -50,7 +50,7 @@ def _attachment_x(box: Box, linked_components: list[str], component: str) -> flo
 
 
 def drawable_links(layout: PictureLayout, links: Iterable[Link]) -> tuple[Link, ...]:
-    """Return the links that the picture shows: downward connections between members that have boxes."""
+    """Return the links that the picture shows: connections from one box to another in a lower row."""
     return tuple(
         link
         for link in links

@@ -60,17 +60,17 @@ class PictureLayout:
     """The picture's size and the positions of its elements.
 
     - ``rows``: for each component, the y coordinate of the top edge of its boxes. The topmost row comes first.
-    - ``zones``, ``host_boxes``: the frame of each zone and the card of each host, by name.
+    - ``zones``, ``cards``: the frame of each zone and the card of each host, by name.
     - ``boxes``: the box of each member that does not belong to a system component.
     - ``chips``: the chip of each member of a system component.
-    - ``entry_point``: the box above the zones that stands for the address at which visitors arrive.
+    - ``entry_point``: the box at the top, which shows the address that visitors connect to.
     """
 
     width: float
     height: float
     rows: Mapping[str, float]
     zones: Mapping[str, Box]
-    host_boxes: Mapping[str, Box]
+    cards: Mapping[str, Box]
     boxes: Mapping[Member, Box]
     chips: Mapping[Member, Box]
     entry_point: Box
@@ -104,7 +104,7 @@ def lay_out(design: Design) -> PictureLayout:
         height=top + ZONE_HEADER_HEIGHT + card_height + ZONE_PADDING + LEGEND_HEIGHT,
         rows=rows,
         zones=zone_boxes,
-        host_boxes=cards,
+        cards=cards,
         boxes=member_boxes,
         chips=_place_chips(design, chip_rows, cards, chips_y),
         entry_point=Box(entry_x, TITLE_HEIGHT, ENTRY_BOX_WIDTH, ENTRY_BOX_HEIGHT),

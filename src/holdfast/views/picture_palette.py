@@ -72,11 +72,10 @@ DARK = Theme(
         State.UNKNOWN: ("#bda6d0", "#2d2638"),
     },
 )
-# The number of hues in each theme.
-HUES = len(LIGHT.hues)
+HUE_COUNT = len(LIGHT.hues)
 
-# Symbols 10 px wide, centred on the origin. Each state is recognizable by its shape alone.
-SIGNS: Mapping[State, str] = {
+# SVG path data of symbols 10 px wide, centred on the origin. Each state is recognizable by its shape alone.
+SYMBOL_PATHS: Mapping[State, str] = {
     State.OK: "M-4.5 0a4.5 4.5 0 1 0 9 0a4.5 4.5 0 1 0-9 0z",
     State.STARTING: "M-5 0a5 5 0 1 0 10 0a5 5 0 1 0-10 0zM0-3.5a3.5 3.5 0 0 0 0 7z",
     State.DEGRADED: "M0-5.2L5.6 4.6H-5.6z",
@@ -86,10 +85,10 @@ SIGNS: Mapping[State, str] = {
 
 # `svg.py` assigns these classes. The less obvious ones are:
 # - door: the box that stands for the address at which visitors arrive.
-# - way: an arrow from the door to a host. It is also "held" if that host holds the floating address.
+# - way: an arrow from that box to a host. The class "held" is added if the host holds the floating address.
 # - holder: the card of the host that holds the floating address.
-# - tie: a curve from a client to its server. It is also "here" if both are on the same host, and "off" if either is
-#   down or unknown.
+# - tie: a curve from a client to its server. The class "here" is added if both are on the same host, and "off" if
+#   either is down or unknown.
 # - bracket: the vertical line beside the label of a row.
 # - pill: a label whose background has the colour of a state.
 _BASE_CSS = """
@@ -149,8 +148,8 @@ def _theme_css(theme: Theme) -> str:
         if state is not State.OK:
             rules[f".box.{state},.chip.{state}"] = f"fill:{background};stroke:{symbol_colour}"
     rules[".card.holder"] = f"stroke:{theme.accent}"
-    return "\n".join(_css_rule(selectors, colours) for selectors, colours in rules.items())
+    return "\n".join(_css_rule(selectors, declarations) for selectors, declarations in rules.items())
 
 
-def _css_rule(selectors: str, colours: str) -> str:
-    return ",".join(f".holdfast {name}" for name in selectors.split(",")) + f"{{{colours}}}"
+def _css_rule(selectors: str, declarations: str) -> str:
+    return ",".join(f".holdfast {name}" for name in selectors.split(",")) + f"{{{declarations}}}"

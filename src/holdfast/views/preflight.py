@@ -6,7 +6,7 @@ from holdfast.model.probes import State
 from holdfast.runner.preflight.findings import Preflight
 from holdfast.views.findings import finding_lines
 from holdfast.views.page import BLANK, Line, as_page, make_line
-from holdfast.views.symbols import SEVERITIES, STATES
+from holdfast.views.symbols import SEVERITY_SYMBOLS, STATE_SYMBOLS
 from holdfast.views.text import counted, format_list, join_names
 
 
@@ -18,14 +18,16 @@ def preflight_lines(preflight: Preflight) -> Iterator[Line]:
         yield from finding_lines(obstacle, "refused" if obstacle.fails_preflight else "warning")
     if obstacles:
         yield BLANK
-    marker = SEVERITIES[max(obstacle.severity for obstacle in obstacles)] if obstacles else STATES[State.OK]
+    marker = (
+        SEVERITY_SYMBOLS[max(obstacle.severity for obstacle in obstacles)] if obstacles else STATE_SYMBOLS[State.OK]
+    )
     yield make_line(marker, f" {summarize_preflight(preflight)}", hang=2)
 
 
 def summarize_preflight(preflight: Preflight) -> str:
     """Return a one-line summary: the hosts examined and the number of refusals and warnings."""
-    refusals = sum(obstacle.fails_preflight for obstacle in preflight.obstacles)
-    counts = ((refusals, "refusal"), (len(preflight.obstacles) - refusals, "warning"))
+    refusal_count = sum(obstacle.fails_preflight for obstacle in preflight.obstacles)
+    counts = ((refusal_count, "refusal"), (len(preflight.obstacles) - refusal_count, "warning"))
     result = join_names([counted(number, noun) for number, noun in counts if number]) or "no problems found"
     if not preflight.examined_hosts and not preflight.obstacles:
         return "preflight: every host is set up already; holdfast status shows their state"

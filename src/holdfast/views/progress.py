@@ -22,7 +22,7 @@ class Progress:
     stream: TextIO
     clock: Callable[[], float] = time.monotonic
     _has_live_line: bool = field(default=False, init=False)
-    _printed_s: float = field(default=float("-inf"), init=False)
+    _printed_at_s: float = field(default=float("-inf"), init=False)
 
     def __enter__(self) -> Self:
         return self
@@ -34,14 +34,14 @@ class Progress:
         """Print a permanent message."""
         self._write(f"{self._erase_sequence()}{text}\n")
         self._has_live_line = False
-        self._printed_s = self.clock()
+        self._printed_at_s = self.clock()
 
     def live(self, text: str) -> None:
         """Replace the live line. Without a terminal, print a plain line at most every PLAIN_LINE_INTERVAL_S."""
         if self.stream.isatty():
             self._write(self._erase_sequence() + text[: shutil.get_terminal_size().columns - 1])
             self._has_live_line = True
-        elif self.clock() - self._printed_s >= PLAIN_LINE_INTERVAL_S:
+        elif self.clock() - self._printed_at_s >= PLAIN_LINE_INTERVAL_S:
             self.say(text)
 
     def _erase_sequence(self) -> str:
@@ -58,13 +58,13 @@ def show_transfer(label: str, total_bytes: int = 0) -> Iterator[Callable[[int], 
 
     Yields a function that the transfer must call with the number of bytes done so far.
     """
-    begun_s = shown_s = time.monotonic()
+    started_at_s = shown_at_s = time.monotonic()
 
     def on_progress(done_bytes: int) -> None:
-        nonlocal shown_s
-        if done_bytes and time.monotonic() - shown_s >= TRANSFER_UPDATE_INTERVAL_S:
-            shown_s = time.monotonic()
-            progress.live(f"{label}: {_describe_transfer(done_bytes, total_bytes, shown_s - begun_s)}")
+        nonlocal shown_at_s
+        if done_bytes and time.monotonic() - shown_at_s >= TRANSFER_UPDATE_INTERVAL_S:
+            shown_at_s = time.monotonic()
+            progress.live(f"{label}: {_describe_transfer(done_bytes, total_bytes, shown_at_s - started_at_s)}")
 
     with Progress(sys.stderr) as progress:
         yield on_progress

@@ -27,19 +27,21 @@ def proposal_lines(proposal: Proposal) -> Page:
     lines = [make_line((sentence, "bold")) for sentence in describe_recommendation(proposal)]
     lines += _section_lines("The plan", describe_plan(proposal))
     if proposal.alternatives:
-        rows = [[Text(cell) for cell in alternative_row(proposal, option)] for option in proposal.alternatives]
+        rows = [
+            [Text(cell) for cell in alternative_row(proposal, alternative)] for alternative in proposal.alternatives
+        ]
         lines += [BLANK, *columns([[Text(title, "dim") for title in ALTERNATIVE_COLUMNS], *rows], indent=2)]
     lines += _section_lines("Check these answers", describe_answers(proposal))
     return Page((*lines, BLANK))
 
 
 def _section_lines(title: str, sentences: Iterable[str]) -> list[Line]:
-    points = [make_line(f"- {sentence}", indent=2, hang=2) for sentence in sentences]
-    return [BLANK, make_line((title, "bold")), *points] if points else []
+    bullet_lines = [make_line(f"- {sentence}", indent=2, hang=2) for sentence in sentences]
+    return [BLANK, make_line((title, "bold")), *bullet_lines] if bullet_lines else []
 
 
 def describe_recommendation(proposal: Proposal) -> Iterator[str]:
-    """Yield sentences that say whether Holdfast fits the user's needs, any reasons against it, and better options."""
+    """Yield sentences that say whether Holdfast fits the user's needs, and if not, why and what to use instead."""
     if proposal.cluster and not proposal.refusals:
         price = proposal.prices.format_price(proposal.cluster.monthly_price)
         yield f"A {proposal.cluster.name} meets your goals on paper, for about {price} a month."
@@ -58,9 +60,15 @@ def _suggest_hosting(proposal: Proposal) -> Iterator[str]:
     rule the service out, and Holdfast would recommend a cluster to somebody who does not need one.
     """
     prices, answered_keys = proposal.prices, proposal.answers.texts.keys()
-    candidates = (option for option in proposal.alternatives if not option.by_holdfast or option == proposal.cluster)
-    suitable_options = (option for option in candidates if answered_keys.isdisjoint(dict(option.missed_goals)))
-    cheapest = min(suitable_options, key=lambda option: option.monthly_with_wages(prices), default=None)
+    candidates = (
+        alternative
+        for alternative in proposal.alternatives
+        if not alternative.by_holdfast or alternative == proposal.cluster
+    )
+    suitable_candidates = (
+        alternative for alternative in candidates if answered_keys.isdisjoint(dict(alternative.missed_goals))
+    )
+    cheapest = min(suitable_candidates, key=lambda alternative: alternative.monthly_with_wages(prices), default=None)
     if cheapest is None or cheapest.by_holdfast:
         return
     caveat = "".join(f" However, {reason}." for _, reason in cheapest.missed_goals)
@@ -116,15 +124,15 @@ def _list_conditions(answers: Answers, cluster: Alternative) -> Iterator[str]:
         yield "only if you rent the services that Holdfast does not run, such as a search engine"
 
 
-def alternative_row(proposal: Proposal, option: Alternative) -> tuple[str, ...]:
+def alternative_row(proposal: Proposal, alternative: Alternative) -> tuple[str, ...]:
     """Return the cells for `ALTERNATIVE_COLUMNS`."""
     return (
-        option.name,
-        proposal.prices.format_price(option.monthly_price),
-        f"{option.labour_hours} h",
-        "stays down" if isinf(option.outage_s) else format_rough_duration(option.outage_s),
-        format_rough_duration(option.downtime_s),
-        ", ".join(dict(option.missed_goals)) or "nothing",
+        alternative.name,
+        proposal.prices.format_price(alternative.monthly_price),
+        f"{alternative.labour_hours} h",
+        "stays down" if isinf(alternative.outage_s) else format_rough_duration(alternative.outage_s),
+        format_rough_duration(alternative.downtime_s),
+        ", ".join(dict(alternative.missed_goals)) or "nothing",
     )
 
 

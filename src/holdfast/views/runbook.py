@@ -1,6 +1,6 @@
-"""The runbook: the pages that are needed in an outage, for the terminal and as one web page.
+"""The runbook: the documents that are needed in an outage, for the terminal and as one web page.
 
-The pages ship with Holdfast, so they match its version and need no internet access.
+The documents ship with Holdfast, so they match its version and need no internet access.
 """
 
 import re
@@ -11,8 +11,8 @@ from pathlib import Path
 from holdfast.views.report.document import html_document, markdown_to_html
 
 DOCS = Path(__file__).parents[1] / "docs"
-PAGES = ("troubleshooting.md", "reference/alerts.md", "reference/warnings.md")
-_LINK = re.compile(r"\[(?P<words>[^\]]+)\]\((?:\.\./)*(?P<page>[^)#]*)#?(?P<anchor>[^)]*)\)")
+DOCUMENTS = ("troubleshooting.md", "reference/alerts.md", "reference/warnings.md")
+_LINK = re.compile(r"\[(?P<label>[^\]]+)\]\((?:\.\./)*(?P<document>[^)#]*)#?(?P<anchor>[^)]*)\)")
 _TABLE = re.compile(r"(?:^\|.*\n)+", re.MULTILINE)
 
 
@@ -24,23 +24,23 @@ def heading_anchor(heading: str) -> str:
 @cache
 def read_sections() -> dict[str, str]:
     """Return the Markdown of every section, by its anchor."""
-    text = "\n".join((DOCS / page).read_text(encoding="utf-8") for page in PAGES)
-    chunks = re.split(r"\n(?=##? )", re.sub(r"<!--.*-->\n\n", "", text))
-    return {heading_anchor(section.partition("\n")[0]): section for section in chunks}
+    text = "\n".join((DOCS / document).read_text(encoding="utf-8") for document in DOCUMENTS)
+    sections = re.split(r"\n(?=##? )", re.sub(r"<!--.*-->\n\n", "", text))
+    return {heading_anchor(section.partition("\n")[0]): section for section in sections}
 
 
 def runbook_page() -> str:
     """Return the whole runbook as self-contained HTML."""
     body = (
-        f'<section id="{name}">\n{markdown_to_html([_rewrite_links(text, "[{}](#{})".format)])}</section>\n'
-        for name, text in read_sections().items()
+        f'<section id="{anchor}">\n{markdown_to_html([_rewrite_links(text, "[{}](#{})".format)])}</section>\n'
+        for anchor, text in read_sections().items()
     )
     return html_document("Holdfast runbook", "".join(body), "section+section h1{margin-top:64px}")
 
 
-def section_text(name: str) -> str:
+def section_text(anchor: str) -> str:
     """Format a section for the terminal. Each link becomes the command that prints its target."""
-    text = _rewrite_links(read_sections()[name], "{} [holdfast runbook {}]".format)
+    text = _rewrite_links(read_sections()[anchor], "{} [holdfast runbook {}]".format)
     return _TABLE.sub(lambda table: "".join(_table_as_list(table[0])), text).replace("**", "").lstrip("# ")
 
 
@@ -55,9 +55,9 @@ def _rewrite_links(text: str, format_link: Callable[[str, str], str]) -> str:
     """Rewrite links within the runbook with ``format_link(label, anchor)``. Other links become plain text."""
 
     def rewrite(match: re.Match[str]) -> str:
-        label, page = match["words"], match["page"]
-        if any(runbook_path.endswith(page) for runbook_path in PAGES):
-            return format_link(label, match["anchor"] or Path(page).stem)
-        return f"{label} (docs/{page})"
+        label, document = match["label"], match["document"]
+        if any(runbook_path.endswith(document) for runbook_path in DOCUMENTS):
+            return format_link(label, match["anchor"] or Path(document).stem)
+        return f"{label} (docs/{document})"
 
     return _LINK.sub(rewrite, text)

@@ -12,7 +12,7 @@ from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.probes import APPLY_REMEDY, Reading, State
 from holdfast.views.page import BLANK, Line, Page, columns, make_line, remedy_line
-from holdfast.views.symbols import HEALTH, LEADING_ROLES, STATES, urgency_key
+from holdfast.views.symbols import HEALTH_SYMBOLS, LEADING_ROLES, STATE_SYMBOLS, urgency_key
 from holdfast.views.text import clean, counted, format_list, plural, unique
 
 NOT_AVAILABLE = "not available here"
@@ -40,7 +40,7 @@ class StatusView:
     status: Status
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        """Yield the page of lines. The library rich calls this method to render the view."""
+        """Render the view. This method is called by the ``rich`` library."""
         grid = _grid_lines(self.status)
         grid_fits = max(line.text.cell_len for line in grid) <= options.max_width
         overview = grid if grid_fits else _component_summary(self.status)
@@ -57,7 +57,7 @@ def problem_report(status: Status) -> tuple[Line, ...]:
 
 def headline(status: Status) -> Line:
     """Return the summary line: cluster, health, holder of the floating address, design, members by state."""
-    marker = HEALTH[status.health]
+    marker = HEALTH_SYMBOLS[status.health]
     line = Text.assemble((f"{marker.symbol} {status.health.upper()}", marker.style), "  ", (status.cluster, "bold"))
     if status.vip:
         vip_text = f"{status.vip} on {status.vip_holder}" if status.vip_holder else f"{status.vip} on no host"
@@ -90,7 +90,7 @@ def _member_cell(reading: Reading | None) -> Text:
         return Text("")
     if not reading.available:
         return Text(NOT_AVAILABLE, "dim")
-    marker = STATES[reading.state]
+    marker = STATE_SYMBOLS[reading.state]
     label = reading.role or ("" if reading.state is State.OK else reading.state.value)
     style = "" if reading.role else marker.style
     if reading.role in LEADING_ROLES:
@@ -101,12 +101,12 @@ def _member_cell(reading: Reading | None) -> Text:
 def _grid_lines(status: Status) -> tuple[Line, ...]:
     readings = dict(status.members)
     hosts = _list_hosts(status)
-    head = [Text(), *(Text(host, "bold") for host in hosts)]
+    heading = [Text(), *(Text(host, "bold") for host in hosts)]
     rows = [
         [Text(name), *(_member_cell(readings.get(Member(name, host))) for host in hosts)]
         for name in _list_components(status)
     ]
-    return columns([head, *rows], indent=2)
+    return columns([heading, *rows], indent=2)
 
 
 def _component_summary(status: Status) -> tuple[Line, ...]:
@@ -121,7 +121,9 @@ def _component_summary(status: Status) -> tuple[Line, ...]:
 
 def _state_counts_cell(states: Iterable[State]) -> Text:
     counts = Counter(sorted(states, key=urgency_key))
-    parts = (Text(f"{STATES[state].symbol} {count}", STATES[state].style) for state, count in counts.items())
+    parts = (
+        Text(f"{STATE_SYMBOLS[state].symbol} {count}", STATE_SYMBOLS[state].style) for state, count in counts.items()
+    )
     return Text("  ").join(parts)
 
 
@@ -144,12 +146,14 @@ def list_problems(status: Status) -> tuple[Problem, ...]:
         problem for host, readings in sorted(by_host.items()) for problem in _problems_on(host, dict(readings))
     ]
     subjects = (problem.subject for problem in all_problems)
-    lost_hosts = [subject.removeprefix(_HOST_PREFIX) for subject in subjects if subject.startswith(_HOST_PREFIX)]
-    if lost_hosts:
+    unreachable_hosts = [
+        subject.removeprefix(_HOST_PREFIX) for subject in subjects if subject.startswith(_HOST_PREFIX)
+    ]
+    if unreachable_hosts:
         # A remedy that recommends `holdfast apply` gets a --without option for each unreachable host.
         # A problem without a known remedy is probably caused by an unreachable host, and will end with the failover.
         # So the operator is only told to watch the status.
-        apply_command = " --without ".join((APPLY_REMEDY, *lost_hosts))
+        apply_command = " --without ".join((APPLY_REMEDY, *unreachable_hosts))
         all_problems = [
             replace(problem, remedy=problem.remedy.replace(APPLY_REMEDY, apply_command) or _WATCH_COMMAND)
             for problem in all_problems
@@ -195,16 +199,16 @@ def _problem_lines(all_problems: tuple[Problem, ...]) -> Iterable[Line]:
 
 
 def _problem_row(problem: Problem) -> tuple[Text, ...]:
-    marker = STATES[problem.state]
+    marker = STATE_SYMBOLS[problem.state]
     subject = Text.assemble(marker, " ", (problem.subject, "bold"))
     return subject, Text(problem.state.value, marker.style), Text(problem.reason or "no reason given")
 
 
-def _violation_lines(sentences: tuple[str, ...]) -> Iterable[Line]:
-    if not sentences:
+def _violation_lines(violations: tuple[str, ...]) -> Iterable[Line]:
+    if not violations:
         return
     yield BLANK
     yield make_line((" SAFETY VIOLATED ", "bold white on red"))
-    for sentence in sentences:
-        yield make_line((f"✖ {clean(sentence)}", "bold red"), indent=2, hang=2)
+    for violation in violations:
+        yield make_line((f"✖ {clean(violation)}", "bold red"), indent=2, hang=2)
     yield remedy_line("keep the evidence before anything is changed: holdfast status -o json")

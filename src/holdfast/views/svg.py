@@ -17,7 +17,7 @@ from holdfast.model.probes import Reading, State
 from holdfast.views.picture import collect_links, find_public_members, offered_ports, peer_reasons, row_label
 from holdfast.views.picture_curves import AttachmentPoints, curve_path, drawable_links, peer_path
 from holdfast.views.picture_layout import BOX_HEIGHT, LABELS_WIDTH, LEGEND_HEIGHT, MARGIN, Box, PictureLayout, lay_out
-from holdfast.views.picture_palette import HUES, SIGNS, css
+from holdfast.views.picture_palette import HUE_COUNT, SYMBOL_PATHS, css
 from holdfast.views.svg_elements import group, path, rect, tag, text, truncate, xml
 from holdfast.views.text import counted, format_list, unique
 from holdfast.views.topology import format_promises, format_spread
@@ -45,7 +45,7 @@ def topology_template(design: Design) -> str:
     """Return the picture without its heading, for a web page that fills in the status.
 
     Members and hosts carry their names in data attributes, and the legend has every state symbol. The heading is
-    omitted because it contains the design's hash. With the heading, the picture would change with every release.
+    omitted because it contains the design's hash, which changes with every release.
     """
     layout = lay_out(design)
     placeholder_readings = dict.fromkeys(design.members, Reading(State.STARTING))
@@ -62,7 +62,7 @@ def _draw_body(
     yield from (_draw_zone(name, box) for name, box in layout.zones.items())
     yield from _draw_row_labels(design, layout)
     yield from _draw_entry_point(design, layout, status)
-    for host, box in layout.host_boxes.items():
+    for host, box in layout.cards.items():
         yield _draw_host(design, host, box, _failed_host_state(host, readings), host == holder)
     yield from _draw_peer_links(design, layout)
     yield from _draw_links(design, layout, readings)
@@ -90,9 +90,9 @@ def _make_document(design: Design, layout: PictureLayout, parts: Iterable[str], 
 
 
 def _draw_heading(design: Design, layout: PictureLayout, status: Status | None) -> Iterable[str]:
-    count = counted(len(design.members), "member")
+    members = counted(len(design.members), "member")
     yield text(MARGIN, 44, design.spec.name, "title")
-    yield text(MARGIN, 66, f"{count} on {format_spread(design)} · design {design.name}", "sub")
+    yield text(MARGIN, 66, f"{members} on {format_spread(design)} · design {design.name}", "sub")
     yield text(MARGIN, 84, f"promised: {format_promises(design.spec.promises)}", "sub")
     if status:
         yield _draw_health(layout, status)
@@ -100,10 +100,10 @@ def _draw_heading(design: Design, layout: PictureLayout, status: Status | None) 
 
 
 def _draw_health(layout: PictureLayout, status: Status) -> str:
-    word = status.health.upper()
-    pill = Box(layout.width - MARGIN - 40 - 9 * len(word), 24, 40 + 9 * len(word), 30)
+    caption = status.health.upper()
+    pill = Box(layout.width - MARGIN - 40 - 9 * len(caption), 24, 40 + 9 * len(caption), 30)
     shape = rect(pill, f"pill {_HEALTH_STATE[status.health]}", 15)
-    return shape + text(pill.centre_x, pill.y + 19.5, word, "pill-name", "middle")
+    return shape + text(pill.centre_x, pill.y + 19.5, caption, "pill-name", "middle")
 
 
 def _draw_zone(name: str, box: Box) -> str:
@@ -132,7 +132,7 @@ def _draw_entry_point(design: Design, layout: PictureLayout, status: Status | No
     box, holder = layout.entry_point, status.vip_holder if status else ""
     # The arrow to the holder of the floating address is drawn last, so that it lies on top.
     for host in sorted(unique(member.host for member in public_members), key=lambda name: name == holder):
-        yield _draw_entry_arrow(box, layout.host_boxes[host], host, host == holder)
+        yield _draw_entry_arrow(box, layout.cards[host], host, host == holder)
     ports_by_kind = {
         kind: numbers
         for member in public_members
@@ -184,9 +184,9 @@ def _draw_host(design: Design, host: str, box: Box, failed_state: State | None, 
     )
 
 
-def _draw_badge(right: float, y: float, word: str, class_: str = "badge") -> str:
-    box = Box(right - 14 - 6.6 * len(word), y, 14 + 6.6 * len(word), 16)
-    return rect(box, class_, 8) + text(box.centre_x, y + 11.8, word, "badge-name", "middle")
+def _draw_badge(right: float, y: float, caption: str, class_: str = "badge") -> str:
+    box = Box(right - 14 - 6.6 * len(caption), y, 14 + 6.6 * len(caption), 16)
+    return rect(box, class_, 8) + text(box.centre_x, y + 11.8, caption, "badge-name", "middle")
 
 
 def _draw_peer_links(design: Design, layout: PictureLayout) -> Iterable[str]:
@@ -201,13 +201,13 @@ def _draw_peer_links(design: Design, layout: PictureLayout) -> Iterable[str]:
 def _draw_links(design: Design, layout: PictureLayout, readings: Mapping[Member, Reading]) -> Iterable[str]:
     drawn_links = drawable_links(layout, collect_links(design))
     points = AttachmentPoints(layout, drawn_links)
-    unavailable_members = {member for member, reading in readings.items() if reading.state in _FAILED_STATES}
-    pairs = group_by_key(((link.client, link.server), link) for link in drawn_links)
-    for (client, server), pair_links in pairs.items():
+    failed_members = {member for member, reading in readings.items() if reading.state in _FAILED_STATES}
+    links_by_pair = group_by_key(((link.client, link.server), link) for link in drawn_links)
+    for (client, server), pair_links in links_by_pair.items():
         classes = ["tie", _hue_class(layout, server.component)]
         if client.host == server.host:
             classes.append("here")
-        if unavailable_members & {client, server}:
+        if failed_members & {client, server}:
             classes.append("off")
         yield path(
             curve_path(points, pair_links[0]), " ".join(classes), "; ".join(link.sentence for link in pair_links)
@@ -217,16 +217,16 @@ def _draw_links(design: Design, layout: PictureLayout, readings: Mapping[Member,
 
 
 def _hue_class(layout: PictureLayout, component: str) -> str:
-    return f"h{layout.row_of(component) % HUES}"
+    return f"h{layout.row_of(component) % HUE_COUNT}"
 
 
 def _draw_member(design: Design, layout: PictureLayout, member: Member, reading: Reading | None) -> str:
     box = layout.boxes[member]
-    state = f" {reading.state_label}" if reading else ""
+    state_class = f" {reading.state_label}" if reading else ""
     stripe = Box(box.x + 5, box.y + 8, 4, box.height - 16)
     detail = _draw_detail(design, member, box, reading)
     return group(
-        rect(box, f"box{state}", 9),
+        rect(box, f"box{state_class}", 9),
         rect(stripe, f"stripe {_hue_class(layout, member.component)}", 2),
         text(box.x + 18, box.y + (19.5 if detail else 27.5), truncate(member.component, 14), "name"),
         detail,
@@ -267,14 +267,14 @@ def _draw_reading_symbol(x: float, y: float, reading: Reading | None) -> str:
 
 def _draw_state_symbol(x: float, y: float, state: State) -> str:
     transform = f"translate({x:g} {y:g})"
-    return tag("path", d=SIGNS[state], transform=transform, fill_rule="evenodd", class_=f"sign {state}")
+    return tag("path", d=SYMBOL_PATHS[state], transform=transform, fill_rule="evenodd", class_=f"sign {state}")
 
 
 def _draw_chip(member: Member, box: Box, reading: Reading | None) -> str:
-    """Draw the member of a system component, which every host has, as a small rounded label (a chip)."""
-    state = f" {reading.state_label}" if reading else ""
+    """Draw a member as a chip: a small rounded label. Chips are used for the components that run on every host."""
+    state_class = f" {reading.state_label}" if reading else ""
     return group(
-        rect(box, f"chip{state}", box.height / 2),
+        rect(box, f"chip{state_class}", box.height / 2),
         text(box.centre_x + (6 if reading else 0), box.y + 15, member.component, "chip-name", "middle"),
         _draw_reading_symbol(box.x + 11, box.y + 11, reading),
         title=_member_tooltip(member, reading),
@@ -285,8 +285,8 @@ def _draw_chip(member: Member, box: Box, reading: Reading | None) -> str:
 def _draw_legend(layout: PictureLayout, shows_states: bool) -> Iterable[str]:
     y = layout.height - LEGEND_HEIGHT / 2 + 4
     x = float(MARGIN)
-    for label, sample in (("uses", "tie h0 here"), ("on another host", "tie h0"), ("peers", "peer")):
-        yield path(f"M{x:g} {y - 4:g}h26", sample) + text(x + 33, y, label, "small")
+    for label, css_classes in (("uses", "tie h0 here"), ("on another host", "tie h0"), ("peers", "peer")):
+        yield path(f"M{x:g} {y - 4:g}h26", css_classes) + text(x + 33, y, label, "small")
         x += 54 + 6.6 * len(label)
     if not shows_states:
         return

@@ -16,32 +16,32 @@ class StyledSymbol(NamedTuple):
     style: str
 
 
-STATES: Mapping[State, StyledSymbol] = {
+STATE_SYMBOLS: Mapping[State, StyledSymbol] = {
     State.OK: StyledSymbol("●", "green"),
     State.STARTING: StyledSymbol("◐", "cyan"),
     State.DEGRADED: StyledSymbol("▲", "yellow"),
     State.DOWN: StyledSymbol("✖", "bold red"),
     State.UNKNOWN: StyledSymbol("?", "magenta"),
 }
-HEALTH: Mapping[str, StyledSymbol] = {
+HEALTH_SYMBOLS: Mapping[str, StyledSymbol] = {
     cluster_status.HEALTHY: StyledSymbol("●", "bold green"),
     cluster_status.DEGRADED: StyledSymbol("▲", "bold yellow"),
     cluster_status.DOWN: StyledSymbol("✖", "bold red"),
     cluster_status.UNSAFE: StyledSymbol("✖", "bold white on red"),
     cluster_status.UNKNOWN: StyledSymbol("?", "bold magenta"),
 }
-EFFECTS: Mapping[Effect, str] = {
+EFFECT_STYLES: Mapping[Effect, str] = {
     Effect.NONE: "",
     Effect.RELOAD: "cyan",
     Effect.RESTART: "yellow",
     Effect.FAILOVER: "bold magenta",
     Effect.TAKEOVER: "bold white on red",
 }
-ACTIONS: Mapping[str, str] = {"+": "green", "~": "yellow", "-": "red"}
+ACTION_STYLES: Mapping[str, str] = {"+": "green", "~": "yellow", "-": "red"}
 
 # Roles that only one member holds. An operator looks for these first.
 LEADING_ROLES = frozenset({"leader", "primary", "writer", "holder"})
-SEVERITIES: Mapping[Severity, StyledSymbol] = {
+SEVERITY_SYMBOLS: Mapping[Severity, StyledSymbol] = {
     Severity.CRITICAL: StyledSymbol("✖", "bold red"),
     Severity.HIGH: StyledSymbol("✖", "bold red"),
     Severity.MEDIUM: StyledSymbol("▲", "yellow"),

@@ -37,25 +37,25 @@ def _result_cell(result: str) -> Text:
     return Text(clean(result.splitlines()[0]), {"done": "green", "interrupted": "yellow"}.get(result, "red"))
 
 
-def explain_lines(rows: Iterable[Setting]) -> RenderableType:
+def explain_lines(settings: Iterable[Setting]) -> RenderableType:
     """Return a table of all effective settings, in which the values from the cluster file are highlighted.
 
     If several settings have the same description, only the first of them shows it.
     """
-    shown_docs: set[str] = set()
-    lines = [heading_row("key", "origin", "value")]
-    for row in rows:
-        lines.append(_setting_row(row, "" if row.doc in shown_docs else row.doc))
-        shown_docs.add(row.doc)
-    return Page(columns(lines))
+    shown_descriptions: set[str] = set()
+    rows = [heading_row("key", "origin", "value")]
+    for setting in settings:
+        rows.append(_setting_row(setting, "" if setting.doc in shown_descriptions else setting.doc))
+        shown_descriptions.add(setting.doc)
+    return Page(columns(rows))
 
 
-def _setting_row(row: Setting, doc: str) -> tuple[Text, ...]:
-    is_user_value = row.origin == "given"
-    value = Text.assemble((format_value(row.value), "bold" if is_user_value else ""))
-    if doc:
-        value.append(f"  # {clean(doc)}", "dim")
-    return Text(row.name), Text(row.origin, "green" if is_user_value else "dim"), value
+def _setting_row(setting: Setting, description: str) -> tuple[Text, ...]:
+    is_user_value = setting.origin == "given"
+    value = Text.assemble((format_value(setting.value), "bold" if is_user_value else ""))
+    if description:
+        value.append(f"  # {clean(description)}", "dim")
+    return Text(setting.name), Text(setting.origin, "green" if is_user_value else "dim"), value
 
 
 def format_value(value: object) -> str:

@@ -55,10 +55,10 @@ def print_event(event: Event) -> None:
 
 
 def confirm(question: str, yes: bool) -> None:
-    """Ask for confirmation unless ``yes``. Raises KnownError if the operator declines or has no terminal.
+    """Ask for confirmation unless ``yes`` is set. Raises KnownError if the operator declines or has no terminal.
 
-    Call this before making any change, local or remote, because its errors tell the operator that nothing was
-    changed. Ctrl-C at the prompt raises a StoppedError that says the same.
+    Ctrl-C at the prompt raises StoppedError. Both errors say that nothing was changed, so call this function before
+    making any change, local or remote.
     """
     if yes:
         return

@@ -36,12 +36,12 @@ def format_list(names: Sequence[str], limit: int = 6) -> str:
     return f"{', '.join(names[: limit - 1])} and {len(names) - limit + 1} more"
 
 
-def format_timestamp(iso: str) -> str:
+def format_timestamp(timestamp: str) -> str:
     """Format an ISO timestamp in UTC, as in ``2026-11-21 05:11:02``. Invalid input is returned as one clean line."""
     try:
-        return f"{datetime.fromisoformat(iso).astimezone(UTC):%Y-%m-%d %H:%M:%S}"
+        return f"{datetime.fromisoformat(timestamp).astimezone(UTC):%Y-%m-%d %H:%M:%S}"
     except ValueError:
-        return clean(iso)
+        return clean(timestamp)
 
 
 def join_names(names: Sequence[str], conjunction: str = "and") -> str:

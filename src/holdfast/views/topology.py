@@ -17,17 +17,17 @@ _GAP = 2
 
 
 def topology_text(design: Design, width: int = WIDTH) -> str:
-    """Return the picture as text, no wider than ``width`` unless long names prevent that."""
-    row_order = row_components(design)
-    boxes = [_zone_box(design, zone, row_order) for zone in list_zones(design)]
-    parts = [
+    """Return the topology as text, no wider than ``width`` unless long names prevent that."""
+    component_order = row_components(design)
+    boxes = [_zone_box(design, zone, component_order) for zone in list_zones(design)]
+    sections = [
         [_title(design), f"promised: {format_promises(design.spec.promises)}"],
         _entry_lines(design),
         [line for row in wrap_into_rows(boxes, lambda box: len(box[0]), width, _GAP) for line in _side_by_side(row)],
         _table("Connections between machines", _flow_rows(design)),
         _table("On the same machine", _local_rows(design)),
     ]
-    return "\n\n".join("\n".join(lines) for lines in parts if lines) + "\n"
+    return "\n\n".join("\n".join(lines) for lines in sections if lines) + "\n"
 
 
 def _title(design: Design) -> str:
@@ -69,19 +69,19 @@ def _entry_lines(design: Design) -> list[str]:
     return [f"clients{vip_hop} ──▶ {', '.join(names)} on {format_list(hosts)}"]
 
 
-def _zone_box(design: Design, zone: str, row_order: tuple[str, ...]) -> list[str]:
+def _zone_box(design: Design, zone: str, component_order: tuple[str, ...]) -> list[str]:
     """Return the box of a zone, with its name in the top border and its hosts stacked inside."""
     body: list[str] = []
     for host in hosts_in(design, zone):
-        body += ([""] if body else []) + _host_lines(design, host, row_order)
+        body += ([""] if body else []) + _host_lines(design, host, component_order)
     inner_width = max(len(zone) + 2, *(len(line) for line in body))
     top = f"┌─ {zone} {'─' * (inner_width - len(zone) - 1)}┐"
     return [top, *(f"│ {line:<{inner_width}} │" for line in body), f"└{'─' * (inner_width + 2)}┘"]
 
 
-def _host_lines(design: Design, host: Host, row_order: tuple[str, ...]) -> list[str]:
+def _host_lines(design: Design, host: Host, component_order: tuple[str, ...]) -> list[str]:
     components = {member.component for member in design.members_on(host.name)}
-    lines = [f"{host.name}  {host.address}", *(f"  {name}" for name in row_order if name in components)]
+    lines = [f"{host.name}  {host.address}", *(f"  {name}" for name in component_order if name in components)]
     if system_names := [name for name in system_components(design) if name in components]:
         lines.append(f"  ({', '.join(system_names)})")
     return lines

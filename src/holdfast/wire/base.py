@@ -37,11 +37,11 @@ class Address:
 
     - ``host``: the host's name in the cluster file.
     - ``address``: the host's address within the cluster. The host key is stored under this address.
-    - ``user``: the login user. If it is "", the user in ``~/.ssh/config`` applies, or root if that names none.
+    - ``user``: the login user. If it is "", the user in ``~/.ssh/config`` applies, or root if none is set there.
     - ``key_file``: the private key file to log in with, if the operator has named one.
     - ``known_keys_file``: the file of previously seen host keys.
     - ``keepalive_timeout_s``: the connection is dropped after this long without a response.
-    - ``allowed_keys``: the operators' public keys. If any are given, only their private keys are used to log in.
+    - ``allowed_keys``: the operators' public keys. If any are given, the login uses only matching private keys.
     - ``ssh_name``: the SSH destination, if it differs from ``address``.
     - ``jump_host``: the SSH jump host through which the machine is reached, if any.
     - ``host_key``: the fingerprint that the host key must have, if the cluster file gives one.
@@ -88,7 +88,7 @@ class Wire(Protocol):
     def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
         """Write ``request`` to a command's standard input, and yield the lines of its response.
 
-        The command must end each response with an empty line. Its process may then be reused for the next request.
+        The command must end each response with an empty line. The same process may then be used for the next request.
         Raises WireError if the connection breaks or the command fails.
         """
 
@@ -99,7 +99,7 @@ class Wire(Protocol):
         """
 
     def is_lost(self) -> bool:
-        """Return whether the connection has ended. It is never re-established."""
+        """Return whether the connection has ended. A lost connection is never re-established."""
 
     async def close(self) -> None:
         """Close the connection."""

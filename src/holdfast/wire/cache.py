@@ -47,10 +47,10 @@ class CacheSession:
         keys: set[str] = set()
         cursor = b"0"
         while True:
-            cursor, page = await self._run_command(
+            cursor, batch = await self._run_command(
                 timeout_s, "SCAN", cursor, "MATCH", f"{prefix}*", "COUNT", SCAN_BATCH_SIZE
             )
-            keys |= {key.decode() for key in page}
+            keys |= {key.decode() for key in batch}
             if int(cursor) == 0:
                 return frozenset(keys)
 
@@ -96,8 +96,7 @@ async def open_cache(address: CacheAddress, timeout_s: float) -> CacheSession:
     from redis.backoff import NoBackoff
 
     connection = SSLConnection(
-        # The forwarded port leads to a router. Verifying its certificate succeeds, because every router's certificate
-        # is valid for the loopback address.
+        # The forwarded port leads to a router. Every router's certificate is valid for the loopback address.
         host="127.0.0.1",
         port=address.port,
         username=address.user,
@@ -123,7 +122,7 @@ async def open_cache(address: CacheAddress, timeout_s: float) -> CacheSession:
 
 @cache
 def _tls_context(ca: str) -> Any:
-    # The context is cached. Creating it takes longer than connecting, and blocks all other clients in this process.
+    # The context is reused. Creating it takes longer than connecting, and blocks all other clients in this process.
     from redis.asyncio import SSLConnection
 
     return SSLConnection(ssl_ca_certs=ca).ssl_context

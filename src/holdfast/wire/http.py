@@ -58,8 +58,8 @@ class _Pool:
 class HttpClient:
     """An HTTP client for one base URL, such as ``https://10.0.0.100``.
 
-    After a failed request all connections are replaced, because the address may be a floating one that has moved to
-    another machine.
+    After a failed request all connections are replaced, because a floating address may have moved to another
+    machine.
 
     - ``ca``: the CA certificate with which the server is verified.
     - ``renewal_s``: the minimum time between two replacements of the connections. Without it, an overloaded machine
@@ -161,7 +161,7 @@ class FailoverHttpClient:
     """A client for a website with several addresses. It uses one address until connecting fails, then the next."""
 
     clients: tuple[HttpClient, ...]
-    _current: int = 0
+    _current_index: int = 0
 
     async def ask(
         self,
@@ -173,11 +173,11 @@ class FailoverHttpClient:
         headers: Mapping[str, str] | None = None,
     ) -> HttpResponse:
         """Send one request to one address; see `HttpRequester.ask`."""
-        index = self._current
+        index = self._current_index
         try:
             return await self.clients[index].ask(method, path, timeout_s=timeout_s, data=data, headers=headers)
         except (NotSentError, ConnectTimeoutError):
             # A concurrent request may have moved on to the next address already.
-            if index == self._current:
-                self._current = (index + 1) % len(self.clients)
+            if index == self._current_index:
+                self._current_index = (index + 1) % len(self.clients)
             raise

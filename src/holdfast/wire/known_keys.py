@@ -7,7 +7,7 @@ from holdfast.host import files
 
 
 class KnownKeys:
-    """Host keys by address. As with OpenSSH's accept-new, a first key is accepted and a changed key is refused."""
+    """Host keys by address. As with OpenSSH's accept-new, a new host is accepted and a changed key is refused."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

@@ -25,7 +25,7 @@ _SQLSTATES = {
     4025: "23514",  # A check constraint failed.
 }
 # Errors with these numbers come from the driver itself, and mean that no response arrived.
-_CLIENT_ERROR_CODES = range(2000, 3000)
+_DRIVER_ERROR_NUMBERS = range(2000, 3000)
 _UNKNOWN_SQLSTATE = "HY000"
 
 
@@ -94,8 +94,8 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
     try:
         async with asyncio.timeout(timeout_s):
             connection = await aiomysql.connect(
-                # The port is forwarded over SSH to a member or a router. Verifying its certificate succeeds, because
-                # the certificates of all members and routers are valid for the loopback address.
+                # The port is forwarded over SSH to a member or a router. Their certificates are all valid for the
+                # loopback address.
                 host="127.0.0.1",
                 port=address.port,
                 db=address.database,
@@ -114,8 +114,8 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
 
 def translate_error(error: Exception) -> RefusedError | UnansweredError:
     """Convert a driver error into a RefusedError if it has a server's error number, else into an UnansweredError."""
-    error_code, message = error.args[0] if error.args else None, format_error(error)
-    has_error_number = isinstance(error_code, int) and not isinstance(error, OSError)
-    if has_error_number and error_code and error_code not in _CLIENT_ERROR_CODES:
-        return RefusedError(_SQLSTATES.get(error_code, _UNKNOWN_SQLSTATE), message)
+    error_number, message = error.args[0] if error.args else None, format_error(error)
+    has_error_number = isinstance(error_number, int) and not isinstance(error, OSError)
+    if has_error_number and error_number and error_number not in _DRIVER_ERROR_NUMBERS:
+        return RefusedError(_SQLSTATES.get(error_number, _UNKNOWN_SQLSTATE), message)
     return UnansweredError(message)

@@ -19,7 +19,7 @@ DIAL_TIMEOUT_S = 3.0
 # If ~/.ssh/config sets both of these keywords for a host, OpenSSH uses the one that comes first in the file.
 _PROXY_KEYWORDS = ("ProxyJump", "ProxyCommand")
 # The options of the ssh process that connects through a jump host. It must not prompt, as nobody would see the
-# prompt. It must not become a control master for other connections, because it is killed when our connection ends.
+# prompt. It must not become a control master for other connections, because it is killed when this connection ends.
 _UNATTENDED_OPTIONS = ("-o", "BatchMode=yes", "-o", "ControlMaster=no")
 
 
@@ -116,8 +116,8 @@ async def _connect_through_proxy(argv: tuple[str, ...]) -> AsyncIterator[socket.
     local_end, proxy_end = socket.socketpair()
     with tempfile.TemporaryFile("w+", errors="replace") as stderr_file:
         with proxy_end:
-            # The proxy gets its own session, so that it survives Ctrl-C. Holdfast still needs the connection then, to
-            # clean up on the server.
+            # The proxy gets its own session, so that it survives Ctrl-C. After Ctrl-C, Holdfast needs the connection
+            # to clean up on the server.
             process = await asyncio.create_subprocess_exec(
                 *argv, stdin=proxy_end.fileno(), stdout=proxy_end.fileno(), stderr=stderr_file, start_new_session=True
             )

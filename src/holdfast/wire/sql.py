@@ -48,7 +48,7 @@ class SqlSession(Protocol):
         """Run one statement; outside of BEGIN and COMMIT it is a transaction of its own.
 
         Raises RefusedError (``state`` is the SQLSTATE) if the server returns an error. Raises UnansweredError, and
-        ends the session, if no complete response arrives in time. It never sends a cancel request to the server.
+        ends the session, if no complete response arrives in time. No cancel request is ever sent to the server.
         """
 
     def hang_up(self) -> None:
@@ -87,7 +87,7 @@ class _Session:
         try:
             return await asyncio.shield(task)
         except asyncio.CancelledError:
-            # Drop the connection instead of cancelling the task, because the driver would then send a cancel request.
+            # Drop the connection. Cancelling the task would make the driver send a cancel request to the server.
             # That request would make a commit visible before the standby has confirmed it. If the commit were then
             # lost, a drill would report an anomaly that its own client had caused.
             self.hang_up()
@@ -156,8 +156,8 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
 
 def _connection_parameters(address: SqlAddress) -> dict[str, Any]:
     return {
-        # The port is forwarded over SSH to a member or a router. Verifying its certificate succeeds, because the
-        # certificates of all members and routers are valid for the loopback address.
+        # The port is forwarded over SSH to a member or a router. Their certificates are all valid for the loopback
+        # address.
         "host": "127.0.0.1",
         "port": address.port,
         "dbname": address.database,

@@ -72,15 +72,15 @@ class SshWire:
         self._host = host
         self._connection = connection
         self._transport = transport
-        self._prefix = ("sudo", "-n") if sudo else ()
-        self._forwards: dict[tuple[str, int], asyncio.Task[asyncssh.SSHListener]] = {}
+        self._sudo_prefix = ("sudo", "-n") if sudo else ()
+        self._listener_tasks: dict[tuple[str, int], asyncio.Task[asyncssh.SSHListener]] = {}
         self._idle_processes: dict[str, asyncssh.SSHClientProcess[bytes] | None] = {}
 
     async def run(self, argv: Sequence[str], stdin: bytes = b"", timeout_s: float = 60.0) -> Output:
         """Run a command to completion; see `Wire.run`."""
         try:
             result = await asyncio.wait_for(
-                self._connection.run(self._command(argv), input=stdin, encoding=None), timeout_s
+                self._connection.run(self._shell_command(argv), input=stdin, encoding=None), timeout_s
             )
         except TimeoutError:
             return Output(124, stderr=f"no answer within {timeout_s:g} s")
@@ -106,7 +106,7 @@ class SshWire:
         self, argv: Sequence[str], stdin: AsyncIterable[bytes]
     ) -> AsyncIterator[asyncssh.SSHReader[bytes]]:
         try:
-            async with self._connection.create_process(self._command(argv), encoding=None) as process:
+            async with self._connection.create_process(self._shell_command(argv), encoding=None) as process:
                 feeder = asyncio.create_task(_feed_stdin(process, stdin))
                 try:
                     yield process.stdout
@@ -118,7 +118,7 @@ class SshWire:
 
     async def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
         """Yield the response of a command, and keep its process for the next request; see `Wire.exchange`."""
-        command = self._command(argv)
+        command = self._shell_command(argv)
         process = self._idle_processes.pop(command, None)
         try:
             if process is None or process.is_closing():
@@ -126,7 +126,7 @@ class SshWire:
             process.stdin.write(request)
             async for line in _read_complete_lines(process.stdout):
                 if line == b"\n":
-                    # Keep only one idle process per command: sshd allows ten sessions per connection.
+                    # Swap with the previous idle process, which is closed below: sshd allows only ten sessions.
                     self._idle_processes[command], process = process, self._idle_processes.get(command)
                     return
                 yield line.decode(errors="replace").rstrip("\n")
@@ -153,12 +153,12 @@ class SshWire:
         """Return a local port that is forwarded to a port of the machine; see `Wire.forward`."""
         if self.is_lost():
             raise WireError(f"{self._host}: connection lost")
-        listener_task = self._forwards.get((address, port))
+        listener_task = self._listener_tasks.get((address, port))
         if listener_task is None:
             listener_task = asyncio.create_task(self._listen(port, address))
-            self._forwards[address, port] = listener_task
+            self._listener_tasks[address, port] = listener_task
         try:
-            # Several clients may await this task; cancelling one of them must not cancel it for the others.
+            # Several callers may await this task. It must keep running if one of them is cancelled.
             return (await asyncio.shield(listener_task)).get_port()
         except (asyncssh.Error, OSError) as error:
             raise WireError(f"{self._host}: cannot forward its port {port}: {_describe_error(error)}") from error
@@ -172,9 +172,9 @@ class SshWire:
             self._connection.close()
             await self._connection.wait_closed()
 
-    def _command(self, argv: Sequence[str]) -> str:
+    def _shell_command(self, argv: Sequence[str]) -> str:
         # The only place where an argument vector becomes a shell string.
-        return shlex.join((*self._prefix, *argv))
+        return shlex.join((*self._sudo_prefix, *argv))
 
 
 async def _read_complete_lines(stream: asyncssh.SSHReader[bytes]) -> AsyncIterator[bytes]:
@@ -252,7 +252,7 @@ def format_ssh_command(address: Address, command: Sequence[str]) -> str:
         "-p": str(route.port) if route.port != 22 else "",
         "-i": str(address.key_file or ""),
     }
-    option_args = (argument for option in options.items() if option[1] for argument in option)
+    option_args = (argument for flag, value in options.items() if value for argument in (flag, value))
     as_root = ("sudo",) if route.user != "root" else ()
     return shlex.join(("ssh", "-t", *option_args, f"{route.user}@{address.destination}", *as_root, *command))
 
@@ -286,8 +286,8 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
             f"{address}: {address.key_file or 'an IdentityFile'} is not a usable private key: {error}"
         ) from error
     except (asyncssh.Error, OSError) as error:
-        file = f"{error.filename}: " if isinstance(error, OSError) and error.filename else ""
-        raise WireError(f"{address}: {file}{_describe_error(error)}") from error
+        file_prefix = f"{error.filename}: " if isinstance(error, OSError) and error.filename else ""
+        raise WireError(f"{address}: {file_prefix}{_describe_error(error)}") from error
 
 
 def _host_key_algorithms(address: Address) -> str | tuple[()]:
@@ -301,18 +301,18 @@ def _host_key_algorithms(address: Address) -> str | tuple[()]:
 
 
 async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncssh.SSHClientConnection:
-    login: dict[str, Any] = {
+    options: dict[str, Any] = {
         "host": address.destination,
         "username": route.user,
         "config": None if address.in_lab else (),
     }
     if address.key_file:
-        login |= {"client_keys": [str(address.key_file)], "agent_path": None}
+        options |= {"client_keys": [str(address.key_file)], "agent_path": None}
     elif (identity_paths := find_identity_files(address, route)) is not None:
         # Skip key files that have a passphrase. Such keys are used only through the SSH agent.
-        login |= {"client_keys": identity_paths, "ignore_encrypted": True}
+        options |= {"client_keys": identity_paths, "ignore_encrypted": True}
     return await asyncssh.connect(
-        **(_restrict_to_listed_keys(address, login) if address.allowed_keys else login),
+        **(_restrict_to_allowed_keys(address, options) if address.allowed_keys else options),
         sock=sock,
         # Ignore the proxy and terminal options of ~/.ssh/config: the socket is connected, and no session is
         # interactive.
@@ -330,7 +330,7 @@ async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncs
         login_timeout=LOGIN_TIMEOUT_S,
         keepalive_interval=KEEPALIVE_S,
         keepalive_count_max=max(int(address.keepalive_timeout_s / KEEPALIVE_S), 1),
-        # Offer only these modern algorithms. That saves one round trip, and they need little CPU time. Every OpenSSH
+        # Offer only these modern algorithms. They save one round trip and need little CPU time. Every OpenSSH
         # since version 7.4 supports them.
         kex_algs=_KEY_EXCHANGE,
         encryption_algs=["aes128-gcm@openssh.com", "chacha20-poly1305@openssh.com"],
@@ -339,7 +339,7 @@ async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncs
     )
 
 
-def _restrict_to_listed_keys(address: Address, options: Mapping[str, Any]) -> dict[str, Any]:
+def _restrict_to_allowed_keys(address: Address, options: Mapping[str, Any]) -> dict[str, Any]:
     """Return ``options``, restricted so that key files and the SSH agent offer only the ``allowed_keys``."""
     allowed_public_keys = [b64decode(line.split()[1]) for line in address.allowed_keys]
     defaults = asyncssh.SSHClientConnectionOptions(**options)

@@ -32,8 +32,10 @@ def audit_cluster(cluster: Cluster, lists_folder: Path | None) -> tuple[Audit, P
 async def _run_audit(cluster: Cluster, lists_folder: Path | None) -> Audit:
     async with cluster.require_fleet() as fleet:
         say("scanning the servers from outside, from each other and locally; this takes about a minute")
-        lists = await load_newest_lists(cluster.file, lists_folder)
-        return await run_audit(cluster.design, fleet, lists, authority_file(cluster.file), datetime.now(UTC))
+        vulnerability_lists = await load_newest_lists(cluster.file, lists_folder)
+        return await run_audit(
+            cluster.design, fleet, vulnerability_lists, authority_file(cluster.file), datetime.now(UTC)
+        )
 
 
 def _read_previous_audit(file: Path) -> dict[str, Any]:

@@ -29,8 +29,8 @@ def apply_plan(
     """Show a plan, confirm it and apply it.
 
     Raises UnreachableError if a host did not answer, and UnfitError if the preflight refuses a new server.
-    ``command`` is the command that requested the plan, as the history records it. After an interruption, the operator
-    is told to run that command again.
+    ``command`` names the holdfast command that is running. It is recorded in the history, and the operator is told to
+    repeat it after an interruption.
     """
     spec = cluster.design.spec
     require_all_hosts(plan, "nothing was changed; --without leaves a host out")

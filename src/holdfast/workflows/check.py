@@ -1,4 +1,4 @@
-"""Find the weaknesses of a cluster file and of its applications' source files."""
+"""Collect the findings about a cluster file and its applications' source files."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -30,7 +30,7 @@ def summarize_file(file: Path, design: Design) -> None:
 
 
 def collect_findings(file: Path, design: Design) -> tuple[Finding, ...]:
-    """Return every weakness of a cluster file and its applications."""
+    """Return every finding about a cluster file and its applications."""
     return (
         *weaknesses(file, design.spec),
         *failure_findings(design.at_main_site()),
@@ -40,7 +40,7 @@ def collect_findings(file: Path, design: Design) -> tuple[Finding, ...]:
 
 
 def source_findings(file: Path, design: Design) -> Iterator[Finding]:
-    """Yield the problems found in the applications' source files, each with its location and remedy.
+    """Yield the findings about the applications' source files, each with its location and remedy.
 
     A finding that occurs more than `MAX_REPEATED_FINDINGS` times is reported only once, with a count.
     """
@@ -55,18 +55,18 @@ def source_findings(file: Path, design: Design) -> Iterator[Finding]:
 def _scan_sources(file: Path, design: Design) -> Iterator[Finding]:
     spec = design.spec
     for name, source in spec.sources.items():
-        weaknesses_of = design.components[design.member_name_for(name)].releases.weaknesses
+        scan_tree = design.components[design.member_name_for(name)].releases.weaknesses
         # The source directory may be missing: once a release exists, this computer no longer needs the directory.
         with suppress(SourceError, OSError):
             entries = tree_of(file, spec, source)
             file_paths = tuple(path for path, _, mode in entries if mode != LINK_MODE)
             link_paths = tuple(path for path, _, mode in entries if mode == LINK_MODE)
             read_file = partial(_read_head, file.resolve().parent / source.path)
-            yield from weaknesses_of(spec, spec.layers[name], Tree(file_paths, read_file, link_paths))
+            yield from scan_tree(spec, spec.layers[name], Tree(file_paths, read_file, link_paths))
 
 
 def _read_head(root: Path, name: str) -> str:
     """Return the first MAX_FILE_BYTES of a file as text, or "" if it cannot be read."""
-    with suppress(OSError), (root / name).open("rb") as file:
-        return file.read(MAX_FILE_BYTES).decode(errors="replace")
+    with suppress(OSError), (root / name).open("rb") as stream:
+        return stream.read(MAX_FILE_BYTES).decode(errors="replace")
     return ""

@@ -63,8 +63,11 @@ def cluster_of(
 ) -> Cluster:
     """Return the Cluster for a cluster file and its design. ``without`` names hosts that are not contacted.
 
-    Raises VaultError. Raises UsageError if ``without`` names an unknown host or all hosts, if a lab would use the
-    state or services of production, or if production would use the state of a lab.
+    Raises VaultError, or UsageError in these cases:
+
+    - ``without`` names an unknown host, or all hosts.
+    - A lab would use the state or services of production.
+    - Production would use the state of a lab.
     """
     if is_lab(file):
         refuse_real_state(state_folder(file))
@@ -81,22 +84,30 @@ def cluster_of(
     if host_names <= set(without):
         raise UsageError(f"--without leaves out every host of {file}: no host is left to ask")
 
-    async def open_wire(host: str) -> Wire:
+    async def connect_by_name(host: str) -> Wire:
         return await connect(address_of(file, design.spec, host))
 
     async def connect_to_host(host: Host) -> Wire:
         return await connect(address_of(file, replace(design.spec, hosts=(host,)), host.name))
 
-    # The console's topology diagram and its runbook are rendered only on first use, because most commands need
+    # The web console's topology diagram and its runbook are rendered only on first use, because most commands need
     # neither. The result is cached, because planning reads it many times.
     render_pages = cache(lambda: {PICTURE: topology_template(design), **_render_runbook(design.spec)})
     return Cluster(
-        file, design, vault, open_wire, print_event, timeout_s, frozenset(without), render_pages, connect_to_host
+        file,
+        design,
+        vault,
+        connect_by_name,
+        print_event,
+        timeout_s,
+        frozenset(without),
+        render_pages,
+        connect_to_host,
     )
 
 
 def _render_runbook(spec: Spec) -> dict[str, str]:
-    """Return the runbook page, keyed by RUNBOOK, if the cluster has a console to show it."""
+    """Return the runbook page, keyed by RUNBOOK, if the cluster has a web console to show it."""
     if not spec.of_kind("metrics"):
         return {}
     from holdfast.views.runbook import runbook_page
@@ -105,7 +116,7 @@ def _render_runbook(spec: Spec) -> dict[str, str]:
 
 
 def site_in_charge(cluster: Cluster) -> str:
-    """Ask the servers which site is in charge; "" without sites. Raises RunError if no server reports one."""
+    """Return the site in charge, or "" if the cluster has no sites. Raises RunError if no server names that site."""
     if not cluster.design.spec.sites:
         return ""
     if site := find_site_in_charge(asyncio.run(cluster.observe(find_term_keepers(cluster.design)))):
@@ -120,7 +131,7 @@ def find_leader_hosts(design: Design, layer: str, readings: Mapping[Member, Read
 
 
 def without_standby(cluster: Cluster) -> Cluster:
-    """Return a copy of a cluster that does not contact the hosts of its standby site, if any. Raises RunError."""
+    """Return the cluster with the hosts of any standby site excluded. Raises RunError."""
     site = site_in_charge(cluster)
     standby_hosts = {host.name for host in cluster.design.spec.hosts if host.site != site}
     return replace(cluster, excluded_hosts=cluster.excluded_hosts | standby_hosts) if standby_hosts else cluster
@@ -185,13 +196,13 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
     if is_lab(file):
         # While the lab is off, its addresses may lead to real servers. Offer only the lab's own key, which real
         # servers do not accept.
-        name = server.public if uses_public_addresses(folder) else ""
-        return replace(address, key_file=folder / FOLDER / LAB_KEY_FILE, in_lab=True, ssh_name=name)
+        ssh_name = server.public if uses_public_addresses(folder) else ""
+        return replace(address, key_file=folder / FOLDER / LAB_KEY_FILE, in_lab=True, ssh_name=ssh_name)
     return replace(
         address,
         user=spec.ssh.user if spec.ssh.has_explicit_user else "",
         key_file=folder / Path(spec.ssh.key).expanduser() if spec.ssh.key else None,
-        # Log in only with a key in ssh.operators, so that nobody can apply a list that locks themselves out.
+        # Log in only with a key in ssh.operators, so that operators cannot lock themselves out.
         allowed_keys=tuple(spec.ssh.operators.values()),
         ssh_name=server.ssh or server.public,
         jump_host=spec.ssh.jump,
@@ -207,8 +218,8 @@ def is_lab(file: Path) -> bool:
 def addresses_outside_lab(file: Path, spec: Spec) -> tuple[str, ...]:
     """Return the public and floating addresses in a lab's cluster file that lead to real servers.
 
-    There are none if the file has no lab. If the lab simulates a hosting provider, all addresses lead to the lab,
-    but only from within ``holdfast lab outside``. Anywhere else, LabError is raised for such a lab.
+    There are none if the file has no lab. There are also none if the lab simulates a hosting provider. Such a lab
+    can be reached only through ``holdfast lab outside``; without that command, LabError is raised.
     """
     if not is_lab(file) or uses_public_addresses(file.resolve().parent):
         return ()
@@ -232,7 +243,7 @@ def refuse_real_addresses(file: Path, spec: Spec) -> None:
 
 
 def refuse_outside_services(file: Path, spec: Spec) -> None:
-    """Raise UsageError if the machines of a lab would use a service outside it, such as a storage or a provider."""
+    """Raise UsageError if the machines of a lab would use an external service, such as off-site storage."""
     if violations := tuple(find_lab_exits(spec, lambda name: read_small_text(file.parent / name), OUTSIDE_ADDRESS)):
         raise UsageError(
             f"{file}: in a lab, {', and '.join(violations)}: remove that from the file, or use a holdfast lab copy. "

@@ -49,7 +49,7 @@ def run_demo(file: Path, design: Design, timeout_s: float) -> DemoResult:
 
 
 def _apply_quietly(cluster: Cluster) -> None:
-    """Apply the design, showing only the latest event. All events are still written to the run's journal."""
+    """Apply the design, showing only the latest event. All events are still recorded in the run's folder."""
     plan = asyncio.run(cluster.plan())
     require_all_hosts(plan, "nothing was changed")
     if plan.is_empty and not plan.unfinished:

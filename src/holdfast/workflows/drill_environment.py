@@ -79,7 +79,7 @@ def environment_of(file: Path, design: Design) -> Environment:
 def record_experiment(file: Path, verb: str, digest: str, interrupt_message: str) -> Iterator[Run]:
     """Record a drill or load test in the history.
 
-    While the block runs, other measurements are locked out, and this process has a raised CPU priority.
+    While the block runs, other drills and load tests are locked out, and this process has a raised CPU priority.
     ``interrupt_message`` is printed on Ctrl-C. Raises LockedError.
     """
     with (

@@ -46,7 +46,7 @@ def maintenance_of(file: Path, design: Design) -> Mapping[str, Maintenance]:
         actions[SWITCHOVER] = Maintenance(partial(_switch_over, file, design, database))
     if design.spec.sources:
         actions[RELEASE] = Maintenance(application.release, application.repair)
-        actions[BAD_RELEASE] = Maintenance(application.release_broken_version, application.repair)
+        actions[BAD_RELEASE] = Maintenance(application.release_bad_version, application.repair)
     if application.unit_files():
         actions[APPLY] = Maintenance(application.apply, application.repair)
     if design.spec.sites:
@@ -102,12 +102,12 @@ class _ApplicationMaintenance:
         await self._apply_design(self._design_with_sources(self._unpack_with_marker), "release", on_start)
         return "the same application, released once more"
 
-    async def release_broken_version(self, on_start: ChangeCallback) -> str:
+    async def release_bad_version(self, on_start: ChangeCallback) -> str:
         """Release a version without the application's files. Raises RunError if it passes the health gate."""
         await self._require_applied()
         try:
-            broken_design = self._design_with_sources(_write_truncated_build)
-            await self._apply_design(broken_design, "release", on_start, BAD_RELEASE_TIMEOUT_S)
+            bad_design = self._design_with_sources(_write_bad_release)
+            await self._apply_design(bad_design, "release", on_start, BAD_RELEASE_TIMEOUT_S)
         except GateError as error:
             await self._apply_design(self.design, "rollback")
             return f"refused ({str(error).splitlines()[0]}), and the version before came back by itself"
@@ -131,7 +131,7 @@ class _ApplicationMaintenance:
         Releases.beside(self.file).prune()
 
     def unit_files(self) -> dict[str, str]:
-        """Map each application host to a unit file whose change restarts the application."""
+        """Map each application host to a unit file. Changing that file makes an apply restart the application."""
         return {
             member.host: part.path
             for member in members_offering(self.design, "http")
@@ -166,8 +166,8 @@ class _ApplicationMaintenance:
         return make_design(replace(spec, sources=sources))
 
     def _store_release(self, digest: str, populate: Callable[[str, Path], None]) -> str:
-        with TemporaryDirectory() as name:
-            folder = Path(name)
+        with TemporaryDirectory() as folder_name:
+            folder = Path(folder_name)
             populate(digest, folder)
             new_digest = source_digest(folder)
             Releases.beside(self.file).store(new_digest, lambda: source_files(folder))
@@ -203,5 +203,5 @@ async def _switch_over(file: Path, design: Design, component: str, on_start: Cha
     await cluster.carry_out(make_switchover_operation(design, component, "", readings))
 
 
-def _write_truncated_build(_digest: str, folder: Path) -> None:
+def _write_bad_release(_digest: str, folder: Path) -> None:
     (folder / MARKER_FILE).write_text(BAD_RELEASE_TEXT)

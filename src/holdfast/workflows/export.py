@@ -25,8 +25,8 @@ def export_application(cluster: Cluster, app: str, folder: Path) -> None:
     design = cluster.design
     layer = resolve_application(cluster.file, design.spec, app)
     database = find_database(design, layer) if has_database(design, layer) else None
-    folders = ApplicationOptions.of(design.spec.layers[layer]).files
-    if not database and not folders:
+    upload_folders = ApplicationOptions.of(design.spec.layers[layer]).files
+    if not database and not upload_folders:
         raise UsageError(f"layer {layer} has neither a database nor `files`: there is nothing to export")
     if folder.exists() and any(folder.iterdir()):
         raise UsageError(f"{folder} is not empty: name a new folder")
@@ -34,8 +34,8 @@ def export_application(cluster: Cluster, app: str, folder: Path) -> None:
     with files.temporary_folder(folder.resolve().parent) as scratch_folder:
         if database:
             _export_database(cluster, database, scratch_folder / DUMP_FILE)
-        if folders:
-            _export_files(cluster, layer, folders, scratch_folder / FILES_FILE)
+        if upload_folders:
+            _export_files(cluster, layer, upload_folders, scratch_folder / FILES_FILE)
         files.move(scratch_folder, folder.resolve())
     say(f"done: {folder}/ has the data of {layer}. The application's code is not included")
 
@@ -45,18 +45,18 @@ def _export_database(cluster: Cluster, database: Database, target: Path) -> None
     leaders = find_leader_hosts(cluster.design, database.layer, dict(asyncio.run(cluster.status()).members))
     say(f"dumping database {database.name}")
     asyncio.run(_download(cluster, dict.fromkeys(leaders, (*database.terms.dump_command, database.name)), target))
-    rows = make_portable(database.dumps, target).rows
-    say(f"{target.name}: {counted(len(rows), 'table')}, {counted(sum(rows.values()), 'row')}")
+    row_counts = make_portable(database.dumps, target).rows
+    say(f"{target.name}: {counted(len(row_counts), 'table')}, {counted(sum(row_counts.values()), 'row')}")
 
 
-def _export_files(cluster: Cluster, layer: str, folders: Sequence[str], target: Path) -> None:
-    say(f"packing {format_list(folders)}")
-    locations = find_upload_folders(cluster.design, layer, folders[0])
-    commands = {location.member.host: pack_command(location, folders) for location in locations}
+def _export_files(cluster: Cluster, layer: str, upload_folders: Sequence[str], target: Path) -> None:
+    say(f"packing {format_list(upload_folders)}")
+    locations = find_upload_folders(cluster.design, layer, upload_folders[0])
+    commands = {location.member.host: pack_command(location, upload_folders) for location in locations}
     host = retry_on_deleted_files(lambda: asyncio.run(_download(cluster, commands, target)), WireError)
     say(f"{target.name}: {counted(measure_archive(target).file_count, 'file')}")
     unshared_folders = [
-        folder for folder in folders if not find_upload_folders(cluster.design, layer, folder)[0].is_shared
+        folder for folder in upload_folders if not find_upload_folders(cluster.design, layer, folder)[0].is_shared
     ]
     if unshared_folders and len(locations) > 1:
         say(f"each host has its own {format_list(unshared_folders)}: the export has the files of host {host}")

@@ -40,5 +40,5 @@ def _probe_tls(cluster: Cluster) -> tuple[tls.Handshake, ...]:
     The web console's port is skipped, since visitors do not use it.
     """
     refuse_real_addresses(cluster.file, cluster.design.spec)
-    edges = (endpoint for endpoint in tls.public_endpoints(cluster.design) if endpoint.port != PAGE_PORT)
-    return tls.probe_endpoints(edges, authority_file(cluster.file))
+    endpoints = (endpoint for endpoint in tls.public_endpoints(cluster.design) if endpoint.port != PAGE_PORT)
+    return tls.probe_endpoints(endpoints, authority_file(cluster.file))

@@ -1,4 +1,4 @@
-"""Import an existing site's database and uploaded files, verify them, and open the application to visitors."""
+"""Import an existing website's database and uploaded files, verify them, and open the application to visitors."""
 
 import asyncio
 import time
@@ -70,7 +70,7 @@ RESUME_HINT = "tables and files are replaced only when all have arrived; run the
 
 @dataclass(frozen=True, slots=True)
 class DumpImport:
-    """A dump to import and its target database. ``read_s`` is the time that checking the dump took."""
+    """A dump to import and its target database. ``read_s`` is the time spent reading and checking the dump."""
 
     dump: Path
     contents: DumpContents
@@ -129,50 +129,56 @@ def import_site(
     layer = resolve_application(file, design.spec, app)
     # Do the cheap checks first.
     database = find_database(design, layer) if dump else None
-    with prepare_files(file, design, layer, _find_uploads(design, layer, files, into) if files else {}) as uploads:
+    with prepare_files(
+        file, design, layer, _find_uploads(design, layer, files, into) if files else {}
+    ) as file_imports:
         dump_import = read_dump(dump, database) if dump and database else None
         if not plan:
-            run_import(cluster_of(file, design), layer, dump_import, uploads, replace, yes)
+            run_import(cluster_of(file, design), layer, dump_import, file_imports, replace, yes)
             return
         answers = load_answers(file)
         app_answers = answers if len(design.spec.of_kind("app")) == 1 else None
-        dump_bytes, upload_bytes = _total_sizes(dump_import, uploads)
-        upload_size = Size(sum(upload.tree.size.file_count for upload in uploads), upload_bytes)
+        dump_bytes, upload_bytes = _total_sizes(dump_import, file_imports)
+        upload_size = Size(sum(file_import.tree.size.file_count for file_import in file_imports), upload_bytes)
         move = estimate_move(layer, read_run_records(file), app_answers, dump_bytes, upload_size)
         show_plain(wrap_blocks(move_plan(design, layer, move, answers)).removesuffix("\n"))
-        if dump_import or uploads:
-            _dry_run(file, design, dump_import, uploads)
+        if dump_import or file_imports:
+            _run_trial(file, design, dump_import, file_imports)
 
 
 def run_import(
     cluster: Cluster,
     layer: str,
     dump_import: DumpImport | None,
-    files: Sequence[FilesImport],
+    file_imports: Sequence[FilesImport],
     replace: bool,
     yes: bool,
 ) -> None:
     """Confirm, import, and open the application to visitors. Raises UsageError, DumpError, RunError, WireError."""
     design = cluster.design
-    old_data = asyncio.run(_inspect_target(cluster, dump_import, files))
-    if old_data.descriptions and not replace:
-        raise UsageError("\n".join((*old_data.descriptions, "nothing was changed; --replace overwrites all of this")))
-    _warn_of_existing_data(old_data, "they will be deleted")
+    existing_data = asyncio.run(_inspect_target(cluster, dump_import, file_imports))
+    if existing_data.descriptions and not replace:
+        raise UsageError(
+            "\n".join((*existing_data.descriptions, "nothing was changed; --replace overwrites all of this"))
+        )
+    _warn_of_existing_data(existing_data, "they will be deleted")
     confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
     # The cluster is not locked during the prompt, so check again.
-    current_data = old_data if yes else asyncio.run(_inspect_target(cluster, dump_import, files))
-    if len(current_data.descriptions) > len(old_data.descriptions):
+    current_data = existing_data if yes else asyncio.run(_inspect_target(cluster, dump_import, file_imports))
+    if len(current_data.descriptions) > len(existing_data.descriptions):
         raise RunError(f"{layer} has got data meanwhile; nothing was changed. Run the command again for details")
     with on_interrupt(RESUME_HINT), record_run(cluster.file, COMMAND, design.digest) as run:
-        if dump_import and old_data.tables and design.spec.of_kind("backup"):
+        if dump_import and existing_data.tables and design.spec.of_kind("backup"):
             _back_up_database(without_standby(cluster), dump_import.database.layer)
         result = asyncio.run(_import_dump(cluster, dump_import, replace)) if dump_import else ImportResult()
-        if old_data.folders and design.spec.of_kind("backup"):
+        if existing_data.folders and design.spec.of_kind("backup"):
             _back_up_files(without_standby(cluster), layer)
-        for upload in files:
-            asyncio.run(_import_files(cluster, upload, result))
+        for file_import in file_imports:
+            asyncio.run(_import_files(cluster, file_import, result))
         _report_result(dump_import, result)
-        parts = zip(("dump", "files"), _total_sizes(dump_import, files), (result.dump_s, result.files_s), strict=True)
+        parts = zip(
+            ("dump", "files"), _total_sizes(dump_import, file_imports), (result.dump_s, result.files_s), strict=True
+        )
         timings = {part: {"size_bytes": size, "took_s": took_s} for part, size, took_s in parts if size}
         run.write(RESULT_FILES[COMMAND], {"schema_version": 1, "application": layer, **timings})
     if is_closed(design, layer):
@@ -180,7 +186,7 @@ def run_import(
             _open_to_visitors(cluster, layer, yes)
         else:
             say(f"{layer} stays closed until its database is imported")
-    if files and design.spec.of_kind("backup"):
+    if file_imports and design.spec.of_kind("backup"):
         # Imported rows are archived at once in the WAL or binlog, but files would wait for the next hourly backup.
         say("everything has arrived; backing up the files now. If this is interrupted, run holdfast backup run")
         _back_up_files(without_standby(open_cluster(cluster.file)), layer)
@@ -188,7 +194,7 @@ def run_import(
 
 
 def is_closed(design: Design, layer: str) -> bool:
-    """Return whether an application keeps visitors out until its import."""
+    """Return whether an application keeps visitors out until its data has been imported."""
     offers = design.declarations[design.members_of(design.member_name_for(layer))[0]].offers
     return any(isinstance(offer.terms, HttpTerms) and offer.terms.awaits_import for offer in offers)
 
@@ -201,32 +207,38 @@ def _open_to_visitors(cluster: Cluster, layer: str, yes: bool) -> None:
     apply_plan(opened_cluster, asyncio.run(opened_cluster.plan()), yes, diffs=False)
 
 
-def _dry_run(file: Path, design: Design, dump_import: DumpImport | None, files: Sequence[FilesImport]) -> None:
-    """Try the import without putting anything in place. Raises the same errors as a real import."""
+def _run_trial(
+    file: Path, design: Design, dump_import: DumpImport | None, file_imports: Sequence[FilesImport]
+) -> None:
+    """Try the import without changing the application's data. Raises the same errors as a real import."""
     if read_layout(state_folder(file)) is None:
         say("Only the database can tell whether it accepts the whole dump: run this again after holdfast apply")
         return
     cluster = cluster_of(file, design)
-    old_data = asyncio.run(_inspect_target(cluster, dump_import, files))
-    _warn_of_existing_data(old_data, "the import needs --replace")
+    existing_data = asyncio.run(_inspect_target(cluster, dump_import, file_imports))
+    _warn_of_existing_data(existing_data, "the import needs --replace")
     if dump_import:
         with on_interrupt("the application's data was not changed"):
-            loaded = asyncio.run(_import_dump(cluster, dump_import, bool(old_data.tables), trial=True)).load_result
-        _report_result(dump_import, ImportResult(loaded))
+            load_result = asyncio.run(
+                _import_dump(cluster, dump_import, bool(existing_data.tables), trial=True)
+            ).load_result
+        _report_result(dump_import, ImportResult(load_result))
         say("the database took the whole dump in a trial; the trial's data is removed again")
 
 
-def _warn_of_existing_data(old_data: ExistingData, consequence: str) -> None:
-    for description in old_data.descriptions:
+def _warn_of_existing_data(existing_data: ExistingData, consequence: str) -> None:
+    for description in existing_data.descriptions:
         say(f"{description}: {consequence}")
-    if old_data.tables_not_in_dump:
-        names = ", ".join(old_data.tables_not_in_dump)
+    if existing_data.tables_not_in_dump:
+        names = ", ".join(existing_data.tables_not_in_dump)
         say(f"these tables are not in the dump, so --replace deletes them and nothing takes their place: {names}")
 
 
-def _total_sizes(dump_import: DumpImport | None, files: Sequence[FilesImport]) -> tuple[int, int]:
+def _total_sizes(dump_import: DumpImport | None, file_imports: Sequence[FilesImport]) -> tuple[int, int]:
     """Return the size of the dump and the total size of the files, in bytes."""
-    return dump_import.dump.stat().st_size if dump_import else 0, sum(upload.tree.size.size_bytes for upload in files)
+    return dump_import.dump.stat().st_size if dump_import else 0, sum(
+        file_import.tree.size.size_bytes for file_import in file_imports
+    )
 
 
 def _back_up_database(cluster: Cluster, layer: str) -> None:
@@ -292,7 +304,7 @@ def _make_access(cluster: Cluster, fleet: Fleet, database: Database) -> Database
 
 
 async def _inspect_target(
-    cluster: Cluster, dump_import: DumpImport | None, files: Sequence[FilesImport]
+    cluster: Cluster, dump_import: DumpImport | None, file_imports: Sequence[FilesImport]
 ) -> ExistingData:
     """Return the data that would be replaced. Raises DumpError or RunError if the disks lack room for the import."""
     tables, folders, tables_not_in_dump = "", list[str](), list[str]()
@@ -313,10 +325,11 @@ async def _inspect_target(
                     tables_not_in_dump = [clean(name) for name in names if name.replace('"', "") not in dumped_names]
         # Check space first: `find_distinct_folders` writes a marker file, and its error on a full disk is less clear.
         await transfer.require_space(
-            fleet, [(target, upload.tree) for upload in files for target in upload.target_folders]
+            fleet,
+            [(target, file_import.tree) for file_import in file_imports for target in file_import.target_folders],
         )
-        for upload in files:
-            for target in await find_distinct_folders(fleet, upload.target_folders):
+        for file_import in file_imports:
+            for target in await find_distinct_folders(fleet, file_import.target_folders):
                 if (size := await measure_folder(fleet.wires[target.member.host], target)).file_count:
                     folders.append(
                         f"folder {target.folder} on {target.member.host} has {counted(size.file_count, 'file')}"
@@ -329,18 +342,20 @@ async def _import_dump(cluster: Cluster, dump_import: DumpImport, replace: bool,
         begun_s = time.monotonic()
         with show_transfer("loading the dump", dump_import.dump.stat().st_size) as on_progress:
             access = _make_access(cluster, fleet, dump_import.database)
-            loaded = await load(
+            load_result = await load(
                 access, InputFile(dump_import.dump, on_progress), dump_import.contents.rows, replace, trial
             )
-    return ImportResult(loaded, dump_s=dump_import.read_s + time.monotonic() - begun_s)
+    return ImportResult(load_result, dump_s=dump_import.read_s + time.monotonic() - begun_s)
 
 
-async def _import_files(cluster: Cluster, files: FilesImport, result: ImportResult) -> None:
+async def _import_files(cluster: Cluster, file_import: FilesImport, result: ImportResult) -> None:
     async with cluster.hold_lock(COMMAND) as fleet:
         begun_s, reporter = time.monotonic(), transfer.Reporter(show_transfer, say)
-        for target in await find_distinct_folders(fleet, files.target_folders):
-            arrived_size = await transfer.replace_files(fleet.wires[target.member.host], target, files.tree, reporter)
-            result.files[f"in {target.folder} on {target.member.host}"] = files.tree.size, arrived_size
+        for target in await find_distinct_folders(fleet, file_import.target_folders):
+            arrived_size = await transfer.replace_files(
+                fleet.wires[target.member.host], target, file_import.tree, reporter
+            )
+            result.files[f"in {target.folder} on {target.member.host}"] = file_import.tree.size, arrived_size
         result.files_s += time.monotonic() - begun_s
 
 
@@ -355,5 +370,5 @@ def _report_result(dump_import: DumpImport | None, result: ImportResult) -> None
         say(f"the database rejected this statement, and imported the rest: {statement}")
     if sent_rows != loaded_rows:
         raise RunError("the tables have other numbers of rows than the dump; do triggers add or remove rows?")
-    if any(size != actual for size, actual in result.files.values()):
+    if any(sent_size != arrived_size for sent_size, arrived_size in result.files.values()):
         raise RunError("the file counts differ from what was sent; is the application already writing files?")

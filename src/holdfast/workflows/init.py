@@ -35,8 +35,8 @@ from holdfast.workflows.clusters import open_design
 
 WORDPRESS = Path(__file__).parents[1] / "demo-files/wordpress"
 # The files of the sample application for each runtime, separated by spaces.
-SAMPLES = {"python": "main.py", "php": "{root}/index.php", "static": "{root}/index.html", "node": "server.js"}
-SAMPLES["container"] = "Containerfile main.py"
+SAMPLE_FILES = {"python": "main.py", "php": "{root}/index.php", "static": "{root}/index.html", "node": "server.js"}
+SAMPLE_FILES["container"] = "Containerfile main.py"
 # A lab is suggested only for a cluster with at most this many hosts.
 MAX_LAB_HOSTS = 6
 
@@ -62,7 +62,7 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
         if file.exists() and not given_servers:
             given_servers = _read_previous_servers(file, answers)
         name = slugify(answers.texts.get("name", "")) or cluster_name(file)
-        with _spec_errors_as_usage():
+        with _convert_spec_errors():
             proposal, text = propose(answers, prices, name, given_servers)
     show(proposal_lines(proposal))
     say(f"To plan again, change {file.parent / ANSWERS_FILE} or {PRICES_FILE} and run holdfast init; or add --ask.")
@@ -80,7 +80,7 @@ def plan_first_file(file: Path, answers: Answers | None, prices: Prices, given_s
 def _save_answers(file: Path, answers: Answers) -> None:
     """Write the answers beside the cluster file, and also the default prices if there is no prices file yet.
 
-    An answers file that already has these answers is not rewritten, so that the user's comments in it survive.
+    If the answers have not changed, their file is not rewritten, so that the user's comments in it survive.
     """
     try:
         saved_answers = load_answers(file)
@@ -93,7 +93,7 @@ def _save_answers(file: Path, answers: Answers) -> None:
 
 
 def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Servers | None) -> None:
-    with _spec_errors_as_usage():
+    with _convert_spec_errors():
         spec = spec_of(text)
     if spec.edge.announce and not (file.parent / TOKEN_FILE).exists():
         raise UsageError(f"save the provider's API token as {file.parent / TOKEN_FILE}, and repeat this command")
@@ -114,13 +114,13 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
 def _write_sample(folder: Path, sample: str, root: str) -> None:
     if sample == WORDPRESS.name:
         shutil.copytree(WORDPRESS, folder)
-    for path in (folder / name for name in SAMPLES.get(sample, "").format(root=root).split()):
+    for path in (folder / name for name in SAMPLE_FILES.get(sample, "").format(root=root).split()):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text((files(planning) / f"templates/{path.name}.sample").read_text())
 
 
 @contextmanager
-def _spec_errors_as_usage() -> Iterator[None]:
+def _convert_spec_errors() -> Iterator[None]:
     """Turn a SpecError into a UsageError without line numbers: the user has never seen the generated file."""
     try:
         yield
@@ -132,11 +132,13 @@ def _spec_errors_as_usage() -> Iterator[None]:
 def _read_previous_servers(file: Path, answers: Answers) -> Servers | None:
     """Return the servers that an earlier `init` was given, if any."""
     spec = spec_of(cluster_text(file))
-    sites = [
+    addresses_by_site = [
         {host.name: host.external_address if spec.wireguard else host.address for host in site.hosts}
         for site in spec.by_site
     ]
-    servers = Servers(sites[0], spec.by_site[0].edge.vip or "", sites[1] if spec.sites else {})
+    servers = Servers(
+        addresses_by_site[0], spec.by_site[0].edge.vip or "", addresses_by_site[1] if spec.sites else {}
+    )
     if servers.in_lab:
         return None
     public_addresses = {host.name: host.public for host in spec.hosts if host.public and not spec.wireguard}

@@ -24,18 +24,18 @@ def join_cluster(file: Path, backup_folder: Path | None) -> None:
     cluster = open_cluster(file)
     _trust_host_keys(file, cluster.design.spec)
     problem = "the recovery key is missing"
-    for key in _candidate_keys(cluster.vault):
+    for recovery_key in _candidate_recovery_keys(cluster.vault):
         try:
             state = asyncio.run(
-                pull_from_folder(backup_folder, key, cluster.vault.path.parent)
+                pull_from_folder(backup_folder, recovery_key, cluster.vault.path.parent)
                 if backup_folder
-                else cluster.pull_state(key)
+                else cluster.pull_state(recovery_key)
             )
         except WrongKeyError as error:
             problem = str(error)
         else:
-            # Store the host keys again. The fetched state has replaced the file of known host keys, and its copy of
-            # that file lacks the keys of newly added servers.
+            # Store the host keys again. The fetch has overwritten them with the keys in the cluster's state, which
+            # lacks those of newly added servers.
             _trust_host_keys(file, cluster.design.spec)
             for warning in state.warnings:
                 say(warning)
@@ -52,19 +52,19 @@ def _trust_host_keys(file: Path, spec: Spec) -> None:
     if not (keys_json := os.environ.get(HOST_KEYS_VARIABLE)):
         return
     try:
-        keys = dict(json.loads(keys_json))
+        host_keys = dict(json.loads(keys_json))
     except (ValueError, TypeError):
         raise UsageError(f"{HOST_KEYS_VARIABLE} is not the content of a .holdfast/known_hosts.json") from None
     for host_address in (address_of(file, spec, host.name) for host in spec.hosts if not host.host_key):
-        if host_address.address not in keys:
+        if host_address.address not in host_keys:
             raise UsageError(
                 f"{HOST_KEYS_VARIABLE} has no key for {host_address}: run holdfast plan on your own "
                 "computer, and set the variable to the content of your .holdfast/known_hosts.json again"
             )
-        KnownKeys(host_address.known_keys_file).store(host_address.address, keys[host_address.address])
+        KnownKeys(host_address.known_keys_file).store(host_address.address, host_keys[host_address.address])
 
 
-def _candidate_keys(vault: Vault) -> Iterator[str]:
+def _candidate_recovery_keys(vault: Vault) -> Iterator[str]:
     """Yield the recovery keys to try. The user is prompted only after all other keys have failed."""
     if environment_key := os.environ.get(KEY_VARIABLE):
         yield environment_key

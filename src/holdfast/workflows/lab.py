@@ -27,7 +27,7 @@ def check_topology(file: Path, spec: Spec, topology: Topology) -> None:
         raise UsageError(f"{file}: with `wireguard`, hosts have public addresses only: use --network public")
     announce = spec.edge.announce
     # `announce` says how the floating address is moved. The lab can imitate a provider's API, unless its topology is
-    # PLAIN. It cannot imitate any other command, name server or API, so `announce` would use the real one.
+    # PLAIN. In every other case, `announce` would use a real command, name server or API.
     if announce and (topology is Topology.PLAIN or not announce.provider):
         addresses = (announce.dns, *(site.edge.vip for site in spec.by_site), *(host.public for host in spec.hosts))
         if real_addresses := [address for address in addresses if address and IPv4Address(address).is_global]:
@@ -42,18 +42,18 @@ def check_topology(file: Path, spec: Spec, topology: Topology) -> None:
 def new_lab(file: Path, design: Design, bare: bool = False, topology: Topology | None = None) -> Lab:
     """Return the lab of a design, ready to be created or started. Generates its SSH key on first use.
 
-    Raises UsageError if the file uses services outside the lab, or the folder has state that is not a lab's.
+    Raises UsageError if the file uses services outside the lab, or if the state folder was not made for a lab.
     """
     folder = state_folder(file)
     lab_state.refuse_real_state(folder)
     if not is_lab(file) and not lab_state.is_left_by_lab(folder) and Vault.beside(file).secret_names():
         raise UsageError(f"{folder} holds secrets that were not set for a lab: {lab_state.LAB_COPY_HINT}")
     refuse_outside_services(file, design.spec)
-    path = _key_file(file)
-    if not path.exists():
-        make_private_folder(path.parent)
+    key_file = _key_file(file)
+    if not key_file.exists():
+        make_private_folder(key_file.parent)
         key = asyncssh.generate_private_key("ssh-ed25519", comment="holdfast-lab")
-        files.replace(path.resolve(), key.export_private_key("openssh"), 0o600)
+        files.replace(key_file.resolve(), key.export_private_key("openssh"), 0o600)
     return lab_of(file, design, bare, topology)
 
 

@@ -22,15 +22,15 @@ from holdfast.workflows.drill_suite import confirm_by_name
 
 # The simulated visitors share this many persistent connections. Without a limit, a short delay would make them open
 # many new connections, which would cause further delay.
-CONNECTIONS = 64
+MAX_CONNECTIONS = 64
 
 
 @dataclass(frozen=True, slots=True)
 class LoadOptions:
     """The options of a load test.
 
-    - ``pages``: the paths that the simulated visitors request.
-    - ``latency_limit_s``: the time that an answer may take.
+    - ``pages``: the URL paths that the simulated visitors request.
+    - ``latency_limit_s``: a slower response counts as late.
     - ``with_failures``: repeat the search for the highest rate with each host down in turn.
     - ``rate_per_s``: hold this rate for ``duration_s``. If it is None, the test searches for the highest rate.
     """
@@ -44,7 +44,7 @@ class LoadOptions:
 
 
 def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str, object], Page]:
-    """Run a load test and record it. Return its results as JSON data and as text. Raises UsageError, RunError."""
+    """Run a load test and record it. Return its results as JSON and as a view. Raises UsageError, RunError."""
     latency_limit_s, rate_per_s = options.latency_limit_s, options.rate_per_s
     design = open_design(file)
     target = _find_application(file, design, options.app)
@@ -52,7 +52,9 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
     confirm_by_name(environment, yes, "This slows the running cluster down for its visitors for a minute or more")
     # A search for the highest rate keeps a limited number of connections, and never renews them. A test at a fixed
     # rate must be able to renew its connections, because the floating address may move during the test.
-    client = target.client if rate_per_s else replace(target.client, max_connections=CONNECTIONS, renewal_s=math.inf)
+    client = (
+        target.client if rate_per_s else replace(target.client, max_connections=MAX_CONNECTIONS, renewal_s=math.inf)
+    )
     visitors = Visitors(client, options.pages or (target.page,), latency_limit_s)
 
     async def measure() -> tuple[dict[str, object], Page]:
@@ -63,8 +65,8 @@ def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str
                 results = {"visitors": workload, "rate_per_s": rate_per_s, "tally": to_json_data(tally)}
                 return results, tally_lines(tally, workload, latency_limit_s)
             capacities = await _measure_capacities(file, environment, visitors, options.with_failures)
-            page = capacity_lines(capacities, workload, latency_limit_s)
-            return {"visitors": workload, "capacity": list(map(to_json_data, capacities))}, page
+            lines = capacity_lines(capacities, workload, latency_limit_s)
+            return {"visitors": workload, "capacity": list(map(to_json_data, capacities))}, lines
         finally:
             await client.close()
 

@@ -30,7 +30,7 @@ def find_mails(cluster: Cluster, ids: Sequence[str] = (), app: str = "", held_on
     """
     queued_mails, spec = ask_relays(cluster, Relays.list_queued), cluster.design.spec
     staging_layers = (StagingNames(spec.layers[name]).layer for name in spec.stagings)
-    # Reject an unknown application, unless it has mail: an application's mail stays queued after its removal.
+    # Reject an unknown application, unless it has mail: mail stays queued after its application is removed.
     if app and app not in {*staging_layers, *(mail.application for _, mail in queued_mails)}:
         resolve_application(cluster.file, spec, app)
     if unknown_ids := set(ids) - {mail.id for _, mail in queued_mails}:

@@ -10,9 +10,9 @@ from holdfast.moving.uploads import Size
 from holdfast.runner.runs import RESULT_FILES, past_runs, read_json
 from holdfast.views.description.subject import RunRecord
 
-# An earlier import that was smaller than this share of the expected size was only a sample, and is ignored. The share
+# An earlier import that was smaller than this share of the expected size does not count as a rehearsal. The share
 # is low because even a full dump is far smaller than its database: it is compressed and has no indexes.
-SAMPLE_THRESHOLD = 0.02
+MIN_REHEARSAL_SHARE = 0.02
 UNKNOWN_SIZE = Size()
 
 
@@ -31,8 +31,8 @@ def estimate_move(
 ) -> Move:
     """Estimate the duration of an application's import, using the timings of earlier imports if there are any.
 
-    ``dump_bytes`` and ``uploads`` are the actual sizes. If they are 0, the sizes in ``answers`` are used, which the
-    user gave to ``holdfast init``.
+    ``dump_bytes`` and ``uploads`` are the actual sizes. If they are 0, the sizes come from ``answers``, the user's
+    answers to ``holdfast init``.
     """
     imports = [
         record
@@ -46,12 +46,12 @@ def estimate_move(
     )
 
 
-def _estimate_transfer(imports: Iterable[RunRecord], part: str, actual_bytes: int, answered_gb: float) -> Transfer:
-    """Estimate the transfer of ``part``, which is "dump" or "files". Its earlier imports are called rehearsals."""
-    expected_bytes = actual_bytes or answered_gb * 1e9
+def _estimate_transfer(imports: Iterable[RunRecord], part: str, actual_bytes: int, estimated_gb: float) -> Transfer:
+    """Estimate the transfer of ``part``, which is "dump" or "files". A rehearsal is an earlier import."""
+    expected_bytes = actual_bytes or estimated_gb * 1e9
     rehearsals = (Rehearsal(record.day, **record.results[part]) for record in imports if part in record.results)
     full_rehearsals = [
-        rehearsal for rehearsal in rehearsals if rehearsal.size_bytes >= SAMPLE_THRESHOLD * expected_bytes
+        rehearsal for rehearsal in rehearsals if rehearsal.size_bytes >= MIN_REHEARSAL_SHARE * expected_bytes
     ]
     if not full_rehearsals:
         return Transfer(expected_bytes)

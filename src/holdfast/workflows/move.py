@@ -39,7 +39,7 @@ from holdfast.workflows.init import cluster_name
 
 PASSWORD_FILE = "mail.password"  # noqa: S105 (a file name, not a password)
 RERUN_HINT = "holdfast app move again"
-# The prefix of the cluster file's last line. A checksum follows it, which shows whether the file was edited.
+# The prefix of the cluster file's last line. The checksum after it shows whether the file was edited.
 _STAMP = "\n# `holdfast app move` may rewrite this file until you edit it: "
 _URL = re.compile(r"(?:https://)?([a-z0-9][a-z0-9.-]*)/?")
 
@@ -50,15 +50,15 @@ def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replac
     If the site is already open to visitors, its data is imported again only with ``replace_data``.
     """
     site = _read_old_site(folder, file)
-    # Reading the dump needs a design. It is only a draft, because no file is written until the dump has been checked.
+    # Reading the dump needs a design. A draft is used, because no file is written until the dump has been checked.
     draft_design = make_design(spec_of(wordpress.render_cluster_file(cluster_name(file), site, MoveOptions())))
     dump_import = read_dump(dump, find_database(draft_design, LAYER))
     origin = wordpress.find_origin(site, InputFile(dump), dump_import.database.dumps)
     _copy_site_code(site, origin, file.parent / SOURCE)
     _write_cluster_file(file, site, origin, options, replace_data)
     design = open_design(file)
-    host = _site_host(design)
-    _warn_of_old_address(site, origin, host, file.parent / SOURCE)
+    hostname = _site_hostname(design)
+    _warn_of_old_address(site, origin, hostname, file.parent / SOURCE)
     show(findings_lines(collect_findings(file, design)))
     summarize_file(file, design)
     if _needs_lab(file, design):
@@ -70,8 +70,8 @@ def move_site(file: Path, folder: Path, dump: Path, options: MoveOptions, replac
     cluster = open_cluster(file)
     apply_plan(cluster, asyncio.run(cluster.plan()), yes, diffs=False, command="move")
     if is_closed(design, LAYER) or replace_data:
-        _import_data(file, site, dump_import, DumpRewriter(site, origin, host), yes)
-        say(f"the site is open at https://{host}/")
+        _import_data(file, site, dump_import, DumpRewriter(site, origin, hostname), yes)
+        say(f"the site is open at https://{hostname}/")
     else:
         say("the site is open already, so its data stays as it is; --replace imports the dump and the uploads")
     if wordpress.REHEARSAL in file.read_text():
@@ -85,7 +85,7 @@ def host_of_url(url: str) -> str:
     raise UsageError(f"the site's address must be like https://www.example.org, without port and path, not {url!r}")
 
 
-def _site_host(design: Design) -> str:
+def _site_hostname(design: Design) -> str:
     return host_of_url(_app_options(design).get("environment", {}).get("SITE_URL", ""))
 
 
@@ -97,15 +97,15 @@ def _app_options(design: Design) -> dict[str, Any]:
 
 def _read_old_site(folder: Path, file: Path) -> OldSite:
     """Read the old site's folder. Raises KnownError if the move would write into it, or overwrite other files."""
-    source = file.parent / SOURCE
-    if file.resolve().is_relative_to(folder.resolve()) or folder.resolve().is_relative_to(source.resolve()):
+    code_dir = file.parent / SOURCE
+    if file.resolve().is_relative_to(folder.resolve()) or folder.resolve().is_relative_to(code_dir.resolve()):
         raise UsageError(
-            f"{folder} must stay as it is, but the move would write {file} and {source}/: run it in another folder"
+            f"{folder} must stay as it is, but the move would write {file} and {code_dir}/: run it in another folder"
         )
     if file.exists() and not file.read_text().startswith(wordpress.HEADING):
         raise KnownError(f"{file} already exists: run this in an empty folder, or see docs/how-to/move-in.md")
-    if source.exists() and not wordpress.is_copy(source):
-        raise KnownError(f"{source}/ exists, and no earlier move created it: run this in an empty folder")
+    if code_dir.exists() and not wordpress.is_copy(code_dir):
+        raise KnownError(f"{code_dir}/ exists, and no earlier move created it: run this in an empty folder")
     return wordpress.read_old_site(folder)
 
 
@@ -143,17 +143,17 @@ def _write_cluster_file(file: Path, site: OldSite, origin: Origin, options: Move
 
 
 def _read_previous_options(file: Path) -> MoveOptions:
-    """Recover the options of an earlier move from its cluster file; the defaults if that file is invalid."""
+    """Recover the options of an earlier move from its cluster file. Returns the defaults if it is invalid."""
     try:
         design = open_design(file)
     except SpecError:
         return MoveOptions()
-    spec, host = design.spec, _site_host(design)
+    spec, hostname = design.spec, _site_hostname(design)
     servers = Servers({server.name: server.address for server in spec.hosts}, spec.edge.vip or "")
     mail = spec.mail.model_dump(exclude_defaults=True) if spec.mail else {}
     real_servers = None if servers.in_lab else servers
-    rehearsal = real_servers is not None and wordpress.REHEARSAL in file.read_text()
-    return MoveOptions(real_servers, "" if host == LAB_VIP else host, spec.edge.acme, mail, rehearsal)
+    is_rehearsal = real_servers is not None and wordpress.REHEARSAL in file.read_text()
+    return MoveOptions(real_servers, "" if hostname == LAB_VIP else hostname, spec.edge.acme, mail, is_rehearsal)
 
 
 def _ask_password(path: Path, user: str) -> None:
@@ -163,20 +163,22 @@ def _ask_password(path: Path, user: str) -> None:
     files.replace(path, password.rstrip("\r\n") + "\n", 0o600)
 
 
-def _copy_site_code(site: OldSite, origin: Origin, source: Path) -> None:
-    if source.exists():
-        say(f"{source}/ already exists. If the old site's code has changed, delete this folder and run {RERUN_HINT}")
+def _copy_site_code(site: OldSite, origin: Origin, code_dir: Path) -> None:
+    if code_dir.exists():
+        say(
+            f"{code_dir}/ already exists. If the old site's code has changed, delete this folder and run {RERUN_HINT}"
+        )
         return
-    changed_files = wordpress.copy_code(site, origin, source)
-    say(f"{source}/ has the site's code, with new settings in {', '.join(changed_files)}")
+    changed_files = wordpress.copy_code(site, origin, code_dir)
+    say(f"{code_dir}/ has the site's code, with new settings in {', '.join(changed_files)}")
     if site.skipped_names:
         say(f"left out, as links or special files: {format_list(site.skipped_names)}")
     if site.backups:
-        say(f"left out, as they look like backups; copy real downloads into {source}/: {format_list(site.backups)}")
+        say(f"left out, as they look like backups; copy real downloads into {code_dir}/: {format_list(site.backups)}")
     if site.tool_files:
         say(
             "left out, as your development tools might run them; "
-            f"copy what the site needs into {source}/: {format_list(site.tool_files)}"
+            f"copy what the site needs into {code_dir}/: {format_list(site.tool_files)}"
         )
     if wordpress.OBJECT_CACHE in site.names:
         say(f"left out, as it needs the old server's cache: {wordpress.OBJECT_CACHE}")
@@ -184,14 +186,16 @@ def _copy_site_code(site: OldSite, origin: Origin, source: Path) -> None:
         say(f"the site has its own {wordpress.DATABASE_DROP_IN}, so pages fail instead of waiting during a failover")
 
 
-def _warn_of_old_address(site: OldSite, origin: Origin, host: str, source: Path) -> None:
+def _warn_of_old_address(site: OldSite, origin: Origin, hostname: str, code_dir: Path) -> None:
     """Warn of the code files that mention the site's old host name.
 
     The name is not replaced in these files, because that could create a redirect loop.
     """
-    old_host = origin.hosts[0]
-    if old_host != host and (paths := tuple(wordpress.find_mentions(source, site.code_files, old_host))):
-        say(f"these files in {source}/ still name {old_host}: {format_list(paths)}")
+    old_hostname = origin.hosts[0]
+    if old_hostname != hostname and (
+        paths := tuple(wordpress.find_mentions(code_dir, site.code_files, old_hostname))
+    ):
+        say(f"these files in {code_dir}/ still name {old_hostname}: {format_list(paths)}")
 
 
 def _needs_lab(file: Path, design: Design) -> bool:

@@ -92,16 +92,16 @@ def _load_vulnerability_lists(file: Path, folder: Path | None) -> VulnerabilityL
 def _with_lab_reboots(cluster: Cluster) -> Cluster:
     """Return a cluster that simulates reboots in a lab.
 
-    A lab machine powers off when it is told to reboot. The returned cluster therefore switches such a machine on
-    again before it connects to it.
+    A lab machine powers off when it is told to reboot. The returned cluster therefore powers the machine on
+    again before connecting.
     """
     lab = find_lab(cluster.file, cluster.design)
     if lab is None:
         return cluster
-    running_hosts = find_running_machines(lab.plan.name).keys()
+    initially_running_hosts = find_running_machines(lab.plan.name).keys()
 
     async def connect(host: str) -> Wire:
-        if host in running_hosts and host not in find_running_machines(lab.plan.name):
+        if host in initially_running_hosts and host not in find_running_machines(lab.plan.name):
             await asyncio.to_thread(lab.power_on, host)
         return await cluster.connect(host)
 
@@ -165,14 +165,14 @@ async def _follow_running_patches(cluster: Cluster, rollback: bool) -> None:
 def _warn_of_vulnerabilities(host: str, pending: PendingUpdates, exposure: Mapping[str, Any]) -> None:
     """Print a host's urgent vulnerabilities, and the packages that apt keeps back.
 
-    ``exposure`` lists the vulnerabilities by source package.
+    ``exposure`` maps each source package to its vulnerabilities.
     """
     for kind, label in (("exploited", "known to be exploited"), ("remote", "reachable over the network")):
-        if sources := [
-            f"{source} ({format_list(names_by_kind[kind], limit=3)})"
-            for source, names_by_kind in exposure.items()
+        if affected_packages := [
+            f"{package} ({format_list(names_by_kind[kind], limit=3)})"
+            for package, names_by_kind in exposure.items()
             if names_by_kind[kind]
         ]:
-            say(clean(f"{host}: {label}: {', '.join(sources)}"))
+            say(clean(f"{host}: {label}: {', '.join(affected_packages)}"))
     if pending.held_packages:
         say(clean(f"{host}: kept back by apt, and not patched: {', '.join(pending.held_packages)}"))

@@ -40,7 +40,7 @@ def release_source(file: Path, name: str, yes: bool, timeout_s: float) -> None:
 
 
 def roll_back_release(file: Path, app: str, yes: bool, timeout_s: float, without: Sequence[str] | None) -> None:
-    """Put an application's previous release live, or continue an interrupted rollback. Raises RunError."""
+    """Make an application's previous release live, or continue an interrupted rollback. Raises RunError."""
     spec = load(file)
     layer = _select_source(file, spec, app).name
     releases = Releases.beside(file)
@@ -56,10 +56,10 @@ def roll_back_release(file: Path, app: str, yes: bool, timeout_s: float, without
         say(f"{host} was not rolled back: run holdfast apply as soon as it answers again")
 
 
-def _select_source(file: Path, spec: Spec, name: str) -> Source:
-    """Return the source of the application ``name``, or of the only application if ``name`` is empty.
+def _select_source(file: Path, spec: Spec, app: str) -> Source:
+    """Return the source of the application ``app``, or of the only application if ``app`` is empty.
 
-    Raises RunError if no layer has a source, and UsageError if ``name`` is unknown, or is empty although there are
+    Raises RunError if no layer has a source, and UsageError if ``app`` is unknown, or is empty although there are
     several applications.
     """
     app_names = ", ".join(spec.sources)
@@ -67,11 +67,11 @@ def _select_source(file: Path, spec: Spec, name: str) -> Source:
         raise RunError(
             f"{file}: no layer has a source directory; to install an application's package, run holdfast apply"
         )
-    if name and name not in spec.sources:
-        raise UsageError(f"{file}: no layer {name} has a source directory; choose from: {app_names}")
-    if not name and len(spec.sources) > 1:
+    if app and app not in spec.sources:
+        raise UsageError(f"{file}: no layer {app} has a source directory; choose from: {app_names}")
+    if not app and len(spec.sources) > 1:
         raise UsageError(f"which application? --app takes one of: {app_names}")
-    return spec.sources[name or next(iter(spec.sources))]
+    return spec.sources[app or next(iter(spec.sources))]
 
 
 def _cluster_with_release(
@@ -136,7 +136,7 @@ def _roll_out(
             if not is_selected or history == old_history:
                 raise
             print_error(str(error))
-            _roll_back(cluster, layer, old_history)
+            _undo_failed_rollout(cluster, layer, old_history)
             raise RunError(f"release {old_history[-1][:12]} is live again on every host") from None
     _purge_cache(cluster, layer)
     releases.end_rollback(layer)
@@ -173,8 +173,8 @@ def _refuse_unrelated_changes(cluster: Cluster, layer: str, plan: Plan) -> None:
         raise RunError(f"there are other changes to make first ({', '.join(other_members)}): holdfast apply")
 
 
-def _roll_back(cluster: Cluster, layer: str, history: ReleaseHistory) -> None:
-    """After a failed rollout, restore the release history ``history`` and put its last release live again."""
+def _undo_failed_rollout(cluster: Cluster, layer: str, history: ReleaseHistory) -> None:
+    """After a failed rollout, restore ``history`` and make its last release live again."""
     if not history:
         raise RunError("there is no earlier release to go back to")
     print_error(f"going back to {history[-1][:12]}")

@@ -72,7 +72,7 @@ def print_lines(lines: Sequence[str]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class HostResult:
-    """The result of a command on one host. If the exit code is unknown, it is None and ``error`` has the reason."""
+    """The result of a command on one host. If ``exit_code`` is None, ``error`` says why it is unknown."""
 
     host: str
     exit_code: int | None

@@ -20,7 +20,7 @@ from holdfast.workflows.clusters import address_of, cluster_of
 def replace_hosts(
     cluster: Cluster, hosts: list[str], fingerprints: list[str], *, yes: bool, take_over: bool, skip_preflight: bool
 ) -> None:
-    """Set up new machines at the addresses of ``hosts``. ``fingerprints`` are their expected SSH host keys.
+    """Set up new machines at the addresses of ``hosts``. ``fingerprints`` identify their SSH host keys.
 
     Raises RunError if the cluster cannot do without the old machines, or if a key is not accepted.
     """
@@ -69,7 +69,7 @@ def refuse_irreplaceable(design: Design, hosts: list[str], remaining_cluster: Cl
 
 
 def refuse_without_backups(design: Design, vault: Vault) -> None:
-    """Raise RunError if there are no off-site backups to restore to new servers, or if their key is missing."""
+    """Raise RunError if there are no off-site backups to restore to new servers, or no key to decrypt them."""
     if not design.state_copies():
         raise RunError(
             "none of the old servers would be left, and the file names no off-site storage that has their data"

@@ -1,4 +1,4 @@
-"""Point-in-time recovery of a database, a part of it, or files."""
+"""Point-in-time recovery of a database layer, a single database or table, or an application's files."""
 
 import asyncio
 import shlex
@@ -91,10 +91,10 @@ def restore_layer(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
     elif options.missing_only:
         raise UsageError(f"--missing is for files, and {layer} is not an application with `files`")
     else:
-        _restore_data(cluster, options, yes)
+        _restore_database_layer(cluster, options, yes)
 
 
-def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
+def _restore_database_layer(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
     """Restore all data of a layer, one database or table, or a separate copy."""
     layer = options.layer
     design, engine = cluster.design, _find_recovery_engine(cluster.design, layer)
@@ -110,7 +110,7 @@ def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
     for warning in restore_warnings(targets[-1].at, source_repositories):
         say(warning)
     if options.as_copy:
-        _restore_beside(cluster, engine, options.command, targets[-1], readings, yes)
+        _restore_as_copy(cluster, engine, options.command, targets[-1], readings, yes)
         return
     if options.database or options.table:
         _restore_part(cluster, options, targets[-1], readings, yes)
@@ -123,10 +123,10 @@ def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
     target, operation = plan_restore(
         design, engine, options.command, targets, readings, cluster.excluded_hosts, release_match_steps
     )
-    if guarantees := design.components[engine].rules.guarantees:
-        engine_guarantees = guarantees(design.spec, design.context_of(engine).layer)
-        for limit in engine_guarantees.describe_missing(Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK):
-            say(limit)
+    if get_guarantees := design.components[engine].rules.guarantees:
+        engine_guarantees = get_guarantees(design.spec, design.context_of(engine).layer)
+        for limitation in engine_guarantees.describe_missing(Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK):
+            say(limitation)
     say(describe_consequence(target, layer))
     show(step_lines(*operation.steps))
     confirm_changes(cluster, yes)
@@ -177,7 +177,7 @@ def _restore_files(cluster: Cluster, options: RestoreOptions, tasks: tuple[Task,
         say(f"done. To undo this: holdfast restore --layer {layer} --undo")
 
 
-def _restore_beside(
+def _restore_as_copy(
     cluster: Cluster, engine: str, command: str, target: RecoveryTarget, readings: Mapping[Member, Reading], yes: bool
 ) -> None:
     refuse_unfinished_restore(target)
@@ -236,21 +236,21 @@ def refuse_target_outside_backups(target: str, repositories: list[BackupListing]
 def restore_warnings(target_time: datetime | None, repositories: list[BackupListing]) -> list[str]:
     """Return reasons why a restore to ``target_time`` (None: the newest state) may fail or miss commits.
 
-    A gap is a period for which a repository lacks WAL or binlog. It causes only a warning, because one repository may
-    fill another's gap, and only the replay shows whether it does.
+    A gap is a period for which a repository lacks WAL or binlog. A gap is not an error, because another repository
+    may have the missing part. Only the replay can tell.
     """
     warnings = [
         f"{repo.location} cannot be used, and may have newer data: {repo.problem}"
         for repo in repositories
         if not repo.backups
     ]
-    gaps = [
+    gap_starts = [
         _find_gap_start(target_time, repo)
         for repo in repositories
         if repo.restorable_from and (target_time is None or repo.restorable_from <= target_time)
     ]
-    if gaps and all(gaps):
-        last_gap_start = format_local_and_utc(max(filter(None, gaps)))
+    if gap_starts and all(gap_starts):
+        last_gap_start = format_local_and_utc(max(filter(None, gap_starts)))
         remedy = f"choose {last_gap_start} or earlier, or a time after the next backup"
         warnings.append(
             f"every repository has a gap before the recovery target, so this will probably fail: {remedy}"
@@ -277,7 +277,7 @@ def refuse_irreversible(repositories: list[BackupListing]) -> None:
 
 
 def describe_consequence(target: RecoveryTarget, layer: str) -> str:
-    """Describe the recovery target, and the writes that restoring to it removes."""
+    """Describe the recovery target, and say which writes the restore will remove."""
     summary = f"{layer} goes back to {describe_recovery_target(target)}"
     if target.restore_started_at:
         summary = f"continuing the restore begun at {format_local_and_utc(target.restore_started_at)}: {summary}"

@@ -31,8 +31,8 @@ def switch_site(cluster: Cluster, new_site: str, other_site_lost: bool, yes: boo
     if layout and layout.removed_site:
         raise RunError(f"site {layout.removed_site} was removed: take it out of {file}, and run holdfast apply")
     if layout and (layout.unsettled_members or layout.outdated_hosts) and not other_site_lost:
-        # In a planned switch, the new site waits for the last commits of the old site's members, which it knows from
-        # its configuration. If that configuration is outdated, the new site would miss a member that was added, or
+        # In a planned switch, the new site waits for the last commits of the old site's members. The new site's
+        # configuration lists those members. With an outdated list, the switch would miss a member that was added, or
         # wait forever for one that has left.
         raise RunError(
             "a change of hosts is not finished on all hosts: run holdfast apply first; nothing was changed"

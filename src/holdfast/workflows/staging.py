@@ -43,23 +43,23 @@ from holdfast.workflows.restore import refuse_target_outside_backups, refuse_unf
 
 
 def create_staging(file: Path, app: str, name: str, yes: bool) -> None:
-    """Create or replace an application's staging copy under the DNS name ``name``. Raises UsageError, RunError."""
+    """Create or replace an application's staging copy with ``name`` as its domain. Raises UsageError, RunError."""
     requested_at, spec = datetime.now(UTC), load(file)
     layer = spec.layers[resolve_application(file, spec, app)]
     if reason := find_obstacle(spec, layer):
         raise UsageError(reason)
     domain, old_staging = _choose_domain(spec, layer, name), spec.stagings.get(layer.name)
-    host, dump_argv = _choose_host_and_dump(cluster_of(file, make_design(spec)), layer)
+    host, dump_argv = _choose_host_and_dump_command(cluster_of(file, make_design(spec)), layer)
     cluster = _cluster_with_staging(file, spec, layer, Staging(domain, host))
     plan = _plan_and_show(cluster)
     task = tasks.fill_task(cluster.design.contexts[Member(StagingNames(layer).member, host)], dump_argv, requested_at)
     show(step_lines(task))
     if old_staging:
         say(f"unpromoted changes on {old_staging.domain} will be lost: holdfast staging status lists them")
-    old_authority = authority_file(file).read_text()
+    old_ca_certificate = authority_file(file).read_text()
     steps = (task,) if plan.is_empty else (plan, task)
     perform(cluster, Operation(format_command(spec, layer, "create"), steps), yes)
-    if authority_file(file).read_text() != old_authority and not spec.edge.acme:
+    if authority_file(file).read_text() != old_ca_certificate and not spec.edge.acme:
         say(f"the CA certificate {authority_file(file)} now covers the new name: browsers must import it again")
     say(
         f"done: https://{domain}/ serves the copy, once DNS points there. "
@@ -125,27 +125,29 @@ def format_command(spec: Spec, layer: Layer, verb: str) -> str:
 
 
 def _choose_domain(spec: Spec, layer: Layer, name: str) -> str:
-    """Return the copy's domain: ``name``, else its current one, else a subdomain of the application's domain."""
+    """Return the copy's domain: ``name``, else the existing copy's domain, else a subdomain of production."""
     old_staging, domains = spec.stagings.get(layer.name), ApplicationOptions.of(layer).domains
     default_domain = f"staging.{domains[0].removeprefix('*.').removeprefix('www.')}" if domains else ""
     domain = name.lower() or (old_staging.domain if old_staging else default_domain)
     if not re.fullmatch(DOMAIN, domain) or not re.search("[a-z]", domain):
         reason = f"{name!r} is not a DNS name" if name else f"{layer.name} has no `domains`"
         raise UsageError(f"{reason}: name the copy, as in --name staging.example.org")
-    other_spec = replace(spec, stagings={key: staging for key, staging in spec.stagings.items() if key != layer.name})
+    spec_without_copy = replace(
+        spec, stagings={key: staging for key, staging in spec.stagings.items() if key != layer.name}
+    )
     # The edge rewrites every link that begins with a production domain into a link to the copy. So the copy's own
     # domain must not begin with a production domain.
-    is_in_use = domain in (*other_spec.domains, spec.edge.visitor_host_header)
+    is_in_use = domain in (*spec_without_copy.domains, spec.edge.visitor_host_header)
     if is_in_use or domain.startswith(production_domains(spec, layer)):
         raise UsageError(f"{domain} is, or begins with, a domain that production uses: give another --name")
     return domain
 
 
-def _choose_host_and_dump(cluster: Cluster, layer: Layer) -> tuple[str, tuple[str, ...]]:
+def _choose_host_and_dump_command(cluster: Cluster, layer: Layer) -> tuple[str, tuple[str, ...]]:
     """Return the host for the copy, and the command that dumps the database there. Raises RunError."""
     design, old_staging = cluster.design, cluster.design.spec.stagings.get(layer.name)
     readings = asyncio.run(cluster.observe(design.members))
-    dump_by_host: dict[str, tuple[str, ...]] = dict.fromkeys(layer.hosts, ())
+    dump_argv_by_host: dict[str, tuple[str, ...]] = dict.fromkeys(layer.hosts, ())
     for binding in design.context_of(design.member_name_for(layer.name)).bindings_of(SqlTerms)[:1]:
         engine, database_layer = binding.server.component, design.contexts[binding.server].layer.name
         # A thorough listing makes the leader archive its newest WAL or binlog first.
@@ -155,18 +157,18 @@ def _choose_host_and_dump(cluster: Cluster, layer: Layer) -> tuple[str, tuple[st
         target = asyncio.run(cluster.find_recovery_targets(engine, LATEST, readings))[-1]
         refuse_unfinished_restore(target)
         dump_commands = build_dump_commands(design, engine, target, binding.need.account)
-        dump_by_host = {host: argv for host, argv in dump_commands.items() if host in layer.hosts}
-        if not dump_by_host:
+        dump_argv_by_host = {host: argv for host, argv in dump_commands.items() if host in layer.hosts}
+        if not dump_argv_by_host:
             raise RunError(f"staging needs a host that has both {layer.name} and {database_layer}, and there is none")
-    if old_staging and old_staging.host in layer.hosts and old_staging.host not in dump_by_host:
+    if old_staging and old_staging.host in layer.hosts and old_staging.host not in dump_argv_by_host:
         raise RunError(
             f"{old_staging.host} has the copy, but no database any more: run holdfast staging remove first"
         )
     # An existing copy stays on its host.
-    if old_staging and old_staging.host in dump_by_host:
-        return old_staging.host, dump_by_host[old_staging.host]
-    host = pick_least_busy_host(design, dump_by_host, readings)
-    return host, dump_by_host[host]
+    if old_staging and old_staging.host in dump_argv_by_host:
+        return old_staging.host, dump_argv_by_host[old_staging.host]
+    host = pick_least_busy_host(design, dump_argv_by_host, readings)
+    return host, dump_argv_by_host[host]
 
 
 def _cluster_with_staging(file: Path, spec: Spec, layer: Layer, staging: Staging | None) -> Cluster:
@@ -184,10 +186,10 @@ def _plan_and_show(cluster: Cluster) -> Plan:
     """Make and show the plan. Raises RunError if it could affect customers, which staging must never do."""
     if cluster.vault.is_new:
         raise RunError("this folder has no cluster state: run holdfast apply, or holdfast join")
-    plan, engines = asyncio.run(cluster.plan()), cluster.design.components
+    plan, components = asyncio.run(cluster.plan()), cluster.design.components
     require_all_hosts(plan, "nothing was changed")
     interrupted_members = {change.member for change in plan.changes if change.is_intrusive and change.action != "-"}
-    vital_components = {name for name, engine in engines.items() if engine.vital}
+    vital_components = {name for name, component in components.items() if component.vital}
     vital_members = sorted(member.name for member in interrupted_members if member.component in vital_components)
     # A mail relay may join or leave together with the copy. If any other member joins or leaves, the cluster file has
     # been edited.
@@ -218,7 +220,7 @@ def open_staging(file: Path, app: str) -> tuple[Cluster, Layer, Staging]:
     return cluster, layer, spec.stagings[layer.name]
 
 
-async def _run_tool(wire: Wire, layer: Layer, verb: str, stdin: bytes = b"") -> str:
+async def _run_staging_tool(wire: Wire, layer: Layer, verb: str, stdin: bytes = b"") -> str:
     result = await run_data_command(wire, StagingNames(layer).tool_command(verb), stdin.decode())
     if result.exit_code:
         raise RunError(f"the copy of {layer.name}: {result.stderr.strip() or 'no answer'}")
@@ -231,7 +233,7 @@ async def fetch_listing(cluster: Cluster, layer: Layer, staging: Staging) -> Lis
     Raises RunError if the copy is empty.
     """
     async with closing_wire(await cluster.connect(staging.host)) as wire:
-        listing = promotion.read_listing(await _run_tool(wire, layer, "list"))
+        listing = promotion.read_listing(await _run_staging_tool(wire, layer, "list"))
     if not listing.baseline:
         raise RunError(f"the copy is empty: holdfast {format_command(cluster.design.spec, layer, 'create')} fills it")
     return listing
@@ -249,7 +251,7 @@ async def _promote_changes(
                 await promotion.receive(lines, changes_to_fetch, Path(folder))
             # The files are written in a thread, so that the event loop keeps the connection alive.
             await asyncio.to_thread(promotion.apply_changes, source, changes, Path(folder))
-        await _run_tool(wire, layer, "note", promotion.encode_promoted(changes))
+        await _run_staging_tool(wire, layer, "note", promotion.encode_promoted(changes))
 
 
 async def _drop_mail(cluster: Cluster, staging_layer: str) -> None:

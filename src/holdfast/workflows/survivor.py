@@ -44,13 +44,13 @@ def continue_from_survivor(survivor: str, file: Path, timeout_s: float, yes: boo
         confirm(f"{survivor} is the only host already. Apply {file} to it, and make backups?", yes)
     perform(cluster, Operation(command, (plan,), time.monotonic()), yes=True)
     say(f"{survivor} takes writes again")
-    if backups := backup_tasks(cluster.design, datetime.now(UTC), excluded_hosts=frozenset()):
-        perform(cluster, Operation(command, backups), yes=True)
+    if tasks := backup_tasks(cluster.design, datetime.now(UTC), excluded_hosts=frozenset()):
+        perform(cluster, Operation(command, tasks), yes=True)
     say(f"done: {survivor} is a cluster of one server. To grow, add two empty servers to {file}, and apply")
 
 
 def _read_valid_layout(cluster: Cluster, survivor: str) -> Layout:
-    """Return the cluster's layout. Raises UsageError if it cannot continue from this host."""
+    """Return the cluster's layout. Raises UsageError if the cluster cannot continue from ``survivor``."""
     spec, layout = cluster.design.spec, read_layout(cluster.vault.path.parent)
     if not cluster.file.is_file():
         raise UsageError("--survivor rewrites the cluster file, so it cannot read it from standard input")
@@ -98,10 +98,10 @@ def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: b
     give_up_lost_hosts(cluster, phase)
     if new_text != old_text:
         # Keep the former cluster file under a numeric suffix. A copy with such a name is never packed into a release.
-        backup_path = Path(f"{file.resolve()}.{datetime.now(UTC):%Y%m%d%H%M%S}")
-        for path, text in ((backup_path, old_text), (file.resolve(), new_text)):
+        former_file = Path(f"{file.resolve()}.{datetime.now(UTC):%Y%m%d%H%M%S}")
+        for path, text in ((former_file, old_text), (file.resolve(), new_text)):
             files.replace(path, text, file.stat().st_mode & 0o777)
-        say(f"{file} has only {survivor} now; the former file is {backup_path.name}")
+        say(f"{file} has only {survivor} now; the former file is {former_file.name}")
 
 
 def _describe_consequences(cluster: Cluster, phase: Phase) -> Iterator[str]:

@@ -15,9 +15,9 @@ from holdfast.workflows.clusters import site_in_charge
 
 
 def switch_over(cluster: Cluster, layer: str, target_host: str, yes: bool) -> None:
-    """Move a layer's leader to ``target_host``, or to any healthy host if that is "". Raises RunError."""
+    """Move a layer's leader to ``target_host``, or to any healthy host if none is given. Raises RunError."""
     design = cluster.design
-    component = _find_switchover_engine(design, layer)
+    component = _find_switchover_component(design, layer)
     site = site_in_charge(cluster)
     members = design.at(site).members_of(component)
     hosts = [member.host for member in members]
@@ -51,13 +51,13 @@ async def plan_switchover(cluster: Cluster, members: tuple[Member, ...], target_
     return make_switchover_operation(design, component, target_host, readings)
 
 
-def _find_switchover_engine(design: Design, layer: str) -> str:
-    engine = design.member_name_for(layer)
-    if not engine or design.components[engine].leading.switchover is None:
+def _find_switchover_component(design: Design, layer: str) -> str:
+    component = design.member_name_for(layer)
+    if not component or design.components[component].leading.switchover is None:
         switchable_layers = [
             name for name in design.spec.layers if design.components[design.member_name_for(name)].leading.switchover
         ]
         raise RunError(
             f"layer {layer} has no leader that can be switched over; these layers do: {', '.join(switchable_layers)}"
         )
-    return engine
+    return component

@@ -14,8 +14,9 @@ from holdfast.workflows.remote_command import connect_to_application
 
 
 async def open_tunnel(cluster: Cluster, component: str, variable: str, command: list[str]) -> int:
-    """Forward a local port to the URL in the application's environment variable ``variable``. Raises RunError.
+    """Forward a local port to a service that the application uses. Raises RunError.
 
+    ``variable`` names the application's environment variable that holds the service's URL.
     ``command`` runs on this computer with that variable pointing at the tunnel, and its exit code is returned.
     Without a command, the local URL is printed and the tunnel stays open until Ctrl-C.
     """
@@ -30,7 +31,7 @@ async def open_tunnel(cluster: Cluster, component: str, variable: str, command: 
 
 
 def local_url(url: str, port: int, ca_file: Path) -> str:
-    """Rewrite a server's URL for this computer: the tunnel's port, and the local path of the cluster's CA.
+    """Rewrite a server's URL to use the tunnel's port and the local copy of the cluster's CA certificate.
 
     The URL comes from the application's environment, which a compromised application may have changed. So anything
     in the URL that could direct a client outside the tunnel is dropped.

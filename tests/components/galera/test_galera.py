@@ -10,12 +10,12 @@ from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service.decision import (
     BUSY,
     READY,
-    RESTORES,
+    RESTORING,
     RUNS,
     decide,
     find_newest,
     is_stranded,
-    read_last_view,
+    parse_last_view,
 )
 from holdfast.components.galera.service.roles import (
     ServerStatus,
@@ -231,7 +231,7 @@ def test_data_of_two_clusters_are_for_a_person_to_judge() -> None:
 
 
 def test_nobody_starts_or_joins_while_a_member_gets_the_data_of_an_earlier_moment() -> None:
-    restoring = MemberState(RESTORES)
+    restoring = MemberState(RESTORING)
     for other in (ready(9), MemberState(RUNS, cluster=CLUSTER, position=9)):
         decision = decide("b", ORDER, {"a": restoring, "b": ready(9), "c": other})
         assert (decision.action, "waits for a" in decision.reason) == ("wait", True)
@@ -323,6 +323,6 @@ def test_status_says_why_a_member_does_not_serve(said: str, state: State, words:
 
 def test_a_note_that_is_not_whole_is_none() -> None:
     text = "my_uuid: x\n#vwbeg\nview_id: 3 x 12\nbootstrap: 0\nmember: x 0\nmember: y 0\n#vwend\n"
-    assert read_last_view(text) == ("x", "3 x 12", frozenset("xy"))
-    assert read_last_view(text[:40]) is None
-    assert read_last_view("") is None
+    assert parse_last_view(text) == ("x", "3 x 12", frozenset("xy"))
+    assert parse_last_view(text[:40]) is None
+    assert parse_last_view("") is None

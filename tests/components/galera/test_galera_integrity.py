@@ -67,7 +67,7 @@ def test_interrupted_transfers_leave_one_whole_copy_in_quarantine(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, moves_before_cut: int
 ) -> None:
     # A flush would wait for all that this computer has written.
-    monkeypatch.setattr(files, "_flush_disk", lambda _: None)
+    monkeypatch.setattr(files, "_flush_file_system", lambda _: None)
     names, moves, move = {"ibdata1", "shop/orders.ibd", "blog/posts.MYD"}, iter(range(moves_before_cut)), files.move
     for name in names:
         files.replace(tmp_path / name, "old")

@@ -234,7 +234,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> dict[str, MemberState]:
     found = {"a": WRITER, "b": WRITER}
     monkeypatch.setattr(switchover, "fetch_state", lambda _, name: found[name])
     monkeypatch.setattr(switchover, "fetch_states", lambda *_: {"b": REPLICA})
-    for name in ("ROUTERS_S", "DRAIN_S", "TIMEOUT_S"):
+    for name in ("ROUTER_NOTICE_S", "DRAIN_S", "TIMEOUT_S"):
         monkeypatch.setattr(switchover, name, 0.0)
     return found
 

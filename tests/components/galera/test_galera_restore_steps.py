@@ -11,7 +11,7 @@ import pytest
 from holdfast.components.galera.service import facts, recovery_target, restore, restore_journal, run, status, store
 from holdfast.components.galera.service.archive_progress import RepositoryState
 from holdfast.components.galera.service.catalog import CatalogEntry
-from holdfast.components.galera.service.decision import BUSY, RESTORES, RUNS
+from holdfast.components.galera.service.decision import BUSY, RESTORING, RUNS
 from holdfast.components.galera.service.restore_journal import read_ended_histories, read_last_restore
 from holdfast.components.galera.service.state import DONE, PREPARED, RESTORED, MemberState, RecoveryTarget, Restore
 from holdfast.host import commands, files
@@ -100,7 +100,7 @@ def test_no_data_are_replaced_while_another_member_serves(host: Host) -> None:
     host.others["c"] = MemberState(RUNS)
     with pytest.raises(HostError, match="c still serves"):
         restore.finish(host.facts, JOB)
-    assert (host.has(), read_last_restore().phase) == (["old"], RESTORES)
+    assert (host.has(), read_last_restore().phase) == (["old"], RESTORING)
 
 
 def test_no_data_are_replaced_under_a_server_that_did_not_stop(host: Host) -> None:

@@ -8,7 +8,7 @@ from threading import Event
 
 import pytest
 
-from holdfast.components.pgbackrest.service.wal import LAST_SEGMENT, history_status_files, list_segments
+from holdfast.components.pgbackrest.service.wal import MAX_SEGMENT_NAME, history_status_files, list_segments
 from holdfast.components.pgbackrest.storage import storage_settings
 from holdfast.host.errors import HostError
 from holdfast.model.storage import Sftp
@@ -70,4 +70,4 @@ def test_a_repository_needs_the_history_files_of_the_segments_that_are_left(tmp_
 def test_a_server_that_hangs_up_is_no_empty_archive(config: Path, silent: Event) -> None:
     silent.set()
     with pytest.raises(HostError, match="Connection"):
-        list_segments(config, "postgres", 2, first_segment=LAST_SEGMENT)
+        list_segments(config, "postgres", 2, first_segment=MAX_SEGMENT_NAME)

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components import valkey
-from holdfast.components.valkey.build import USERS
+from holdfast.components.valkey.build import ACL_USERS
 from holdfast.components.valkey.probes import violations
 from holdfast.components.valkey.spec import min_replicas, quorum, sentinel_hosts
 from holdfast.design.design import make_design
@@ -85,7 +85,7 @@ def test_the_routers_check_may_do_what_it_asks_and_no_more() -> None:
 
 def test_nobody_enters_as_the_default_user_who_may_do_everything() -> None:
     # Valkey 8.1 plays transactions of its append-only file back as that user, and drops what that one may not do.
-    acl = render("holdfast.components.valkey", "users.acl.j2", accepted=dict.fromkeys(USERS, ">x"), check_key="k")
+    acl = render("holdfast.components.valkey", "users.acl.j2", accepted=dict.fromkeys(ACL_USERS, ">x"), check_key="k")
     assert acl.splitlines()[0] == "user default off ~* &* +@all"
 
 

@@ -29,7 +29,7 @@ if __name__ == "__main__":
 @pytest.fixture
 def link(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr("holdfast.host.ledger.LEDGER", tmp_path / "ledger.json")
-    monkeypatch.setattr("holdfast.host.files._flush_disk", lambda _folder: None)
+    monkeypatch.setattr("holdfast.host.files._flush_file_system", lambda _folder: None)
     return tmp_path / "lib/current"
 
 

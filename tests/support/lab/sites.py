@@ -34,7 +34,7 @@ def assert_loss_as_announced(customers: Customers, said: str, begun: float, meas
     made = [each for each in requests_of_kind(customers.history, RequestKind.WRITE) if each.ok]
     back_s = min(each.ended_s for each in made if each.ended_s > begun + 1) - begun
     lost = [each.ended_s for each in made if (each.key, each.order) not in customers.orders]
-    announced = datetime.fromisoformat(re.findall(r"until (\S+ \S+) UTC", said)[0]).replace(tzinfo=UTC)
+    announced = datetime.fromisoformat(re.findall(r"up to (\S+ \S+) UTC", said)[0]).replace(tzinfo=UTC)
     complete_s = announced.timestamp() - time.time() + time.monotonic()
     measured("site lost: from the command to the first order (s)", back_s)
     measured("site lost: acknowledged orders lost", len(lost))

@@ -25,12 +25,12 @@ from holdfast.model.spec import Host
 from holdfast.model.ssh import Ssh
 from holdfast.model.templates import render
 
-RESERVE = "/usr/local/lib/holdfast/base-reserve"
-OPERATORS, KEYS = "/usr/local/lib/holdfast/base-operators", "/etc/holdfast/operators"
+RESERVE_PROGRAM = "/usr/local/lib/holdfast/base-reserve"
+OPERATORS_PROGRAM, OPERATOR_KEYS_FILE = "/usr/local/lib/holdfast/base-operators", "/etc/holdfast/operators"
 CHRONYD = "/usr/local/lib/holdfast/base-chronyd"
 # Packages' maintainer scripts consult this before they start, stop or restart a service.
-POLICY = "/usr/sbin/policy-rc.d"
-HOSTS, HOSTS_COPY = "/etc/hosts", "/etc/holdfast/hosts"
+POLICY_SCRIPT = "/usr/sbin/policy-rc.d"
+HOSTS_FILE, HOSTS_COPY = "/etc/hosts", "/etc/holdfast/hosts"
 SSHD_CONFIG = "/etc/ssh/sshd_config.d/60-holdfast.conf"
 JOURNAL_CONFIG, SYSCTL_CONFIG = "/etc/systemd/journald.conf.d/holdfast.conf", "/etc/sysctl.d/60-holdfast.conf"
 PACKAGES = ("ca-certificates", "chrony", "curl", "distro-info-data", "openssl", "socat")
@@ -53,9 +53,9 @@ def build(context: Context) -> tuple[Part, ...]:
         # sshd is restarted, because a reload may kill it if it is socket-activated. A restart ends no session.
         File(SSHD_CONFIG, render(__package__, "sshd.conf.j2"), unit="ssh.service", effect=Effect.RESTART),
         *_operator_key_parts(context.spec.ssh),
-        launcher_file(RESERVE, "base reserve"),
+        launcher_file(RESERVE_PROGRAM, "base reserve"),
         launcher_file(damaged_data.PROGRAM, "base put_aside"),
-        Step("reserve of the disk", (RESERVE, "settle"), (RESERVE, "check")),
+        Step("reserve of the disk", (RESERVE_PROGRAM, "settle"), (RESERVE_PROGRAM, "check")),
     )
 
 
@@ -65,7 +65,7 @@ def _update_policy_parts() -> tuple[Part, ...]:
     An apply restarts the services instead, one member at a time.
     """
     return (
-        File(POLICY, render(__package__, "policy.sh.j2"), mode=0o755, early=True),
+        File(POLICY_SCRIPT, render(__package__, "policy.sh.j2"), mode=0o755, early=True),
         File("/etc/needrestart/conf.d/holdfast.conf", render(__package__, "needrestart.conf.j2"), early=True),
         File("/etc/apt/apt.conf.d/90holdfast", render(__package__, "apt.conf.j2"), early=True),
     )
@@ -85,12 +85,12 @@ def _operator_key_parts(ssh: Ssh) -> tuple[Part, ...]:
         return ()
     keys = "".join(f"{key} {name}\n" for name, key in ssh.operators.items())
     return (
-        File(KEYS, keys + value_mark(LAB_KEY)),
-        launcher_file(OPERATORS, "base operators"),
+        File(OPERATOR_KEYS_FILE, keys + value_mark(LAB_KEY)),
+        launcher_file(OPERATORS_PROGRAM, "base operators"),
         Step(
             f"SSH keys of {', '.join(ssh.operators)} only",
-            (OPERATORS, "settle", ssh.user, KEYS),
-            (OPERATORS, "check", ssh.user, KEYS),
+            (OPERATORS_PROGRAM, "settle", ssh.user, OPERATOR_KEYS_FILE),
+            (OPERATORS_PROGRAM, "check", ssh.user, OPERATOR_KEYS_FILE),
         ),
     )
 
@@ -98,8 +98,8 @@ def _operator_key_parts(ssh: Ssh) -> tuple[Part, ...]:
 def _hosts_file_parts(hosts: tuple[Host, ...]) -> tuple[Part, ...]:
     """Return /etc/hosts, a copy of it, and the unit that restores /etc/hosts from that copy at each boot."""
     text = render(__package__, "hosts.j2", hosts=hosts, own=value_mark(OWN_NAMES))
-    unit = render(__package__, "hosts.service.j2", hosts=HOSTS, copy=HOSTS_COPY)
-    return (File(HOSTS_COPY, text), File(HOSTS, text), *running_unit("holdfast-hosts.service", unit))
+    unit = render(__package__, "hosts.service.j2", hosts=HOSTS_FILE, copy=HOSTS_COPY)
+    return (File(HOSTS_COPY, text), File(HOSTS_FILE, text), *running_unit("holdfast-hosts.service", unit))
 
 
 def _clock_parts(servers: tuple[str, ...]) -> tuple[Part, ...]:

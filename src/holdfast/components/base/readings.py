@@ -6,8 +6,8 @@ from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from holdfast.model.warnings import KEYS_ONLY_REMEDY, PASSWORD_LOGIN, Code, by_code
 
-# With less free space than this, engines soon stop. Deleting the disk's reserve file (see `service/reserve.py`) frees
-# more than this.
+# With less free space than this, engines soon stop. Deleting the disk's reserve file (see `service/reserve.py`)
+# brings the free space back above this limit.
 DISK_FULL_MB = 100
 CLOCK_OFFSET_MAX_S = 0.5
 _FULL_DISK_REMEDY = (
@@ -24,7 +24,7 @@ class _Disk(NamedTuple):
     mount: str
     space_percent: int
     inodes_percent: int
-    left_mb: int
+    free_mb: int
 
 
 def read_host(facts: Answer) -> Reading:
@@ -61,9 +61,9 @@ def _describe_failed_units(facts: Answer) -> str:
 
 
 def _parse_disk(text: str) -> _Disk:
-    mount, space, inodes, left = text.split(":")
+    mount, space, inodes, free = text.split(":")
     # df prints "-" for a file system that does not count its inodes.
-    return _Disk(mount, int(space), int(inodes) if inodes.isdigit() else 0, int(left.removesuffix("MB")))
+    return _Disk(mount, int(space), int(inodes) if inodes.isdigit() else 0, int(free.removesuffix("MB")))
 
 
 def _is_nearly_full(disk: _Disk) -> bool:
@@ -71,7 +71,7 @@ def _is_nearly_full(disk: _Disk) -> bool:
 
 
 def _is_full(disk: _Disk) -> bool:
-    lacks_space = disk.space_percent >= DISK_NEARLY_FULL_PERCENT and disk.left_mb < DISK_FULL_MB
+    lacks_space = disk.space_percent >= DISK_NEARLY_FULL_PERCENT and disk.free_mb < DISK_FULL_MB
     # A full /boot does not count, because no engine writes there. Counting it would also block the cure: patching
     # frees /boot by removing old kernels, but runs only on a healthy host.
     return (lacks_space or disk.inodes_percent >= 99) and disk.mount != "/boot"
@@ -80,7 +80,7 @@ def _is_full(disk: _Disk) -> bool:
 def _describe_disk(disk: _Disk) -> str:
     level = "full" if _is_full(disk) else "nearly full"
     usage = f"{disk.space_percent} % of its space, {disk.inodes_percent} % of its inodes used"
-    return f"the disk of {disk.mount} is {level}: {disk.left_mb} MB left ({usage})"
+    return f"the disk of {disk.mount} is {level}: {disk.free_mb} MB left ({usage})"
 
 
 def _in_container(facts: Answer) -> bool:

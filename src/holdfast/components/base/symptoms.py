@@ -8,8 +8,8 @@ SYMPTOMS = (
     ),
     Symptom(
         Rank.MACHINE,
-        # Match only the messages of programs that have measured the free space. A host may log such a message
-        # about another host. The message then begins with "COMPONENT@HOST: ", where HOST has the full disk.
+        # Match only the messages of programs that have measured the free space. If the full disk is on another
+        # host, the message names that host in the prefix "COMPONENT@HOST: ".
         r"(?:@(?P<host>[\w-]+): )?the disk of \S+ is full: |(?:stepped down|not starting yet): its disk is full",
         "the disk of {host} is full",
         "find what grows: du -xh --max-depth=3 / | sort -h | tail; to gain time, holdfast apply frees reserved space",

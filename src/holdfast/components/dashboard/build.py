@@ -1,4 +1,4 @@
-"""The parts of the web console, or *page*. Its server is started by a socket, and runs only while it is in use."""
+"""The parts of the web console. Its server is socket-activated, and runs only while the console is in use."""
 
 import json
 from collections.abc import Iterable
@@ -25,7 +25,7 @@ from holdfast.model.templates import render
 from holdfast.model.terms import AlertsTerms, LogStoreTerms, MetricsStoreTerms, PageTerms, Terms
 
 NAME = "dashboard"
-# The port on localhost at which the page is reached through an SSH tunnel.
+# The port on localhost at which the console is reached through an SSH tunnel.
 LOCAL_PORT = 8442
 FOLDER = f"/etc/{NAME}"
 SERVICE, SOCKET = f"{NAME}.service", f"{NAME}.socket"
@@ -34,16 +34,16 @@ STATIC_FILES = ("index.html", "login.html", "page.css", "page.js")
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the hosts that serve the page: the monitoring hosts that store metrics, and all edge hosts.
+    """Return the hosts that serve the console: the monitoring hosts that store metrics, and all edge hosts.
 
-    The edge hosts are included so that the page can be reached at the floating address.
+    The edge hosts are included so that the console can be reached at the floating address.
     """
     edges = (host for edge in spec.of_kind("edge") for host in edge.hosts)
     return tuple(sorted({*spec.choose_pair(layer.hosts), *edges})) if layer.hosts else ()
 
 
 def page_of(layer: Layer) -> Page:
-    """Return the options of the page."""
+    """Return the console's options, which the cluster file has under ``page``."""
     return MonitoringOptions.of(layer).page
 
 
@@ -58,7 +58,7 @@ def web_console(context: Context) -> WebConsole:
 
 
 def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """Declare needs for the monitoring services that the page queries. None of them has to start first."""
+    """Declare which monitoring services the console queries. None of them has to start first."""
     needs = (
         Need("metrics-store", starts_first=False),
         Need("alerts", starts_first=False),
@@ -105,7 +105,7 @@ def _restarting_file(path: str, content: str) -> File:
 
 
 def _certificate_parts(context: Context) -> Iterable[Part]:
-    """Yield the page's certificate, which is valid for each of its hosts and for the floating address."""
+    """Yield the console's certificate, which is valid for each of its hosts and for the floating address."""
     spec = context.spec
     floating_addresses = (spec.edge.vip,) if spec.edge.vip else ()
     hosts = place(spec, context.layer)
@@ -115,7 +115,7 @@ def _certificate_parts(context: Context) -> Iterable[Part]:
 
 
 def _settings_json(context: Context, page: Page) -> str:
-    """Return the settings as JSON: what the page shows, and which servers it queries, local ones first."""
+    """Return the settings as JSON: what the console shows, and which servers it queries, local ones first."""
 
     def servers(kind: type[Terms]) -> list[str]:
         bindings = sorted(context.bindings_of(kind), key=lambda binding: binding.host != context.host)
@@ -123,15 +123,15 @@ def _settings_json(context: Context, page: Page) -> str:
 
     # All members that offer metrics on the same port have the same charts and limits, so keep one for each port.
     metrics = {binding.offer.port: binding.offer.terms for binding in context.bindings_of(MetricsTerms)}.values()
-    stores = context.bindings_of(LogStoreTerms)
+    log_stores = context.bindings_of(LogStoreTerms)
     settings = {
         "cluster": context.spec.name,
         "hosts": {host.name: host.zone for host in context.spec.hosts},
         "figures": servers(MetricsStoreTerms),
         "alerts": servers(AlertsTerms),
         "receiver": context.bindings_of(AlertsTerms)[0].offer.terms.receiver,
-        "logs": {"servers": servers(LogStoreTerms), "user": stores[0].offer.terms.user} if stores else {},
-        "log_password": value_mark(stores[0].offer.terms.secret) if stores else "",
+        "logs": {"servers": servers(LogStoreTerms), "user": log_stores[0].offer.terms.user} if log_stores else {},
+        "log_password": value_mark(log_stores[0].offer.terms.secret) if log_stores else "",
         "charts": [[chart.title, chart.unit, chart.expression] for terms in metrics for chart in terms.charts],
         "limits": [[limit.title, limit.usage_expression] for terms in metrics for limit in terms.limits],
         "users": {user: value_mark(password_secret_name(user)) for user in page.users},

@@ -7,5 +7,5 @@ from holdfast.model.probes import Probe, command
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    """Return the probe that checks whether the page's socket is listening."""
+    """Return the probe that checks whether the console's socket is listening."""
     return (Probe("socket", command("systemctl", "is-active", SOCKET), read_socket, (SOCKET,)),)

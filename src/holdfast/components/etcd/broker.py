@@ -1,6 +1,6 @@
 """The parts of the lock broker, a program (`service/locks.py`) that takes locks in etcd on behalf of applications.
 
-It runs beside each etcd member if some worker or job must run on only one host at a time.
+The broker runs beside each etcd member. It is installed only if an application needs a lock for its workers or jobs.
 """
 
 import json

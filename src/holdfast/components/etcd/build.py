@@ -13,7 +13,7 @@ from holdfast.model.terms import DcsTerms, LockTerms
 CLIENT_PORT = 2379
 PEER_PORT = 2380
 UNIT = "etcd.service"
-TLS = "/etc/etcd/tls"
+TLS_DIR = "/etc/etcd/tls"
 START_PROGRAM = "/usr/local/lib/holdfast/etcd-start"
 STOP_PROGRAM = "/usr/local/lib/holdfast/etcd-stop"
 MEMBERS_PROGRAM = "/usr/local/lib/holdfast/etcd-members"
@@ -37,16 +37,16 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("etcd-client"),
         Package("python3"),
         Directory("/etc/etcd"),
-        Directory(TLS, owner="etcd", group="etcd", mode=0o700),
+        Directory(TLS_DIR, owner="etcd", group="etcd", mode=0o700),
         *_certificate_parts(context.host.name),
         File("/etc/default/etcd", _render_settings(context), unit=UNIT, effect=Effect.RESTART),
         launcher_file(START_PROGRAM, "etcd start"),
         launcher_file(MEMBERS_PROGRAM, "etcd members"),
         launcher_file(STOP_PROGRAM, "etcd stop"),
         systemd_drop_in(UNIT, _render_drop_in(context)),
-        File("/etc/profile.d/holdfast-etcd.sh", render(__package__, "operator.sh.j2", port=CLIENT_PORT, tls=TLS)),
+        File("/etc/profile.d/holdfast-etcd.sh", render(__package__, "operator.sh.j2", port=CLIENT_PORT, tls=TLS_DIR)),
         Unit(UNIT),
-        *broker.broker_parts(context, f"127.0.0.1:{CLIENT_PORT}", TLS),
+        *broker.broker_parts(context, f"127.0.0.1:{CLIENT_PORT}", TLS_DIR),
     )
 
 
@@ -54,9 +54,9 @@ def _certificate_parts(host: str) -> tuple[Part, ...]:
     # etcd rereads its certificate and key at every handshake, so rotating them needs no restart. It reads the CA
     # only at startup.
     return (
-        File(f"{TLS}/ca.crt", value_mark("pki/ca/dcs.crt"), unit=UNIT, effect=Effect.RESTART),
-        File(f"{TLS}/host.crt", value_mark(f"pki/dcs/{host}.crt"), owner="etcd", group="etcd"),
-        File.private(f"{TLS}/host.key", value_mark(f"pki/dcs/{host}.key"), "etcd"),
+        File(f"{TLS_DIR}/ca.crt", value_mark("pki/ca/dcs.crt"), unit=UNIT, effect=Effect.RESTART),
+        File(f"{TLS_DIR}/host.crt", value_mark(f"pki/dcs/{host}.crt"), owner="etcd", group="etcd"),
+        File.private(f"{TLS_DIR}/host.key", value_mark(f"pki/dcs/{host}.key"), "etcd"),
     )
 
 
@@ -72,7 +72,7 @@ def _render_settings(context: Context) -> str:
         client_port=CLIENT_PORT,
         peer_port=PEER_PORT,
         quota_bytes=QUOTA_BYTES,
-        tls=TLS,
+        tls=TLS_DIR,
     )
 
 

@@ -2,7 +2,7 @@
 
 import json
 
-from holdfast.components.etcd.build import CLIENT_PORT, TLS, UNIT, client_url, data_folder
+from holdfast.components.etcd.build import CLIENT_PORT, TLS_DIR, UNIT, client_url, data_folder
 from holdfast.components.injections import expect_output, expire_certificate, on_each_member, recent_journal_command
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection
@@ -10,8 +10,8 @@ from holdfast.model.probes import Output
 from holdfast.model.quoting import python_argv, shell_argv
 
 # etcdctl and curl use the same names for these options.
-TLS_OPTIONS = ("--cacert", f"{TLS}/ca.crt", "--cert", f"{TLS}/host.crt", "--key", f"{TLS}/host.key")
-# The start of both scripts below, whose arguments are the member's URL and the folder of its certificates.
+TLS_OPTIONS = ("--cacert", f"{TLS_DIR}/ca.crt", "--cert", f"{TLS_DIR}/host.crt", "--key", f"{TLS_DIR}/host.key")
+# The common start of the two Python scripts. Their arguments are the member's URL and the folder of its certificates.
 _CLIENT_SCRIPT = """
 import json, ssl, sys, time, urllib.request
 url, tls = sys.argv[1:]
@@ -97,16 +97,16 @@ def _inject_nospace(context: Context) -> Injection:
     evidence = Evidence(
         (*alarm_argv, "list"), expect_output("NOSPACE", "the alarm NOSPACE is raised: the store refuses writes")
     )
-    inject = python_argv(_CLIENT_SCRIPT + _RAISE_ALARM_SCRIPT, url, TLS)
-    return Injection(context.host.name, (inject,), heal=((*alarm_argv, "disarm"),), evidence=(evidence,))
+    inject_argv = python_argv(_CLIENT_SCRIPT + _RAISE_ALARM_SCRIPT, url, TLS_DIR)
+    return Injection(context.host.name, (inject_argv,), heal=((*alarm_argv, "disarm"),), evidence=(evidence,))
 
 
 def _inject_leadership(context: Context) -> Injection:
     url = client_url(context.host)
     status_argv = ("curl", "-sS", *TLS_OPTIONS, "--max-time", "2", "-d", "{}", f"{url}/v3/maintenance/status")
-    inject = python_argv(_CLIENT_SCRIPT + _TAKE_LEADERSHIP_SCRIPT, url, TLS)
+    inject_argv = python_argv(_CLIENT_SCRIPT + _TAKE_LEADERSHIP_SCRIPT, url, TLS_DIR)
     return Injection(
-        context.host.name, (inject,), heal=(), evidence=(Evidence(status_argv, read_leadership_evidence),)
+        context.host.name, (inject_argv,), heal=(), evidence=(Evidence(status_argv, read_leadership_evidence),)
     )
 
 
@@ -119,8 +119,8 @@ def read_leadership_evidence(output: Output) -> str:
 
 def _inject_damage(context: Context) -> Injection:
     evidence = Evidence(recent_journal_command(UNIT), read_damage_evidence)
-    inject = shell_argv(_DAMAGE_STORE_SCRIPT, UNIT, data_folder(context))
-    return Injection(context.host.name, (inject,), heal=(), evidence=(evidence,))
+    inject_argv = shell_argv(_DAMAGE_STORE_SCRIPT, UNIT, data_folder(context))
+    return Injection(context.host.name, (inject_argv,), heal=(), evidence=(evidence,))
 
 
 def read_damage_evidence(output: Output) -> str:
@@ -130,5 +130,5 @@ def read_damage_evidence(output: Output) -> str:
 
 def _inject_expired_certificate(context: Context) -> Injection:
     # etcd rereads its certificate at every handshake, so no reload is needed.
-    certificate_files = f"{TLS}/host.crt", f"{TLS}/host.key"
+    certificate_files = f"{TLS_DIR}/host.crt", f"{TLS_DIR}/host.key"
     return expire_certificate(context.host.name, *certificate_files, (), f"{context.host.address}:{CLIENT_PORT}")

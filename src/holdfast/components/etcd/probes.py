@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from holdfast.components.etcd import broker
-from holdfast.components.etcd.build import TLS, UNIT, client_url
+from holdfast.components.etcd.build import TLS_DIR, UNIT, client_url
 from holdfast.components.etcd.readings import read_broker, read_etcd
 from holdfast.model.component import Context
 from holdfast.model.member import Member
@@ -12,7 +12,7 @@ from holdfast.model.probes import Probe, Reading, State, command, own_collector
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probes of the member and of its lock broker."""
-    collector = own_collector(__package__, url=client_url(context.host), tls_folder=TLS)
+    collector = own_collector(__package__, url=client_url(context.host), tls_folder=TLS_DIR)
     member_probe = Probe("etcd", collector, read_etcd, units=(UNIT,))
     broker_probe = Probe("locks", command("systemctl", "is-active", broker.UNIT), read_broker, units=(broker.UNIT,))
     return (member_probe, broker_probe) if broker.client_layers(context.spec) else (member_probe,)

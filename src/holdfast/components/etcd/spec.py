@@ -57,7 +57,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    """Report a single member, a zone that holds the majority, and members that expose the databases to attack."""
+    """Report a one-member cluster, a majority in one zone, and members that expose the databases to attack."""
     members = place(spec, layer)
     if len(members) == 1:
         message = (
@@ -77,7 +77,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return the outage that losing members causes: without a majority, failover is impossible."""
+    """Return the outage after a loss of members: without a majority, failover is impossible."""
     if len(loss.surviving_hosts) > len(context.peers) // 2:
         return NO_OUTAGE
     return Outage(UNTIL_REPAIRED, f"{_describe_clients(context.spec)} cannot fail over", impact=Impact.NOBODY)

@@ -15,21 +15,21 @@ from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 
 UNIT = "holdfast-firewall.service"
-RULES, DUPLICATION_RULES = "/etc/holdfast/firewall.nft", "/etc/holdfast/twice.nft"
+INCOMING_RULES, DUPLICATION_RULES = "/etc/holdfast/firewall.nft", "/etc/holdfast/twice.nft"
 OUTGOING_RULES, OUTGOING_TABLE = "/etc/holdfast/outgoing.nft", "holdfast_outgoing"
 NFT = "/usr/sbin/nft"
 RULES_CHECK_SCRIPT = "/usr/local/lib/holdfast/firewall-in-force"
-REPAIR, REPAIR_UNIT = "/usr/local/lib/holdfast/firewall-repair", "holdfast-firewall-repair"
+REPAIR_SCRIPT, REPAIR_UNIT = "/usr/local/lib/holdfast/firewall-repair", "holdfast-firewall-repair"
 COMMENT_MAX_BYTES = 127
 # Packets up to this size may be sent twice. That covers a heartbeat, a vote or a log entry, but not a snapshot.
 SMALL_PACKET_BYTES = 1000
 # Matches double quotes, backslashes, and everything that is not printable ASCII.
-_UNPRINTABLE = re.compile(r"[^ !#-\[\]-~]+")
+_INVALID_IN_COMMENT = re.compile(r"[^ !#-\[\]-~]+")
 
 
 # Renders a template with the paths of the rules, which the units and scripts share.
 _render_with_paths = partial(
-    render, __package__, nft=NFT, rules=RULES, twice=DUPLICATION_RULES, outgoing=OUTGOING_RULES
+    render, __package__, nft=NFT, rules=INCOMING_RULES, twice=DUPLICATION_RULES, outgoing=OUTGOING_RULES
 )
 
 
@@ -40,12 +40,12 @@ def build(context: Context) -> tuple[Part, ...]:
         # Create the users that the outgoing rules name, because nft refuses a rule whose user does not exist yet.
         *(allowance.untrusted.user for allowance in context.egress.allowed),
         *_trusted_users(context),
-        _file_with_reload(RULES, render_incoming_table(context)),
+        _file_with_reload(INCOMING_RULES, render_incoming_table(context)),
         _file_with_reload(DUPLICATION_RULES, render_duplication_table(context)),
         _file_with_reload(OUTGOING_RULES, render_outgoing_table(context)),
         _file_with_reload(f"/etc/systemd/system/{UNIT}", _render_with_paths("firewall.service.j2")),
         File("/etc/systemd/system/nftables.service.d/holdfast.conf", _render_with_paths("nftables.conf.j2")),
-        Unit(UNIT, verify=(NFT, "--check", "--file", RULES)),
+        Unit(UNIT, verify=(NFT, "--check", "--file", INCOMING_RULES)),
         *_outgoing_load_steps(context),
         File(RULES_CHECK_SCRIPT, _render_with_paths("in_force.sh.j2"), mode=0o755),
         # The unit stays "active" if someone flushes all tables or adds a rule, so check the kernel.
@@ -65,21 +65,21 @@ def _repair_parts() -> tuple[Part, ...]:
     script = _render_with_paths(
         "repair.sh.j2", unit=UNIT, outgoing_table=OUTGOING_TABLE, more=FIREWALL_TABLES, reloaded=RELOADED_MARKER
     )
-    service = render(__package__, "repair.service.j2", unit=UNIT, program=REPAIR)
+    service = render(__package__, "repair.service.j2", unit=UNIT, program=REPAIR_SCRIPT)
     return (
-        File(REPAIR, script, mode=0o755),
+        File(REPAIR_SCRIPT, script, mode=0o755),
         File(f"/etc/systemd/system/{REPAIR_UNIT}.service", service),
         *running_unit(f"{REPAIR_UNIT}.socket", render(__package__, "repair.socket.j2")),
     )
 
 
 def _trusted_users(context: Context) -> tuple[User, ...]:
-    """Return the users that may connect to the ports of services without authentication.
+    """Return the users that may connect to unauthenticated services.
 
     They are created here, because the rules name them before their engines' packages are installed.
     """
     untrusted_names = {allowance.untrusted.user.name for allowance in context.egress.allowed}
-    trusted_names = {name for trusting_port in context.egress.unauthenticated for name in trusting_port.users}
+    trusted_names = {name for port in context.egress.unauthenticated for name in port.users}
     return tuple(User(name) for name in sorted(trusted_names - untrusted_names))
 
 
@@ -102,13 +102,13 @@ def render_incoming_table(context: Context) -> str:
 
 
 def render_duplication_table(context: Context) -> str:
-    """Return the table that sends the small packets of some flows twice, to mask packet loss. In nft syntax."""
+    """Return the table, in nft syntax, that masks packet loss by duplicating the small packets of some flows."""
     duplicated_flows = [flow for flow in context.flows if flow.twice]
-    members = [host.address for host in context.spec.hosts if host.name != context.host.name]
+    peer_addresses = [host.address for host in context.spec.hosts if host.name != context.host.name]
     return render(
         __package__,
         "twice.nft.j2",
-        members=members,
+        members=peer_addresses,
         ports=sorted({flow.port for flow in duplicated_flows if not flow.sender}),
         senders=sorted({(flow.sender, flow.port) for flow in duplicated_flows if flow.sender}),
         small_bytes=SMALL_PACKET_BYTES,
@@ -121,9 +121,9 @@ def render_outgoing_table(context: Context) -> str:
     # The rules mark the connections of each untrusted user with a number. It is a checksum of the user's name, so
     # that it stays the same when other users are added.
     marks = {name: crc32(name.encode()) for name in user_names}
-    members = _trusted_addresses(context.spec)
+    addresses = _trusted_addresses(context.spec)
     return render(
-        __package__, "outgoing.nft.j2", table=OUTGOING_TABLE, rules=context.egress, members=members, marks=marks
+        __package__, "outgoing.nft.j2", table=OUTGOING_TABLE, rules=context.egress, members=addresses, marks=marks
     )
 
 
@@ -163,4 +163,4 @@ def format_flow_rules(spec: Spec, flow: Flow) -> tuple[str, ...]:
 
 def sanitize_comment(reason: str) -> str:
     """Return a text that nft accepts between double quotes: printable, without quotes, at most 127 bytes."""
-    return _UNPRINTABLE.sub("'", reason)[:COMMENT_MAX_BYTES]
+    return _INVALID_IN_COMMENT.sub("'", reason)[:COMMENT_MAX_BYTES]

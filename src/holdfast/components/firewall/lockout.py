@@ -20,7 +20,7 @@ NAME, PROGRAM = "holdfast-lockout", f"{LIBRARY}/lockout"
 # host sends this token, the restored server knows that the cluster has grown since.
 GROWN_TOKEN = "lockout-grown"  # noqa: S105 (its name in the vault)
 # A lost host is contacted only for this long, because its address will be reassigned. A host that returns later has
-# most likely rebooted, and then asks the other hosts itself.
+# most likely rebooted, and at boot it asks the other hosts for the revoked tokens.
 NOTIFY_FOR_S = 30 * 86400
 
 
@@ -41,14 +41,14 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
 
 def lockout_parts(context: Context) -> Iterator[Part]:
     """Yield the program, its settings and its units. With two sites there is no lockout, and nothing is yielded."""
-    spec, token = context.spec, f"{TOKEN_PREFIX}{context.host.name}"
+    spec, token_name = context.spec, f"{TOKEN_PREFIX}{context.host.name}"
     if spec.sites:
         return
     peer_addresses = [_address(spec, host) for host in spec.hosts if host != context.host]
     settings = {
         "member": context.member.name,
         "port": PORT,
-        "token": value_mark(token),
+        "token": value_mark(token_name),
         "revoked": [revoked_token for host in spec.lost_hosts for revoked_token in host.tokens],
         # The floating address is asked too, because it leads to the cluster even if all peers have been replaced.
         "peers": [*peer_addresses, spec.edge.vip] if peer_addresses and spec.edge.vip else peer_addresses,
@@ -56,19 +56,19 @@ def lockout_parts(context: Context) -> Iterator[Part]:
         "vip_if_alone": "" if peer_addresses else spec.edge.vip or "",
         "grown_token": value_mark(GROWN_TOKEN),
     }
-    notifier = f"{NAME}-notify.service" if settings["notify_until"] else ""
+    notify_unit = f"{NAME}-notify.service" if settings["notify_until"] else ""
     text = json.dumps(settings, indent=2) + "\n"
-    effect = Effect.RESTART if notifier else Effect.NONE
-    yield Secret(token)
+    effect = Effect.RESTART if notify_unit else Effect.NONE
+    yield Secret(token_name)
     yield Secret(GROWN_TOKEN, no_rotation_reason="old snapshots of a server must recognise it; it grants no access")
-    yield File.private("/etc/holdfast/lockout.json", text, "root", notifier, effect)
+    yield File.private("/etc/holdfast/lockout.json", text, "root", notify_unit, effect)
     yield File("/etc/holdfast/lockout.nft", render(__package__, "lockout.nft.j2", ssh_port=spec.ssh.port))
     yield launcher_file(PROGRAM, "firewall lockout")
     yield File(f"/etc/systemd/system/{NAME}@.service", _render_service("answer"))
     yield from running_unit(f"{NAME}.socket", render(__package__, "lockout.socket.j2", port=PORT))
     yield from running_unit(f"{NAME}-check.service", _render_service("check"))
-    if notifier:
-        yield from running_unit(notifier, _render_service("notify"))
+    if notify_unit:
+        yield from running_unit(notify_unit, _render_service("notify"))
 
 
 def _render_service(verb: str) -> str:

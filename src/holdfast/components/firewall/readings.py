@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from holdfast.model.probes import Answer, Output, Reading, State
 from holdfast.model.warnings import Code, Warnings
 
-# The host touches this file when it has reloaded the firewall, after another program flushed its table.
+# The host touches this file when it reloads the firewall because another program flushed the rules.
 RELOADED_MARKER = "/run/holdfast-firewall-reloaded"
 # `service/lockout.py` creates this file when it takes the host out of service.
 LOCKOUT_MARKER = "/var/lib/holdfast/lockout/locked-out"

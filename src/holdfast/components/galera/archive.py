@@ -58,19 +58,19 @@ def _seed_parts(context: Context) -> Iterable[Part]:
     site_arguments = (STANDBY, offsite_folder_of(context.spec.other_site)) if context.spec.sites else ()
     program = tool_argv("seed", *filter(None, site_arguments))
     yield File(f"{UNITS}/{names.SEED_UNIT}", render(__package__, "seed.service.j2", program=program))
-    text = render(__package__, "seed.path.j2", wanted=names.SEED_WANTED)
-    yield from running_unit(names.SEED_PATH_UNIT, text)
-    # The seed unit leaves its outcome in a message file, which this step prints. The step is already due while the
-    # unit runs. Otherwise a plan made during that time would lack the step, and be outdated when the unit ends.
-    is_reported = ("test", "!", "-e", names.SEED_MESSAGE_FILE, "-a", "!", "-e", names.SEED_WANTED)
+    path_unit_text = render(__package__, "seed.path.j2", wanted=names.SEED_WANTED)
+    yield from running_unit(names.SEED_PATH_UNIT, path_unit_text)
+    # The seed unit leaves its outcome in a message file, which this step prints. Plans include the step even while
+    # the unit is still running. Otherwise they would become outdated as soon as the unit ends.
+    check_printed = ("test", "!", "-e", names.SEED_MESSAGE_FILE, "-a", "!", "-e", names.SEED_WANTED)
     print_message = ("sh", "-c", '[ ! -e "$0" ] || { cat "$0"; rm "$0"; }', names.SEED_MESSAGE_FILE)
-    yield Step("tell what the backups had", print_message, is_reported)
+    yield Step("tell what the backups had", print_message, check_printed)
 
 
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
     """Return the command that lists the backups in all repositories, with its parser.
 
-    With ``thorough``, the command archives new binlog first. ``folder`` selects the backups of another site.
+    With ``thorough``, the command archives the binlog first. ``folder`` selects the backups of another site.
     """
     parser = partial(read_inventory, context.member.component)
     expected_databases = frozenset([context.member.component] if find_store_terms(context) else [])
@@ -81,10 +81,10 @@ def read_inventory(database: str, output: Output) -> tuple[BackupListing, ...]:
     """Parse the list of backups in each repository."""
     if output.exit_code:
         return ()
-    return tuple(_parse_backups(database, listing) for listing in json.loads(output.stdout))
+    return tuple(_parse_listing(database, listing) for listing in json.loads(output.stdout))
 
 
-def _parse_backups(database: str, listing: dict[str, Any]) -> BackupListing:
+def _parse_listing(database: str, listing: dict[str, Any]) -> BackupListing:
     """Parse the result of `describe_repository` in `service/archive.py`, which explains the keys."""
     full_backups = tuple(map(parse_full_backup, listing["backups"]))
     return BackupListing(

@@ -43,7 +43,7 @@ from holdfast.model.templates import render
 SWITCHOVER = "handover"
 # The folder of our wrappers for the programs of a full state transfer (SST). `service/run.py` makes the server search
 # this folder first.
-SST_PROGRAMS = f"{LIBRARY}/galera-sst"
+SST_WRAPPER_FOLDER = f"{LIBRARY}/galera-sst"
 # With these options the server reads its option files, reports errors in them, and exits.
 VERIFY_COMMAND = ("/usr/sbin/mariadbd", f"--user={USER}", "--verbose", "--help")
 # Renders a template, which can use the constants of `names.py`.
@@ -80,11 +80,11 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
-    tools = (launcher_file(names.TOOL, "galera"), File(names.FACTS_FILE, _render_facts(context)))
-    return _arbitrator_parts(context, tools) if is_arbitrator(context) else _server_parts(context, tools)
+    tool_parts = (launcher_file(names.TOOL, "galera"), File(names.FACTS_FILE, _render_facts(context)))
+    return _arbitrator_parts(context, tool_parts) if is_arbitrator(context) else _server_parts(context, tool_parts)
 
 
-def _arbitrator_parts(context: Context, tools: Iterable[Part]) -> tuple[Part, ...]:
+def _arbitrator_parts(context: Context, tool_parts: Iterable[Part]) -> tuple[Part, ...]:
     peers = [f"{address}:{names.GROUP_PORT}" for address in _data_member_addresses(context).values()]
     settings = _render("garbd.cnf.j2", context=context, peers=peers, group_options=_group_options(context.host))
     service = _render("arbitrator.service.j2", arbitrate=tool_argv("arbitrate", names.VOTE_FILE))
@@ -94,14 +94,14 @@ def _arbitrator_parts(context: Context, tools: Iterable[Part]) -> tuple[Part, ..
         User(USER),
         Directory(names.CONFIGURATION),
         *certificate_parts(context.host.name, names.ARBITRATOR_UNIT, Effect.RESTART),
-        *tools,
+        *tool_parts,
         File(f"{names.CONFIGURATION}/garbd.cnf", settings, unit=names.ARBITRATOR_UNIT, effect=Effect.RESTART),
         code_digest_file(names.ARBITRATOR_UNIT, "galera arbitrate"),
         *running_unit(names.ARBITRATOR_UNIT, service),
     )
 
 
-def _server_parts(context: Context, tools: Iterable[Part]) -> tuple[Part, ...]:
+def _server_parts(context: Context, tool_parts: Iterable[Part]) -> tuple[Part, ...]:
     passwords = {
         name: context.spec.rotation.accepted_passwords(password_secret_name(name)) for name in account_names(context)
     }
@@ -115,7 +115,7 @@ def _server_parts(context: Context, tools: Iterable[Part]) -> tuple[Part, ...]:
         *(Secret(password_secret_name(name)) for name in account_names(context)),
         Directory(names.CONFIGURATION),
         *certificate_parts(context.host.name, UNIT, Effect.RELOAD),
-        *tools,
+        *tool_parts,
         *_wrapper_script_parts(),
         File.private(names.ACCOUNTS_FILE, json.dumps(passwords) + "\n", USER),
         File(names.INIT_FILE, f"SET GLOBAL wsrep_gtid_domain_id = {site_gtid_domain(context.spec)};\n"),
@@ -141,10 +141,10 @@ def _server_parts(context: Context, tools: Iterable[Part]) -> tuple[Part, ...]:
 
 def _wrapper_script_parts() -> Iterable[Part]:
     """Yield the wrapper scripts for MariaDB's own programs."""
-    values = {"programs": SST_PROGRAMS, "clear": tool_argv("datadir", "transfer")}
-    yield Directory(SST_PROGRAMS)
-    yield File(f"{SST_PROGRAMS}/mariadb-backup", _render("mariadb-backup.sh.j2", **values), mode=0o755)
-    yield File(f"{SST_PROGRAMS}/environment", _render("sst-environment.sh.j2", **values))
+    values = {"programs": SST_WRAPPER_FOLDER, "clear": tool_argv("datadir", "transfer")}
+    yield Directory(SST_WRAPPER_FOLDER)
+    yield File(f"{SST_WRAPPER_FOLDER}/mariadb-backup", _render("mariadb-backup.sh.j2", **values), mode=0o755)
+    yield File(f"{SST_WRAPPER_FOLDER}/environment", _render("sst-environment.sh.j2", **values))
     yield File(f"{LIBRARY}/galera-log-filter", _render("log-filter.sh.j2", **values), mode=0o755)
 
 
@@ -164,7 +164,7 @@ def certificate_parts(host: str, unit: str, effect: Effect) -> Iterable[Part]:
         # Galera's group communication reliably stops trusting an old CA only after a restart.
         ca_effect = effect if folder == TLS else Effect.RESTART
         yield File.private(f"{folder}/ca.crt", value_mark(authority), USER, unit, ca_effect)
-        # Append the root CA's certificate. The chain of a renewed certificate lacks it, and MariaDB's own tools
+        # Append the root CA's certificate. The chain of a renewed certificate lacks it, and MariaDB's own tool_parts
         # refuse a chain without its root.
         chain = value_mark(f"{identity}.crt") + value_mark(authority)
         yield File.private(f"{folder}/host.crt", chain, USER, unit, effect)
@@ -172,7 +172,7 @@ def certificate_parts(host: str, unit: str, effect: Effect) -> Iterable[Part]:
 
 
 def _data_member_addresses(context: Context) -> dict[str, str]:
-    """Return the address of each member that keeps data, by its name."""
+    """Return the addresses of all members except the arbitrator, by host name."""
     arbitrator = GaleraOptions.of(context.layer).arbitrator
     return {peer.name: peer.address for peer in context.peers if peer.name != arbitrator}
 
@@ -185,7 +185,7 @@ def _group_options(host: Host) -> str:
         "socket.ssl_cert": f"{TLS}/group/host.crt",
         "socket.ssl_key": f"{TLS}/group/host.key",
         "gmcast.listen_addr": f"ssl://{host.address}:{names.GROUP_PORT}",
-        # A member that joins a cluster which has just gone down should retry soon.
+        # If the cluster goes down while a member is joining, the member should retry soon.
         "pc.wait_prim_timeout": "PT15S",
         # A dead member blocks all commits until the others agree that it is gone. They do so after 1.5 s of silence.
         "evs.keepalive_period": "PT0.25S",

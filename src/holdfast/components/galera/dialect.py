@@ -1,4 +1,4 @@
-"""The SQL that the clients of drills use with MariaDB."""
+"""The SQL that a drill's test clients send to MariaDB."""
 
 from holdfast.model.sql import SqlDialect
 

@@ -7,7 +7,7 @@ from holdfast.model.dump import TRUNCATED_MESSAGE, DumpError, Statement
 _COMPLETED = re.compile(rb"-- Dump completed(?: on[\w\s:,+-]*)?")
 _TIMESTAMP = re.compile(rb"-- \d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?: [\w/:+-]+)?")
 # Maps the first comment of a dump (its header) to the pattern that its last comment (its end marker) must match.
-_MARKERS = {
+_END_MARKERS = {
     b"-- MySQL dump ": _COMPLETED,
     b"-- MariaDB dump ": _COMPLETED,
     b"-- Adminer": _TIMESTAMP,
@@ -26,13 +26,13 @@ _UNREADABLE = re.compile(rb"(?:--|#) Error reading (?:data|structure) for table 
 class EndCheck:
     """Tracks the statements and comments of a dump to detect truncation.
 
-    A complete dump ends with the comment that its header requires. If the header requires none, the dump ends by
-    restoring all settings that it saved. A dump that has neither ending, as with ``--compact``, cannot be told from a
+    A complete dump ends with the end marker of the tool that wrote it. If the tool has none, the dump ends by
+    restoring all settings that it saved. A dump that has neither ending, as with ``--compact``, looks the same as a
     truncated one.
     """
 
     def __init__(self) -> None:
-        self._marker: re.Pattern[bytes] | None = None
+        self._end_marker: re.Pattern[bytes] | None = None
         self._saved_settings: set[bytes] = set()
         self._in_header, self._at_end, self._after_comment = True, False, False
 
@@ -59,7 +59,7 @@ class EndCheck:
             self._in_header, self._at_end = True, False
         elif self._saved_settings:
             self._saved_settings.difference_update(_RESTORED.findall(text))
-            self._at_end = not self._saved_settings and not self._marker
+            self._at_end = not self._saved_settings and not self._end_marker
 
     def _feed_comment(self, comment: Statement) -> None:
         if _UNREADABLE.match(comment.text):
@@ -70,12 +70,12 @@ class EndCheck:
         # which could imitate the end marker. So a marker is ignored if it follows another comment while some saved
         # settings have not been restored yet.
         may_be_table_name = self._after_comment and self._saved_settings
-        if (self._marker or _COMPLETED).fullmatch(comment.text) and not may_be_table_name:
-            self._marker, self._at_end = None, True
-        for header, marker in _MARKERS.items():
+        if (self._end_marker or _COMPLETED).fullmatch(comment.text) and not may_be_table_name:
+            self._end_marker, self._at_end = None, True
+        for header, marker in _END_MARKERS.items():
             if comment.text.startswith(header):
-                if self._marker:
+                if self._end_marker:
                     # A second dump begins here, for example a dump of the rows that was appended to a dump of the
                     # schema. The first dump must be complete.
                     self.require_end()
-                self._marker, self._in_header, self._at_end = marker, True, False
+                self._end_marker, self._in_header, self._at_end = marker, True, False

@@ -1,6 +1,6 @@
 """Turn the output of mariadb-dump into a portable export that contains no client commands, such as `system`.
 
-The application wrote the text of routines and triggers, and clients split text by different rules than the server.
+The text of routines and triggers is untrusted, and clients split statements by different rules than the server.
 So each statement is rewritten in a form that all clients split alike, regardless of the session's ``sql_mode``.
 """
 
@@ -31,7 +31,7 @@ _LITERAL_BACKSLASH = re.compile(rb"NO_BACKSLASH_ESCAPES|ANSI_QUOTES")
 # the comment contains only the characters of this pattern.
 _MARIADB_ONLY = re.compile(rb"/\*M![\w @=,.]*\*/")
 # The words with which a statement may begin. Any other word could be a client command, such as `system` or `source`.
-_SQL = re.compile(rb"\s*(?:\Z|/\*!|(?:ALTER|COMMIT|CREATE|DO|DROP|INSERT|SELECT|SET)\b)")
+_SQL_START = re.compile(rb"\s*(?:\Z|/\*!|(?:ALTER|COMMIT|CREATE|DO|DROP|INSERT|SELECT|SET)\b)")
 # Matches a client command, the delimiter, or text that only some clients treat as a comment.
 _UNSAFE = re.compile(rb"\\|;;|;\Z|/\*M!|--[^!-~]")
 
@@ -39,18 +39,18 @@ _UNSAFE = re.compile(rb"\\|;;|;\Z|/\*M!|--[^!-~]")
 def make_portable(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield the export for the output of `DUMP_COMMAND`. Raises DumpError if a statement cannot be made safe."""
     yield SANDBOX + b"\n"
-    has_escapes = True
+    backslash_escapes = True
     for statement in split_statements(chunks):
         text = statement.text
         if text.startswith((b"--", b"#")):
             yield text + b"\n"
         elif not text.startswith(b"ALTER DATABASE "):
             if _SQL_MODE.match(text):
-                has_escapes = not _LITERAL_BACKSLASH.search(text)
+                backslash_escapes = not _LITERAL_BACKSLASH.search(text)
                 text = re.sub(rb"NO_AUTO_CREATE_USER,|,?NO_AUTO_CREATE_USER", b"", text)
             if not text.startswith(b"INSERT INTO ") or b"/*" in text:
                 text = _NOT_PORTABLE.sub(_portable_token, text)
-            yield _add_delimiter(_double_escaped_quotes(text, has_escapes))
+            yield _add_delimiter(_rewrite_escaped_quotes(text, backslash_escapes))
 
 
 def _portable_token(token: re.Match[bytes]) -> bytes:
@@ -63,19 +63,19 @@ def _portable_token(token: re.Match[bytes]) -> bytes:
     return b"" if token["definer"] else token[0]
 
 
-def _double_escaped_quotes(text: bytes, has_escapes: bool) -> bytes:
+def _rewrite_escaped_quotes(text: bytes, backslash_escapes: bool) -> bytes:
     """Replace backslash-escaped quotes, whose meaning depends on ``sql_mode``, by doubled ones. Raises DumpError."""
 
-    def double_quotes(token: re.Match[bytes]) -> bytes:
+    def rewrite_token(token: re.Match[bytes]) -> bytes:
         literal, quote = token[0], token[0][:1]
         if quote not in b"'\"`" or b"\\" + quote not in literal:
             return literal
         doubled = rb"\\".join(part.replace(b"\\" + quote, 2 * quote) for part in literal.split(rb"\\"))
-        if doubled != literal and (quote == b"`" or not has_escapes):
+        if doubled != literal and (quote == b"`" or not backslash_escapes):
             raise _unsafe_statement_error(text)
         return doubled
 
-    return _QUOTED_OR_COMMENT.sub(double_quotes, text) if b"\\" in text else text
+    return _QUOTED_OR_COMMENT.sub(rewrite_token, text) if b"\\" in text else text
 
 
 def _add_delimiter(text: bytes) -> bytes:
@@ -83,7 +83,7 @@ def _add_delimiter(text: bytes) -> bytes:
     # Append the delimiter first, to verify that no comment or string swallows it.
     code = _MARIADB_ONLY.sub(b"", _QUOTED_OR_COMMENT.sub(b"?", text + b";"))
     code, end = code[:-1], code[-1:]
-    if end != b";" or not _SQL.match(code) or _UNSAFE.search(code) or any(quote in code for quote in b"'\"`"):
+    if end != b";" or not _SQL_START.match(code) or _UNSAFE.search(code) or any(quote in code for quote in b"'\"`"):
         raise _unsafe_statement_error(text)
     return b"DELIMITER ;;\n" + text + b";;\nDELIMITER ;\n" if b";" in code else text + b";\n"
 

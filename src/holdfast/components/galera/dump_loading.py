@@ -1,4 +1,4 @@
-"""Load a MySQL dump into a temporary database, and then move all its tables to the live database atomically.
+"""Load a MySQL dump into a temporary import database, then move its tables to the application's database atomically.
 
 MariaDB commits each schema change separately, so clients would see a half-loaded database if the dump were loaded in
 place, and a truncated dump would leave it in that state. The account that loads the dump can access only the import
@@ -62,7 +62,7 @@ def read_contents(chunks: Iterable[bytes]) -> DumpContents:
 
 
 def list_existing_tables(database: str) -> SqlScript[tuple[str, ...]]:
-    """Return the existing tables and views. Raises DumpError if one of them could not be replaced."""
+    """Return the existing tables and views. Raises DumpError if one of them cannot be replaced."""
     if non_innodb := (yield from _list_names("OTHER ENGINE", database)):
         raise DumpError(
             f"{non_innodb[0]} is not InnoDB, so it cannot be replaced: holdfast status says how to convert it"
@@ -82,7 +82,7 @@ def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, i
 
 
 def drop_temporary_databases(database: str) -> SqlScript[None]:
-    """Drop the temporary databases. The application's database always has either all old or all new tables."""
+    """Drop the import database and the database that holds the replaced tables."""
     for temporary_database in (import_database_name(database), replaced_database_name(database)):
         yield _make_query(f"DROP DATABASE IF EXISTS {_quote_name(temporary_database)}")
 
@@ -90,9 +90,9 @@ def drop_temporary_databases(database: str) -> SqlScript[None]:
 def load_into_database(
     chunks: Iterable[bytes], target: str, replace: bool, edit: EditText | None = None
 ) -> SqlScript[SqlScript[tuple[str, ...]]]:
-    """Load a dump into a temporary database. Returns the script that moves its tables to the application's database.
+    """Load a dump into the import database. Returns the script that moves its tables to the application's database.
 
-    ``target`` names the temporary database: APP-import for a real import, or APP-trial for a trial, which only tests
+    ``target`` names the import database: APP-import for a real import, or APP-trial for a trial, which only tests
     the dump and is not replicated. With ``replace``, the returned script removes the application's existing objects.
     If ``edit`` is given, it is applied to each string in the rows.
     """
@@ -119,17 +119,17 @@ def load_into_database(
 def _swap_in_tables(
     database: str, collation: str, deferred_statements: Iterable[Statement], replace: bool
 ) -> SqlScript[tuple[str, ...]]:
-    import_database, old_database = import_database_name(database), replaced_database_name(database)
+    import_database, replaced_database = import_database_name(database), replaced_database_name(database)
     # This script runs in a new session, perhaps on another member that is still applying the loaded rows. The DROP
     # DATABASE below is replicated, so it returns only after that member has applied all earlier changes.
     yield Query(_RESET_SESSION)
-    yield _make_query(f"DROP DATABASE IF EXISTS {_quote_name(old_database)}")
+    yield _make_query(f"DROP DATABASE IF EXISTS {_quote_name(replaced_database)}")
     # A table with a trigger cannot be moved.
     yield from _drop_all(import_database, "TRIGGER")
     moves = yield from _rename_clauses(import_database, database)
     if replace:
-        yield _make_query(f"CREATE DATABASE {_quote_name(old_database)}")
-        moves = (*(yield from _rename_clauses(database, old_database)), *moves)
+        yield _make_query(f"CREATE DATABASE {_quote_name(replaced_database)}")
+        moves = (*(yield from _rename_clauses(database, replaced_database)), *moves)
         # The old views are dropped too, because one may have the name of a new table.
         yield from _drop_all(database, "TRIGGER", "VIEW")
     # All tables move in a single statement, which is atomic even in a crash.
@@ -142,8 +142,8 @@ def _swap_in_tables(
         yield _make_query(f"ALTER DATABASE {_quote_name(database)} COLLATE {collation}")
         yield Query(f"SET character_set_collations = '{format_default_collation(collation)}'".encode(), may_fail=True)
     yield _make_query(f"USE {_quote_name(database)}")
-    # Create the views, triggers, routines and events again, under the dump's SET statements, because they do not move
-    # with the tables. All these statements have already succeeded in the import database.
+    # Views, triggers, routines and events do not move with the tables. Create them again, repeating the dump's SET
+    # statements. All these statements have already succeeded in the import database.
     for statement in deferred_statements:
         yield Query(statement.text, statement.line, may_fail=classify_statement(statement.text)[0] == "SET")
     yield from drop_temporary_databases(database)
@@ -155,14 +155,14 @@ def _rename_clauses(source: str, target: str) -> SqlScript[tuple[str, ...]]:
     return tuple(f"{_quote_name(source, table)} TO {_quote_name(target, table)}" for table in tables)
 
 
-def _drop_all(database: str, *kinds: str) -> SqlScript[None]:
-    for kind in kinds:
-        for name in (yield from _list_names(kind, database)):
-            yield _make_query(f"DROP {kind} {_quote_name(database, name)}")
+def _drop_all(database: str, *object_types: str) -> SqlScript[None]:
+    for object_type in object_types:
+        for name in (yield from _list_names(object_type, database)):
+            yield _make_query(f"DROP {object_type} {_quote_name(database, name)}")
 
 
-def _list_names(kind: str, database: str) -> SqlScript[tuple[str, ...]]:
-    rows = yield _make_query(f"{_LIST_QUERIES[kind]}'{database}' ORDER BY 1")
+def _list_names(object_type: str, database: str) -> SqlScript[tuple[str, ...]]:
+    rows = yield _make_query(f"{_LIST_QUERIES[object_type]}'{database}' ORDER BY 1")
     return tuple(str(row[0]) for row in rows) if isinstance(rows, tuple) else ()
 
 

@@ -24,7 +24,7 @@ _VIEW = re.compile(rb"\bVIEW\s+" + _TABLE, re.IGNORECASE)
 _USE = re.compile(rb"(?:USE|CREATE\s+(?:DATABASE|SCHEMA)(?:\W+IF\s+NOT\s+EXISTS\W+)?)[\s*/]*" + _TABLE, re.IGNORECASE)
 _STRING = re.compile(STRING, re.DOTALL)
 _BETWEEN_ROWS = re.compile(rb"\)\s*,\s*\(")
-_PRIMARY = re.compile(rb"\bPRIMARY\s+KEY\b", re.IGNORECASE)
+_PRIMARY_KEY = re.compile(rb"\bPRIMARY\s+KEY\b", re.IGNORECASE)
 _AUTO_INCREMENT_COLUMN = re.compile(rb"`([^`]+)`[^`,]*?\bAUTO_INCREMENT\b(?!\s*=)", re.IGNORECASE)
 # Matches the first column of a key. InnoDB allows AUTO_INCREMENT only on such a column. MyISAM also allows it on a
 # later column of a key, and then counts separately for each value of the earlier columns.
@@ -34,7 +34,7 @@ _FIRST_KEY_COLUMN = re.compile(
 _INLINE_KEY_COLUMN = re.compile(rb"`([^`]+)`[^`,]*?\b(?:PRIMARY\s+KEY|UNIQUE)\b", re.IGNORECASE)
 _COLUMN = re.compile(rb"(?:^|,)\s*`([^`]+)`\s+(\w+)(?:\((\d+))?")
 _COLUMN_LIST = re.compile(rb"\s*\(([^)]+)\)")
-_TYPE_BYTES = {b"tinytext": 255, b"tinyblob": 255, b"text": 65535, b"blob": 65535}
+_MAX_BYTES_BY_TYPE = {b"tinytext": 255, b"tinyblob": 255, b"text": 65535, b"blob": 65535}
 _TOGGLE_KEYS = re.compile(rb"\b(?:DISABLE|ENABLE)\s+KEYS\b", re.IGNORECASE)
 
 # The following clauses are removed before a statement is classified by its first two words.
@@ -45,7 +45,7 @@ _MODIFIERS = re.compile(
     re.IGNORECASE,
 )
 # A dump is loaded into a temporary database, and its tables are then moved to the application's database
-# (`dump_loading.py`). Objects of these types do not move with the tables, so they are created there again.
+# (`dump_loading.py`). Objects of these types do not move with the tables, so they are created again afterwards.
 CODE_OBJECT_TYPES = {"VIEW", "TRIGGER", "PROCEDURE", "FUNCTION", "EVENT"}
 # Statements about privileges or the whole server.
 _SERVER_VERBS = {
@@ -101,7 +101,7 @@ def count_insert_rows(insert: bytes) -> int:
 
 def _fits_column(column_type: bytes, width: bytes, text: bytes) -> bool:
     size = len(text.decode(errors="surrogateescape")) if column_type.endswith(b"char") else len(text)
-    return size <= int(width or _TYPE_BYTES.get(column_type, size))
+    return size <= int(width or _MAX_BYTES_BY_TYPE.get(column_type, size))
 
 
 def extract_table_strings(chunks: Iterable[bytes], table: str) -> Iterator[bytes]:
@@ -119,8 +119,8 @@ def _escape_ambiguous_comments(statement: Statement) -> Statement:
     """
     # Insert a backslash before the "!". Inside a string, this does not change the value. If the server parses the
     # text differently and sees no string there, the backslash turns the comment into an ordinary one.
-    text, escaped = _AMBIGUOUS_COMMENT.subn(rb"\1\\\2", statement.text)
-    if escaped and _AMBIGUOUS_COMMENT.search(_STRING.sub(b"", statement.text)):
+    text, escape_count = _AMBIGUOUS_COMMENT.subn(rb"\1\\\2", statement.text)
+    if escape_count and _AMBIGUOUS_COMMENT.search(_STRING.sub(b"", statement.text)):
         raise DumpError(f"line {statement.line} has a suspicious comment, and was not run: check the file's origin")
     return Statement(text, statement.line)
 
@@ -138,7 +138,7 @@ class DumpTranslator:
         self._database = ""
         self._tables_without_key: set[str] = set()
         self._first_key_columns: dict[str, set[bytes]] = {}
-        self._columns: dict[str, dict[bytes, FitsColumn]] = {}
+        self._size_checks: dict[str, dict[bytes, FitsColumn]] = {}
         self._collations = Counter[str]()
 
     @property
@@ -193,7 +193,7 @@ class DumpTranslator:
 
     def _edit_insert(self, insert: re.Match[bytes], edit: EditText) -> bytes:
         table, column_list = matched_name(insert), _COLUMN_LIST.match(insert.string, insert.end())
-        column_checks = self._columns.get(table, {})
+        column_checks = self._size_checks.get(table, {})
         columns = (
             [name.strip().strip(b"`") for name in column_list[1].split(b",")] if column_list else list(column_checks)
         )
@@ -236,9 +236,9 @@ class DumpTranslator:
         self._collations.update(map(_decode, _TABLE_COLLATION.findall(_STRING.sub(b"", text))))
         head = text[: match.end()]
         text = _TABLE_OPTIONS.sub(partial(self._rewrite_option, name), text[match.end() :])
-        self._first_key_columns[name], self._columns[name] = set(), {}
+        self._first_key_columns[name], self._size_checks[name] = set(), {}
         for column, column_type, width in _COLUMN.findall(_STRING.sub(b"", text)):
-            self._columns[name].setdefault(column, partial(_fits_column, column_type.lower(), width))
+            self._size_checks[name].setdefault(column, partial(_fits_column, column_type.lower(), width))
         text = self._primary_key_clause(name, text) + text
         return head + self._auto_increment_key_clause(name, text, b"KEY") + text
 
@@ -256,15 +256,15 @@ class DumpTranslator:
         Some dumps add the real key only after the rows. `_replace_row_id_key` then drops the column added here.
         """
         without_strings = _STRING.sub(b"", columns)
-        if _PRIMARY.search(without_strings):
+        if _PRIMARY_KEY.search(without_strings):
             return b""
         if match := _AUTO_INCREMENT_COLUMN.search(without_strings):
             return b"PRIMARY KEY (`" + match[1] + b"`), "
         self._tables_without_key.add(table)
         return _ROW_ID_DEFINITION
 
-    def _auto_increment_key_clause(self, table: str, clauses: bytes, verb: bytes) -> bytes:
-        """Return the clause that adds the key that InnoDB needs on an AUTO_INCREMENT column, or b"" if it exists."""
+    def _auto_increment_key_clause(self, table: str, clauses: bytes, keyword: bytes) -> bytes:
+        """Return the clause that indexes the AUTO_INCREMENT column, as InnoDB requires, or b"" if none is needed."""
         without_strings = _STRING.sub(b"", clauses)
         first_key_columns = self._first_key_columns.setdefault(table, set())
         for pattern in (_FIRST_KEY_COLUMN, _INLINE_KEY_COLUMN):
@@ -275,7 +275,7 @@ class DumpTranslator:
         self.contents.record_change(
             "got a key on its AUTO_INCREMENT column, which now has one counter for the whole table", table
         )
-        return verb + b" (`" + match[1] + b"`), "
+        return keyword + b" (`" + match[1] + b"`), "
 
     def _rewrite_alter_table(self, text: bytes, match: re.Match[bytes]) -> bytes:
         """Return an ALTER TABLE statement with the key changes that it needs."""
@@ -283,22 +283,22 @@ class DumpTranslator:
         clauses = self._replace_row_id_key(name, text[match.end() :])
         return text[: match.end()] + self._auto_increment_key_clause(name, clauses, b"ADD KEY") + clauses
 
-    def _replace_row_id_key(self, name: str, clauses: bytes) -> bytes:
-        """Return the clauses of an ALTER TABLE for the table ``name``.
+    def _replace_row_id_key(self, table: str, clauses: bytes) -> bytes:
+        """Return the clauses of an ALTER TABLE for ``table``.
 
         If the table was given `ROW_ID_COLUMN`, and the clauses add a primary key or an AUTO_INCREMENT column that can
         become one, the result also drops `ROW_ID_COLUMN`.
         """
-        if name not in self._tables_without_key:
+        if table not in self._tables_without_key:
             return clauses
         without_strings = _STRING.sub(b"", clauses)
-        if _PRIMARY.search(without_strings):
+        if _PRIMARY_KEY.search(without_strings):
             key_clause = b""
         elif auto_increment := _AUTO_INCREMENT_COLUMN.search(without_strings):
             key_clause = b"ADD PRIMARY KEY (`" + auto_increment[1] + b"`), "
         else:
             return clauses
-        self._tables_without_key.discard(name)
+        self._tables_without_key.discard(table)
         return _DROP_ROW_ID + key_clause + clauses
 
 

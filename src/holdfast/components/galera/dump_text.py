@@ -12,21 +12,21 @@ from holdfast.model.dump import DumpBuffer, Statement
 
 # Avoid possessive groups such as (…)*+: Python 3.11.2 on Debian 12 matches them incorrectly.
 STRING = rb"""'[^'\\]*+(?:\\.[^'\\]*+)*'|"[^"\\]*+(?:\\.[^"\\]*+)*\""""
-_NAME = rb"`[^`]*+`"
+_QUOTED_NAME = rb"`[^`]*+`"
 _DELIMITER = re.compile(rb"delimiter[ \t]+(\S+)", re.IGNORECASE)
 # Comments that some servers execute as code.
 _VERSIONED_COMMENT_STARTS = (b"/*!", b"/*M!")
-# The first line that mariadb-dump writes, which disables client commands. No delimiter follows it. Older versions
+# mariadb-dump writes this line first, to disable client commands. No delimiter follows it. Older versions
 # write /*! instead of /*M!.
 SANDBOX = rb"/*M!999999\- enable the sandbox mode */"
-_SANDBOXES = (SANDBOX, SANDBOX.replace(b"M!", b"!"))
+_SANDBOX_VARIANTS = (SANDBOX, SANDBOX.replace(b"M!", b"!"))
 # When the scan stops at a possible comment or delimiter, this many bytes are needed to tell which it is.
 _LOOKAHEAD_BYTES = 4
 # Group 1 is a string value in a row. Quoted names and double-quoted strings are matched only to skip them, because
 # they may contain a single quote.
-_LITERAL = re.compile(_NAME + rb"|'([^'\\]*+(?:(?:\\.|'')[^'\\]*+)*)'|" + STRING, re.DOTALL)
-_ROW = re.compile(rb"(?:\)\s*,|\bVALUES?)\s*\(", re.IGNORECASE)
-_ESCAPED = re.compile(rb"\\.|''", re.DOTALL)
+_LITERAL = re.compile(_QUOTED_NAME + rb"|'([^'\\]*+(?:(?:\\.|'')[^'\\]*+)*)'|" + STRING, re.DOTALL)
+_ROW_START = re.compile(rb"(?:\)\s*,|\bVALUES?)\s*\(", re.IGNORECASE)
+_ESCAPE_SEQUENCE = re.compile(rb"\\.|''", re.DOTALL)
 _SPECIAL = re.compile(rb"[\\'\0\n\r\x1a]")
 _ESCAPES = {b"\\": rb"\\", b"'": rb"\'", b"\0": rb"\0", b"\n": rb"\n", b"\r": rb"\r", b"\x1a": rb"\Z"}
 _UNESCAPES = {escape: char for char, escape in _ESCAPES.items()} | {rb"\t": b"\t", rb"\b": b"\b"}
@@ -37,32 +37,32 @@ _UNESCAPES |= {escape: escape for escape in (rb"\%", rb"\_")}
 def _compile_skip_pattern(delimiter_start: bytes) -> re.Pattern[bytes]:
     """Return a pattern that matches SQL text up to the next byte that may begin a comment or the delimiter."""
     slash = rb"" if delimiter_start == b"/" else rb"|/(?=[^*])"
-    parts = rb"[^'\"`/#" + re.escape(delimiter_start) + rb"-]++", STRING, _NAME, rb"-(?=[^-])" + slash
+    parts = rb"[^'\"`/#" + re.escape(delimiter_start) + rb"-]++", STRING, _QUOTED_NAME, rb"-(?=[^-])" + slash
     return re.compile(rb"(?:" + rb"|".join(parts) + rb"){0,9999}", re.DOTALL)
 
 
 def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
-    """Yield a dump's statements and line comments, without delimiters. Raises DumpError if the dump is cut off."""
-    text, delimiter = DumpBuffer(chunks), b";"
+    """Yield a dump's statements and line comments, without delimiters. Raises DumpError if the dump is truncated."""
+    dump, delimiter = DumpBuffer(chunks), b";"
     while True:
-        text.skip_blanks()
-        while len(text) < len(SANDBOX) and text.read_more():
+        dump.skip_blanks()
+        while len(dump) < len(SANDBOX) and dump.read_more():
             pass
-        if not len(text):
+        if not len(dump):
             return
-        line, head = text.line, text.buffer[text.position : text.position + len(b"delimiter")]
-        if head.startswith(b"#") or _is_comment(head):
-            yield Statement(text.take_line(), line)
+        line, head = dump.line, dump.buffer[dump.position : dump.position + len(b"delimiter")]
+        if head.startswith(b"#") or _is_dash_comment(head):
+            yield Statement(dump.take_line(), line)
         elif head.lower() == b"delimiter":
-            match = _DELIMITER.match(text.take_line())
+            match = _DELIMITER.match(dump.take_line())
             delimiter = match[1] if match else delimiter
-        elif text.buffer.startswith(_SANDBOXES, text.position) or (
+        elif dump.buffer.startswith(_SANDBOX_VARIANTS, dump.position) or (
             head.startswith(b"/*") and not head.startswith(_VERSIONED_COMMENT_STARTS)
         ):
-            text.take_to(text.find_end(b"*/", 2))
+            dump.take_to(dump.find_end(b"*/", 2))
         else:
-            statement = text.take_to(_find_statement_end(text, delimiter))
-            text.take(len(delimiter))
+            statement = dump.take_to(_find_statement_end(dump, delimiter))
+            dump.take(len(delimiter))
             if statement:
                 yield Statement(statement, line)
 
@@ -78,7 +78,7 @@ def replace_strings(insert: bytes, change: Callable[[bytes, int], bytes]) -> byt
 
     def replace_literal(match: re.Match[bytes]) -> bytes:
         nonlocal column, offset
-        *earlier_rows, text_before_value = _ROW.split(insert[offset : match.start()])
+        *earlier_rows, text_before_value = _ROW_START.split(insert[offset : match.start()])
         column, offset = (0 if earlier_rows else column) + text_before_value.count(b","), match.end()
         if not match[1] or (new_value := change(old_value := _unescape(match[1]), column)) == old_value:
             return match[0]
@@ -88,32 +88,32 @@ def replace_strings(insert: bytes, change: Callable[[bytes, int], bytes]) -> byt
 
 
 def _unescape(text: bytes) -> bytes:
-    return _ESCAPED.sub(lambda match: _UNESCAPES.get(match[0], match[0][1:]), text)
+    return _ESCAPE_SEQUENCE.sub(lambda match: _UNESCAPES.get(match[0], match[0][1:]), text)
 
 
-def _find_statement_end(text: DumpBuffer, delimiter: bytes) -> int:
-    """Return the length of the first statement in ``text``, or -1 if it is not terminated."""
+def _find_statement_end(dump: DumpBuffer, delimiter: bytes) -> int:
+    """Return the length of the first statement in ``dump``, or -1 if it is not terminated."""
     skip_pattern, offset = _compile_skip_pattern(delimiter[:1]), 0
     while True:
-        offset = text.skip_matches(skip_pattern, offset)
-        if len(text) - offset < _LOOKAHEAD_BYTES and text.read_more():
+        offset = dump.skip_matches(skip_pattern, offset)
+        if len(dump) - offset < _LOOKAHEAD_BYTES and dump.read_more():
             continue
-        lookahead = text.buffer[
-            text.position + offset : text.position + offset + max(_LOOKAHEAD_BYTES, len(delimiter))
+        lookahead = dump.buffer[
+            dump.position + offset : dump.position + offset + max(_LOOKAHEAD_BYTES, len(delimiter))
         ]
         if lookahead.startswith(delimiter):
             return offset
-        if not lookahead or (lookahead[:1] in b"'\"`" and not text.read_more()):
+        if not lookahead or (lookahead[:1] in b"'\"`" and not dump.read_more()):
             return -1
         if lookahead.startswith(b"/*") and not lookahead.startswith(_VERSIONED_COMMENT_STARTS):
-            offset = text.find_end(b"*/", offset + 2)
-        elif lookahead.startswith(b"#") or _is_comment(lookahead):
-            offset = text.find(b"\n", offset)
+            offset = dump.find_end(b"*/", offset + 2)
+        elif lookahead.startswith(b"#") or _is_dash_comment(lookahead):
+            offset = dump.find(b"\n", offset)
         elif lookahead[:1] not in b"'\"`":
             offset += 1
         if offset < 0:
             return -1
 
 
-def _is_comment(text: bytes) -> bool:
+def _is_dash_comment(text: bytes) -> bool:
     return text.startswith(b"--") and (len(text) == 2 or text[2:3].isspace())

@@ -24,9 +24,9 @@ ACCOUNTS_FILE = f"{CONFIGURATION}/accounts.json"
 FACTS_FILE = "/etc/holdfast/galera.json"
 # Holds the member's state while its server is starting and does not answer yet.
 STARTING_FILE = "/run/mysqld/starting.json"
-# Marks a member whose client sessions a switchover is ending.
+# Written when a switchover begins to close this member's client sessions.
 LEAVING_FILE = "/run/mysqld/leaving.json"
-# The folder for log lines that report damaged pages, which `service/corruption.py` verifies.
+# The folder for log lines about damaged pages. `service/corruption.py` checks whether the damage is real.
 HINTS = "/run/mysqld/hints"
 # The status service's folder below /var/lib.
 STATUS_STATE_FOLDER = "galera"
@@ -41,7 +41,7 @@ DATA = "/var/lib/mysql"
 PAM_TOOL_FOLDER = "/usr/lib/mysql/plugin/auth_pam_tool_dir"
 # The socket of the server that runs a restored copy for inspection.
 COPY_SOCKET = f"{DATA}/.copies/open/socket"
-# The cluster's GTID domain. Changes that a member makes without replicating them use another domain.
+# The cluster's GTID domain. A member's unreplicated changes use another domain.
 DOMAIN = 1
 TOOL = f"{LIBRARY}/galera-tool"
 # The script that apt runs before an update. It removes `debian-*.flag` files that an attacker may have put

@@ -18,8 +18,7 @@ _BOOLEANS = {"on": "ON", "true": "ON", "1": "ON", "off": "OFF", "false": "OFF", 
 # the two treat these characters differently.
 _UNSAFE = re.compile(r"[\x00-\x1f\x7f'\\]")
 
-# The variables that Holdfast manages itself. Each key is the reason shown to a user who sets one, and its value is a
-# pattern of the variables' names.
+# The variables that Holdfast manages itself. Maps the reason shown to the user to a pattern of variable names.
 _MANAGED_VARIABLES = {
     "members and routers use it to find each other": "bind_address|extra_port|port|skip_name_resolve",
     "the programs that start the server rely on this path": (
@@ -44,7 +43,7 @@ _MANAGED_VARIABLES = {
     "it has an option of its own": "innodb_buffer_pool_size",
     "it would disable authentication, or block all logins": "skip_grant_tables|skip_networking",
 }
-# The hints for managed variables that need more than "remove it".
+# Hints for particular managed variables. The default hint is "remove it".
 _HINTS = {
     "innodb_buffer_pool_size": "give the size as `buffer_pool`, beside `parameters`",
     "log_bin_compress": "remove it: the backups compress the binlog",
@@ -64,7 +63,7 @@ _ALLOWED_WSREP_VARIABLES = {
 
 @dataclass(frozen=True, slots=True)
 class Parameter:
-    """A variable in the catalogue.
+    """A MariaDB variable. The cluster file sets variables under ``parameters``.
 
     - ``kind``: "bool", "enum", "set", "integer", "real" or "string".
     - ``values``: the choices of an enum or a set.
@@ -99,7 +98,7 @@ def normalize_name(name: str) -> str:
 
 
 def validate_parameter(name: str, value: Scalar) -> ParameterProblem | None:
-    """Return the error if MariaDB would refuse a parameter or Holdfast manages it, otherwise None."""
+    """Return a problem if the name or value is invalid, or if Holdfast manages the variable; otherwise None."""
     parameter = load_catalogue().get(normalize_name(name))
     if parameter is None:
         message = f"MariaDB 11.8 has no configurable variable {name[:60]!r}"
@@ -148,7 +147,7 @@ def _format_number(parameter: Parameter, text: str) -> str | None:
 
 
 def _describe_invalid_value(parameter: Parameter, text: str) -> ParameterProblem:
-    """Return an error that states which values the variable accepts."""
+    """Return a problem that states which values the variable accepts."""
     if parameter.kind in ("integer", "real"):
         hint = "units are K, M, G and T" if parameter.kind == "integer" and parameter.maximum > 1024**2 else ""
         return ParameterProblem(

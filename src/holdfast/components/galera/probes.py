@@ -1,4 +1,4 @@
-"""Health probes of a member. They read the same state that the member reports to routers and its peers."""
+"""Health probes of a member. They read the same state that the member reports to its peers and to routers."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -64,13 +64,13 @@ def watches(context: Context) -> tuple[Watch, ...]:
 
 def find_split_brains(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     """Report a split brain: two members that both serve, although neither counts the other as part of its cluster."""
-    serving = {
+    members_seen_by = {
         member.host: reading.facts["members"] for member, reading in readings.items() if reading.role in SERVING_ROLES
     }
     return tuple(
         f"{host} and {other} run two clusters (split brain): the writes of one cluster will be lost"
-        for host, other in combinations(sorted(serving), 2)
-        if host not in serving[other].split(", ") and other not in serving[host].split(", ")
+        for host, other in combinations(sorted(members_seen_by), 2)
+        if host not in members_seen_by[other].split(", ") and other not in members_seen_by[host].split(", ")
     )
 
 

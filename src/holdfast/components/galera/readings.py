@@ -22,7 +22,7 @@ def read_member(
     """Return the reading for the JSON of a member's `MemberState` (`service/state.py`).
 
     ``force_command``, ``convert_command`` and ``rebuild_command`` are the command lines that remedies suggest.
-    ``is_alone`` means that the cluster has no other member. Such a member cannot be rebuilt, so its corruption is
+    ``is_alone`` means that the cluster has no other member. A lone member cannot be rebuilt, so its corruption is
     only a warning, and does not block changes to the cluster.
     """
     state = parse_json_object(answer.get("body", ""))
@@ -43,11 +43,11 @@ def read_member(
     return replace(reading, facts=facts)
 
 
-def _read_phase_and_role(answer: Answer, state: dict[str, Any], force: str, convert: str) -> Reading:
+def _read_phase_and_role(answer: Answer, state: dict[str, Any], force_command: str, convert_command: str) -> Reading:
     if "phase" not in state:
         return Reading(State.DOWN, reason=f"does not report its state: {answer.get('error', 'no answer')}")
     if state["phase"] == "ready":
-        return _read_waiting_member(state, force)
+        return _read_waiting_member(state, force_command)
     if state["phase"] != "runs":
         is_starting = str(state["why"]).startswith("starts")
         return Reading(State.STARTING if is_starting else State.DOWN, reason=state["why"], is_full_copy=is_starting)
@@ -59,7 +59,7 @@ def _read_phase_and_role(answer: Answer, state: dict[str, Any], force: str, conv
     if problems := "; ".join(filter(None, (state.get("trouble"), slow_change))):
         remedy = "healthy members continue without a stuck one automatically; a replicated change cannot be aborted"
         return Reading(State.DEGRADED, state["role"], problems, facts, remedy=remedy)
-    warnings = by_code(_warn_of_unsafe_tables(state.get("tables", {}), convert))
+    warnings = by_code(_warn_of_unsafe_tables(state.get("tables", {}), convert_command))
     return Reading(State.OK, state["role"], facts=facts, warnings=warnings)
 
 
@@ -69,8 +69,8 @@ def _add_corruption_and_drift(reading: Reading, state: Mapping[str, Any], rebuil
     Account drift is only a warning: a person has to resolve it, so it must not block changes to the cluster.
     """
     warnings, drift = dict(reading.warnings), state.get("drift", {})
-    if settings := drift.get("settings"):
-        warnings[Code.SETTINGS_DRIFT] = f"{', '.join(settings)}: {APPLY_REMEDY} resets that"
+    if drifted_settings := drift.get("settings"):
+        warnings[Code.SETTINGS_DRIFT] = f"{', '.join(drifted_settings)}: {APPLY_REMEDY} resets that"
     if accounts := drift.get("accounts"):
         warnings[Code.ACCOUNTS_DRIFT] = f"accounts: {'; '.join(accounts)}"
     if folders := " and ".join(state.get("quarantines", ())):
@@ -81,9 +81,9 @@ def _add_corruption_and_drift(reading: Reading, state: Mapping[str, Any], rebuil
         if reading.state is State.OK and not is_alone:
             reading = replace(reading, state=State.DEGRADED, reason=f"its data is corrupt: {damage}", remedy=rebuild)
     # STARTING is included because a member with the drifted setting wsrep_on = OFF looks like one that is joining.
-    if settings and reading.state in (State.OK, State.STARTING):
+    if drifted_settings and reading.state in (State.OK, State.STARTING):
         reading = replace(
-            reading, state=State.DEGRADED, reason=", ".join(settings), remedy=APPLY_REMEDY, is_full_copy=False
+            reading, state=State.DEGRADED, reason=", ".join(drifted_settings), remedy=APPLY_REMEDY, is_full_copy=False
         )
     if drift.get("error") and reading.state is State.OK:
         reading = replace(reading, state=State.UNKNOWN, reason=f"cannot be checked for drift: {drift['error']}")
@@ -94,8 +94,8 @@ def _add_corruption_and_drift(reading: Reading, state: Mapping[str, Any], rebuil
     return replace(reading, warnings=warnings)
 
 
-def _warn_of_unsafe_tables(tables: Mapping[str, Any], convert: str) -> Iterator[CodedWarning]:
-    remedy = f"to convert such tables, run this as root on the writer: {convert}"
+def _warn_of_unsafe_tables(tables: Mapping[str, Any], convert_command: str) -> Iterator[CodedWarning]:
+    remedy = f"to convert such tables, run this as root on the writer: {convert_command}"
     if names := tables.get("unreplicated"):
         yield Code.TABLE_NOT_REPLICATED, f"rows of {', '.join(names)} are on one server, and in no backup; {remedy}"
     if names := tables.get("keyless"):
@@ -145,7 +145,7 @@ def _warn_of_backup_problems(progress: Mapping[str, Any], now: float) -> Iterato
         yield from status.failed_backup_warnings(f"on {repository}", reason)
 
 
-def _read_waiting_member(state: dict[str, Any], force: str) -> Reading:
+def _read_waiting_member(state: dict[str, Any], force_command: str) -> Reading:
     """Return the reading of a member that waits to start, with a remedy if another member does not answer."""
     reason, seeding = state["why"], state.get("seed")
     if seeding is not None:
@@ -158,6 +158,6 @@ def _read_waiting_member(state: dict[str, Any], force: str) -> Reading:
     if "which does not answer" in reason:
         remedy = (
             "bring the missing member back; "
-            f"if it is gone for good, run this as root on this host to see what would be lost: {force}"
+            f"if it is gone for good, run this as root on this host to see what would be lost: {force_command}"
         )
     return Reading(State.DOWN, reason=reason, facts={"position": str(state["position"])}, remedy=remedy)

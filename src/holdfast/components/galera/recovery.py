@@ -1,4 +1,4 @@
-"""Point-in-time recovery of the whole database: finding the recovery target, and the tasks of its members.
+"""Point-in-time recovery of the whole database: find the recovery target, and plan the members' tasks.
 
 A ``job`` is a `Restore` of `service/state.py` as JSON data. This module uses these keys:
 
@@ -25,7 +25,7 @@ from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Target
 from holdfast.model.survivor import Survival
 from holdfast.model.task import Task
 
-# `HOLD_TIMEOUT_S` must be longer than the time that a member has to stop (`STOP_TIMEOUT_S` in `service/restore.py`).
+# `HOLD_TIMEOUT_S` must be longer than the limit for stopping a member (`STOP_TIMEOUT_S` in `service/restore.py`).
 HOLD_TIMEOUT_S, FINISH_TIMEOUT_S = 900.0, 1200.0
 # Phases of a restore, as the restoring member reports them. In the phase `HELD` the members stop, and are held back
 # from starting until the restored data is in place.
@@ -49,8 +49,8 @@ def read_recovery_targets(output: Output) -> tuple[RecoveryTarget, ...]:
 def _to_recovery_target(job: dict[str, Any]) -> RecoveryTarget:
     started_at = datetime.fromtimestamp(float(job.get("until", job["since"])), UTC) if job["phase"] else None
     target_time = datetime.fromtimestamp(job["at"], UTC) if job["at"] else None
-    target = () if job.get("given_up") else (json.dumps(job["goal"]),)
-    return RecoveryTarget(target_time, job["what"], started_at, json.dumps(job), target)
+    target_arguments = () if job.get("given_up") else (json.dumps(job["goal"]),)
+    return RecoveryTarget(target_time, job["what"], started_at, json.dumps(job), target_arguments)
 
 
 def restore(
@@ -80,9 +80,9 @@ def restore(
 
 
 def _find_last_to_stop(readings: Mapping[str, Reading], job: Mapping[str, Any]) -> str:
-    """Return the host whose binlog will have the last commit. A resumed restore may choose another host."""
+    """Return the host whose binlog will have the last commit. The choice may change when a restore is resumed."""
     if serving_hosts := [name for name, reading in readings.items() if reading.role]:
-        # The restoring host stops first, so any other serving host is preferred to it, and among those the writer.
+        # The restoring host stops first, so prefer any other serving host, ideally the writer.
         return max(serving_hosts, key=lambda name: (name != job["host"], readings[name].role == "writer"))
     # No member serves, so compare the positions of those that still have the old data.
     positions = {
@@ -124,7 +124,7 @@ def _hold_task(context: Context, restorer: Context, job: Mapping[str, Any]) -> T
         # fact "handed_over" names the last restore for which it did so, and job["since"] identifies this restore. A
         # host that is down has no facts, and is not waited for.
         must_archive = is_last and reading.facts.get("handed_over", job["since"]) != job["since"]
-        # The fact "server" is set if the server was stopped by hand. The task must run then too. It starts that
+        # The fact "server" is set if the server was stopped by hand. The task must still run: it starts the
         # server again, because the restoring member cannot bootstrap until every member has answered.
         is_waiting = not (reading.role or reading.timed_out or reading.facts.get("server"))
         is_held = phase == HELD and is_waiting and not must_archive

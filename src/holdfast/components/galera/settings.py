@@ -14,7 +14,7 @@ DEFAULTS: Mapping[str, str] = {
     "idle_transaction_timeout": "600",
     # Applications create triggers and functions in their own databases. Row-based replication makes that safe.
     "log_bin_trust_function_creators": "ON",
-    # This is MySQL's default. It is used so that large rows that are imported from MySQL fit.
+    # Match MySQL's default, so that large rows can be imported from MySQL.
     "max_allowed_packet": "67108864",
     # If a table has no key, the other members read the whole table for each row that changes, and all writes wait for
     # that.
@@ -39,7 +39,7 @@ _SYNC_WAIT = {"one": "0", "all": "7"}
 # statement, but the binlog does not record them. Two groups are left out on purpose:
 # - Parameters that only reject statements, such as innodb_force_primary_key. They may have been off when the
 #   statement first ran.
-# - Memory, logs and timeouts, which the copy sets itself.
+# - Memory, logs and timeouts, for which the replaying server has its own values.
 _AFFECTS_REPLAY = re.compile(
     r"aria_block_size|block_encryption_mode|(character_set|collation)_(server|collations)|column_compression_.*"
     r"|default_(regex_flags|week_format)|div_precision_increment|explicit_defaults_for_timestamp|ft_m.._word_len"
@@ -58,12 +58,12 @@ def split_parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping
     if options.mutual_trust:
         max_connections = int(format_value("max_connections", merged["max_connections"]) or 0)
         merged.setdefault("max_user_connections", connection_limit(max_connections))
-    texts = {name: escape_marks(format_value(name, value) or "") for name, value in sorted(merged.items())}
-    startup_parameters = {name: text for name, text in texts.items() if load_catalogue()[name].needs_restart}
-    return startup_parameters, {name: text for name, text in texts.items() if name not in startup_parameters}
+    formatted = {name: escape_marks(format_value(name, value) or "") for name, value in sorted(merged.items())}
+    startup_parameters = {name: text for name, text in formatted.items() if load_catalogue()[name].needs_restart}
+    return startup_parameters, {name: text for name, text in formatted.items() if name not in startup_parameters}
 
 
 def copy_options(options: GaleraOptions) -> tuple[str, ...]:
-    """Return the parameters that a restored copy shares with the members, as options of its server."""
+    """Return the parameters that a restored copy shares with the members, as command-line options."""
     all_parameters = (parameter for group in split_parameters(options) for parameter in group.items())
     return tuple(f"--{name}=" + text.strip("'") for name, text in all_parameters if _AFFECTS_REPLAY.fullmatch(name))

@@ -35,7 +35,7 @@ def site_report_path(context: Context) -> str:
 
 
 def site_parts(context: Context) -> tuple[Part, ...]:
-    """Return the service that makes a member write or replicate, depending on which site is in charge."""
+    """Return the parts of the site service, which makes a member either take writes or follow the other site."""
     other_site, layer = context.spec.other_site, context.layer
     if not other_site:
         return ()

@@ -99,14 +99,14 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
 def _check_parameters(layer: Layer) -> Iterator[Problem]:
     seen_names: set[str] = set()
     for name, value in GaleraOptions.of(layer).parameters.items():
-        mistake = validate_parameter(name, value)
+        problem = validate_parameter(name, value)
         if normalize_name(name) in seen_names:
-            mistake = ParameterProblem(
+            problem = ParameterProblem(
                 f"{name} is given twice: names are case-insensitive", "remove one", on_key=True
             )
         seen_names.add(normalize_name(name))
-        if mistake:
-            yield Problem(("layers", layer.name, "parameters", name), mistake.message, mistake.hint, mistake.on_key)
+        if problem:
+            yield Problem(("layers", layer.name, "parameters", name), problem.message, problem.hint, problem.on_key)
 
 
 def weaknesses(_spec: Spec, layer: Layer) -> Iterator[Finding]:

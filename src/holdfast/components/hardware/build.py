@@ -1,4 +1,4 @@
-"""A timer on every host that examines its devices and writes a report."""
+"""Install a periodic service that examines the host's devices and writes a report."""
 
 from holdfast.model.component import Context
 from holdfast.model.parts import File, Package, Part, running_unit
@@ -14,7 +14,7 @@ def build(_context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     service = render(__package__, "service.j2", node=NODE, name=NAME, report=REPORT)
     return (
-        # smartd is masked, because its unit would fail on a host that has no disk which it supports.
+        # smartd is masked, because its unit would fail on a host without a supported disk.
         Package("smartmontools", masked=True, physical_only=True),
         File(f"/etc/systemd/system/{SERVICE}", service),
         *running_unit(TIMER, render(__package__, "timer.j2")),

@@ -8,7 +8,7 @@ from holdfast.model.warnings import Code, Warnings, by_code
 
 Device = Mapping[str, Any]
 
-# A report is stale after this time, in which the timer should have run three times.
+# A report is stale at this age, which is three intervals of the timer.
 STALE_S = 1800
 # New errors per week that are normal for healthy devices. Any other counter causes a warning at its first error.
 TOLERATED_WEEKLY_ERRORS = {"corrected errors": 10, "receive errors": 100, "transmit errors": 100, "link losses": 10}
@@ -17,7 +17,7 @@ ALWAYS_WARN_COUNTERS = ("pending sectors", "mismatched sectors")
 # During a disk's first week in this host, these counters cause a warning even if they do not grow, because it is not
 # yet known whether they are stable.
 DAMAGE_COUNTERS = ("reallocated sectors", "uncorrectable errors", "media errors")
-# An SSD causes a warning once it has used this share of its rated writes, or will use all within this many days.
+# An SSD causes a warning once it has used this share of its rated writes, or will wear out within this many days.
 WORN_PERCENT, WORN_WITHIN_DAYS = 90, 90
 # Most disks are specified up to 60 °C, most SSDs up to 70 °C. A device that reports its own critical temperature
 # causes a warning MARGIN_C below that temperature.

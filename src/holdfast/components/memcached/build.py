@@ -20,8 +20,8 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one server. memcached reads its settings only at start, so a change needs a restart."""
     options = MemcachedOptions.of(context.layer)
     settings = render(__package__, "memcached.conf.j2", host=context.host, port=PORT, megabytes=options.megabytes)
-    print_memory_share = f"{PROGRAM} {context.layer.name}" if options.memory_percent(context.host.name) else ""
-    drop_in = render(__package__, "memcached.service.j2", share=print_memory_share)
+    memory_share_command = f"{PROGRAM} {context.layer.name}" if options.memory_percent(context.host.name) else ""
+    drop_in = render(__package__, "memcached.service.j2", share=memory_share_command)
     return (
         Package("memcached", UNIT),
         File("/etc/memcached.conf", settings, unit=UNIT, effect=Effect.RESTART),

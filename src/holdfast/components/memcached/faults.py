@@ -39,6 +39,6 @@ def _inject_flush(host: str, address: str) -> Injection:
 
 
 def read_flush_count(output: Output) -> str:
-    """Report how often the server was flushed; "" if never."""
+    """Report how many times the server was flushed; "" if never."""
     flush_count = parse_counters(output.stdout).get("cmd_flush", "0")
     return f"its counter cmd_flush is at {flush_count}" if flush_count != "0" and not output.exit_code else ""

@@ -1,6 +1,6 @@
 """Offer WAL archiving to the databases on a member's host, and build the member's files and units.
 
-A host *serves* a repository if it makes the backups in it. That may be its own repository or an off-site one.
+A host *serves* a repository if it makes that repository's backups. The repository may be on the host or off-site.
 """
 
 import json
@@ -59,7 +59,7 @@ MISSED_FOLDER = f"{SPOOL}/missed"
 UPKEEP_STATE = f"{SPOOL}/note.json"
 # The results of uploading the cluster's state to each repository.
 UPLOAD_RESULTS = f"{SPOOL}/state.json"
-# WAL that no repository accepts may fill a leader's disk up to this level. Above it, such WAL is dropped.
+# WAL that no repository accepts may fill a leader's disk up to this level. Above this level, such WAL is dropped.
 FULL_PERCENT = 85
 # The results of the last restore tests on this host.
 RESTORE_TEST_RESULTS = f"{SPOOL}/proofs.json"
@@ -155,14 +155,14 @@ def authorized_clients(context: Context) -> dict[str, str]:
     """
     databases = context.bindings_of(WalTerms)
 
-    def databases_of(host: str) -> set[str]:
+    def stanzas_of(host: str) -> set[str]:
         serves_repository = bool(repositories_served(context.spec, context.layer, host))
         return {
             database.server.component for database in databases if serves_repository or database.host.name == host
         }
 
-    local_stanzas = databases_of(context.host.name)
-    shared_stanzas = {peer.name: sorted(local_stanzas & databases_of(peer.name)) for peer in context.peers}
+    local_stanzas = stanzas_of(context.host.name)
+    shared_stanzas = {peer.name: sorted(local_stanzas & stanzas_of(peer.name)) for peer in context.peers}
     return {host: ",".join(names) for host, names in shared_stanzas.items() if names}
 
 
@@ -239,18 +239,18 @@ def _build_restore_tests(context: Context, databases: tuple[Binding[WalTerms], .
 
 def _build_units(context: Context, user: str) -> Iterable[Part]:
     served_repositories = repositories_served(context.spec, context.layer, context.host.name)
-    server = render(
+    server_unit = render(
         __package__,
         "server.service.j2",
         user=user,
         config=REPOSITORY_CONFIG if served_repositories else DATABASE_CONFIG,
     )
-    yield from running_unit(SERVER_UNIT, server)
+    yield from running_unit(SERVER_UNIT, server_unit)
     if local_databases(context):
         refill = render(__package__, "refill.service.j2", user=user, program=PROGRAM)
-        path = render(__package__, "refill.path.j2", missed=MISSED_FOLDER)
+        path_unit = render(__package__, "refill.path.j2", missed=MISSED_FOLDER)
         yield File(f"/etc/systemd/system/{REFILL_UNIT}", refill)
-        yield from running_unit(REFILL_PATH, path)
+        yield from running_unit(REFILL_PATH, path_unit)
     if served_repositories:
         schedule = BackupOptions.of(context.layer).schedule
         upkeep = render(

@@ -41,13 +41,13 @@ rm "$1/damaged-by-drill" "$1/damaged-by-drill.name"
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of backups that are kept on hosts of the cluster."""
-    by_host = {context.host.name: context for context in contexts}
-    repository_hosts = {
-        repository.host: by_host[repository.host]
+    context_by_host = {context.host.name: context for context in contexts}
+    repository_contexts = {
+        repository.host: context_by_host[repository.host]
         for repository in repositories(contexts[0].spec, contexts[0].layer)
-        if repository.host and by_host[repository.host].bindings_of(WalTerms)
+        if repository.host and context_by_host[repository.host].bindings_of(WalTerms)
     }
-    if not repository_hosts:
+    if not repository_contexts:
         return ()
 
     return (
@@ -57,7 +57,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             target="everyone",
             promise=_EXPECTED_OUTCOME,
             diagnosis="the directory of the backups on {hosts} cannot be opened",
-            injections=on_each_member(repository_hosts, _hide_repository),
+            injections=on_each_member(repository_contexts, _hide_repository),
             codes=("G1",),
             hold_s=60.0,
         ),
@@ -67,7 +67,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             target="everyone",
             promise=_EXPECTED_OUTCOME,
             diagnosis="the backup password configured on {hosts} is not the one that the backups were made with",
-            injections=on_each_member(repository_hosts, _set_wrong_password),
+            injections=on_each_member(repository_contexts, _set_wrong_password),
             codes=("G4",),
         ),
         Fault(
@@ -76,7 +76,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             target="everyone",
             promise="the weekly verification of the backups finds the damage",
             diagnosis="a backup file on {hosts} is corrupt: its disk may be failing",
-            injections=on_each_member(repository_hosts, _damage_backup),
+            injections=on_each_member(repository_contexts, _damage_backup),
             codes=("G2",),
         ),
         Fault(
@@ -85,7 +85,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             target="everyone",
             promise="the backup is aborted, and the database keeps running",
             diagnosis="the disks of the repositories have no space for a backup",
-            injections=on_each_member(repository_hosts, _fill_repository_disk),
+            injections=on_each_member(repository_contexts, _fill_repository_disk),
             needs=("full_disk",),
             is_drill=True,
         ),

@@ -16,7 +16,7 @@ KINDS = {"full": "full", "diff": "differential", "incr": "incremental"}
 
 
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
-    """Return the command and parser that list all repositories which a member can reach.
+    """Return the command that lists the backups in all reachable repositories, and the parser for its output.
 
     With ``thorough``, a leader also checks that new WAL arrives. ``folder`` selects another site's off-site backups.
     """
@@ -37,12 +37,12 @@ def read_inventory(output: Output, locations: Mapping[int, str]) -> tuple[Backup
     # repository is not in ``locations``, so it is named after its number.
     entries = ((entry["repository"], entry) for entry in json.loads(output.stdout))
     return tuple(
-        replace(_parse_backups(entry, locations.get(number, f"repo{number}")), repository_number=number)
+        replace(_parse_listing(entry, locations.get(number, f"repo{number}")), repository_number=number)
         for number, entry in entries
     )
 
 
-def _parse_backups(entry: dict[str, Any], location: str) -> BackupListing:
+def _parse_listing(entry: dict[str, Any], location: str) -> BackupListing:
     backups = tuple(_parse_backup(backup) for backup in entry["backups"])
     tested_at = from_unix_time(entry["proven"]) if entry.get("proven") else None
     if not backups:

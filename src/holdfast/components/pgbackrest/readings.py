@@ -30,11 +30,11 @@ def read_backup(answer: Answer, locations: Mapping[str, str]) -> Reading:
         *(_backup_faults(last_run, answer["units"][0], now, switched_at) if "units" in answer else ()),
         *status.restore_test_warnings(tests),
     )
-    uploads = (
+    upload_problems = (
         status.state_upload_problem(location, upload_results.get(number, {}))
         for number, location in locations.items()
     )
-    problems = (*filter(None, uploads), *(text for _, text in faults))
+    problems = (*filter(None, upload_problems), *(text for _, text in faults))
     newest_ends = [backup_state["newest"] for backup_state in last_run.get("kept", {}).values()]
     facts = {"newest_backup": str(int(min(newest_ends)))} if newest_ends else {}
     for name, times in databases.items():
@@ -57,12 +57,12 @@ def _database_of(key: str) -> str:
 
 def _damage_warnings(last_run: Mapping[str, Any]) -> Iterator[CodedWarning]:
     # Damage lasts until a member is rebuilt or the WAL expires. It is only a warning, so that no health gate waits.
-    for name, backup_state in last_run.get("kept", {}).items():
+    for key, backup_state in last_run.get("kept", {}).items():
         yield from status.failed_backup_warnings(
-            f"of {_database_of(name)}", backup_state.get("flagged", ""), backup_state["newest"]
+            f"of {_database_of(key)}", backup_state.get("flagged", ""), backup_state["newest"]
         )
         if count := backup_state.get("damaged_wal"):
-            message = f"this host's repository has damaged WAL of {_database_of(name)} (segments: {count})"
+            message = f"this host's repository has damaged WAL of {_database_of(key)} (segments: {count})"
             yield (
                 Code.RESTORE_TEST_FAILED,
                 f"{message}, so some points in time before the last backup cannot be restored from it",
@@ -84,8 +84,8 @@ def _backup_faults(
     if not is_running and last_run.get("at"):
         # The timer does nothing at a standby site, so the time before a site switch does not count as a stall.
         yield from status.stalled_timer_warnings(max(last_run["at"], switched_at), now)
-    for name, backup_state in last_run.get("kept", {}).items():
-        subject = f"of {_database_of(name)}"
+    for key, backup_state in last_run.get("kept", {}).items():
+        subject = f"of {_database_of(key)}"
         if backup_state["why"]:
             yield from status.failed_backup_warnings(subject, backup_state["why"], backup_state["newest"])
         elif backup_state.get("damaged"):
@@ -95,6 +95,6 @@ def _backup_faults(
                 f"{message}, and a new full one was made; remove the damaged one with pgbackrest expire --set",
             )
         elif now - switched_at > status.STALLED_AFTER_S and not backup_state.get("flagged"):
-            # While a backup runs, the warning is postponed. It is postponed by only a day, as the backup may hang.
+            # While a backup runs, the warning is postponed. The limit is one day, because the backup may hang.
             grace_s = DAY_S if is_running else 0
             yield from status.overdue_backup_warnings(subject, backup_state["newest"], now - grace_s)

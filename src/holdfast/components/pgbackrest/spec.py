@@ -25,8 +25,8 @@ _KEY_FILE_FORMATS = {
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the hosts that have a repository or a database with WAL; none if the cluster has no backup layer.
 
-    If there are no such hosts, the result is the layer's first host. Nothing runs there, but Holdfast records a
-    layer's `repository_locations` only if the layer has a member.
+    If the layer exists but no host qualifies, the result is the layer's first host. Nothing runs there, but
+    Holdfast records a layer's `repository_locations` only if the layer has a member.
     """
     if not layer.hosts:
         return ()
@@ -117,7 +117,7 @@ def _find_short_lived_backups(spec: Spec, layer: Layer) -> Iterator[Finding]:
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    """Report backups that one failure or attacker can destroy together, and repositories that expose the data."""
+    """Report the ways in which backups could be lost, and repositories that expose the data."""
     all_repositories, option_path = repositories(spec, layer) if layer.hosts else (), f"layers.{layer.name}.to"
     yield from _find_short_lived_backups(spec, layer)
     for name, count in Counter(repository.location for repository in all_repositories).items():

@@ -1,6 +1,7 @@
 """The tasks that an operator can request: a backup, a restore test, a partial restore, and a copy for inspection.
 
 The parameter ``database`` names a whole database server, which may contain several databases.
+The parameter ``target`` holds the command-line arguments that select the point to restore to.
 """
 
 from datetime import datetime
@@ -29,8 +30,10 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
 
 def start_due(context: Context) -> tuple[str, ...] | None:
     """Return the command that makes any due backups now; None if this host makes no backups."""
-    has_unit = repositories_served(context.spec, context.layer, context.host.name) and context.bindings_of(WalTerms)
-    return ("systemctl", "start", "--no-block", UPKEEP_UNIT) if has_unit else None
+    makes_backups = repositories_served(context.spec, context.layer, context.host.name) and context.bindings_of(
+        WalTerms
+    )
+    return ("systemctl", "start", "--no-block", UPKEEP_UNIT) if makes_backups else None
 
 
 def plan_restore_test(context: Context, requested_at: datetime) -> Task | None:
@@ -43,7 +46,7 @@ def plan_restore_test(context: Context, requested_at: datetime) -> Task | None:
 def restore_part(
     context: Context, database: str, target: tuple[str, ...], part: tuple[str, ...], requested_at: datetime
 ) -> Task | None:
-    """Return the task that restores a part of the server ``database``; None if that does not run on this host.
+    """Return the task that restores a part of the server ``database``; None if it is not on this host.
 
     ``part`` holds the name of a database in that server, optionally followed by the name of a table.
     """
@@ -64,14 +67,14 @@ def open_copy(
         return None
     argv = (PROGRAM, "open", database, *target)
     task = open_copy_task(context.member, argv, database, f"copy of {database}", requested_at)
-    socket = f"{terms.socket_folder}/{PurePosixPath(terms.data_folder).name}-copy"
-    return InspectableCopy(task, ("runuser", "-u", terms.system_user, "--", "psql", "-h", socket))
+    socket_folder = f"{terms.socket_folder}/{PurePosixPath(terms.data_folder).name}-copy"
+    return InspectableCopy(task, ("runuser", "-u", terms.system_user, "--", "psql", "-h", socket_folder))
 
 
 def dump(context: Context, database: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
     """Return the command that restores the server ``database`` to ``target``, and dumps its database ``name``.
 
-    The server is restored as a copy beside production. Returns None if it does not run on this host.
+    Only a copy is restored; production is not touched. Returns None if the server does not run on this host.
     """
     return (PROGRAM, "dump", database, *target, "--part", name) if _local_terms(context, database) else None
 

@@ -7,7 +7,7 @@ from holdfast.model.spec import Host
 from holdfast.model.templates import render
 
 CA_FILE = "/etc/holdfast/ca.crt"
-# The file with the CAs of all certificates that the host renews.
+# The CAs against which the host verifies its renewed certificates.
 ALL_CAS_FILE = "/etc/holdfast/authorities.crt"
 CERTIFICATES_DIR = "/var/lib/holdfast/certificates"
 RENEW_PROGRAM = f"{LIBRARY}/pki-renew"

@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 from holdfast.model.probes import Answer, Reading, State
 from holdfast.model.thresholds import CERTIFICATE_WARN_DAYS
 
-# Warn when the CA has fewer days left than this. The CA is valid for ten years. Only an apply renews it,
-# when two years are left.
+# Warn when the CA has fewer days left than this. The CA is valid for ten years. It is renewed only by an apply,
+# once less than two years are left.
 WARN_AUTHORITY_DAYS = 365
 
 
@@ -20,10 +20,10 @@ def read_certificates(answer: Answer, authority: str, folder: str, unit: str) ->
         return Reading(State.DOWN, reason=f"no certificate can be read: {answer['error']}")
     failure, now = answer["failure"], datetime.fromtimestamp(answer["now"], UTC)
     days_left = {path: (datetime.fromisoformat(end) - now).days for path, end in answer["expiry_times"].items()}
-    limits = {path: WARN_AUTHORITY_DAYS if path == authority else CERTIFICATE_WARN_DAYS for path in days_left}
-    path = min(days_left, key=lambda candidate: days_left[candidate] - limits[candidate])
+    warn_days = {path: WARN_AUTHORITY_DAYS if path == authority else CERTIFICATE_WARN_DAYS for path in days_left}
+    path = min(days_left, key=lambda candidate: days_left[candidate] - warn_days[candidate])
     facts = {"days_left": str(min(days_left.values()))}
-    if days_left[path] >= limits[path]:
+    if days_left[path] >= warn_days[path]:
         return Reading(State.OK, facts=facts)
     name = path.removeprefix(f"{folder}/").removesuffix(".pem")
     reason = f"{name} expires in {days_left[path]} days" if days_left[path] >= 0 else f"{name} has expired"

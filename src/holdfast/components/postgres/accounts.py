@@ -1,4 +1,4 @@
-"""The roles that a database should have, and the query that detects drift from the design."""
+"""The roles that a database server should have, and the query that detects drift from the design."""
 
 from holdfast.components.postgres.defaults import list_measured_parameters, max_connections
 from holdfast.components.postgres.names import ACCOUNT, own_names, stand_in_role
@@ -16,7 +16,7 @@ def list_accounts(context: Context) -> tuple[str, ...]:
 
 
 def list_roles(context: Context) -> list[dict[str, object]]:
-    """Return the roles that the server should have, each as the fields of a `Role` of `service/roles.py`.
+    """Return the roles that the server should have, each as a dict of `Role` fields (see `service/roles.py`).
 
     While passwords are rotated, every role also has a stand-in: a second role that accepts the new password.
     """

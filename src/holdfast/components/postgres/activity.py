@@ -34,7 +34,7 @@ def activity(context: Context, seconds: float) -> ActivityProbe:
 
 
 def read_activity(output: Output, sample_count: int) -> tuple[Activity, ...]:
-    """Parse the samples into activities, the most frequent first. ``sample_count`` is the number of samples."""
+    """Parse the samples into activities, the most frequent first."""
     sessions = [json.loads(line) for line in output.stdout.splitlines() if line.startswith("{")]
     counts = Counter(
         (redact_statement(session["statement"], _LITERAL), _describe_wait(session["type"], session["event"]))
@@ -43,8 +43,8 @@ def read_activity(output: Output, sample_count: int) -> tuple[Activity, ...]:
     return tuple(Activity(*key, count / sample_count) for key, count in counts.most_common())
 
 
-def _describe_wait(kind: str | None, event: str | None) -> str:
+def _describe_wait(event_type: str | None, event: str | None) -> str:
     """Return the words that complete the sentence "the session waits for …"; "" if the wait is of no interest."""
     if event == "SyncRep":
         return "a replica to flush the commit"
-    return _WAIT_DESCRIPTIONS["IO"] if event in _DISK_EVENTS else _WAIT_DESCRIPTIONS.get(kind or "", "")
+    return _WAIT_DESCRIPTIONS["IO"] if event in _DISK_EVENTS else _WAIT_DESCRIPTIONS.get(event_type or "", "")

@@ -1,4 +1,4 @@
-"""Alerts on Patroni's metrics that show a database in danger."""
+"""Alerts for a database in danger, based on Patroni's metrics."""
 
 from holdfast.model.alert import Alert, alerts_for_two_sites
 from holdfast.model.spec import Durability, Layer, Spec

@@ -1,4 +1,7 @@
-"""Declare the offers and needs of a database member, and build its files, units and steps."""
+"""Declare the offers and needs of a database member, and build its files, units and steps.
+
+The *dcs* is Patroni's distributed configuration store.
+"""
 
 import json
 from base64 import b64encode
@@ -29,7 +32,7 @@ from holdfast.components.postgres.names import (
     stand_in_role,
 )
 from holdfast.components.postgres.offers import offers
-from holdfast.components.postgres.service.pinned import SAFE_SESSION
+from holdfast.components.postgres.service.pinned import SUPERUSER_SESSION
 from holdfast.components.postgres.sites import SLOTS, other_site_peers, site_command, site_parts
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.components.postgres.steps import configuration_steps, step_name_suffix
@@ -59,7 +62,7 @@ SCRIPTS = ("check", "clone", "login", "rewind", "promoted")
 
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """Declare the ``sql`` offer, the need for the ``dcs``, and the peer ports of replication and Patroni's API."""
+    """Declare the ``sql`` offer, the need for a ``dcs``, and the peer ports for replication and Patroni's API."""
     names, options = names_of(spec, layer), PostgresOptions.of(layer)
     return Declaration(
         offers=offers(names, options, alerts(spec, layer), has_several_databases=len(spec.of_kind(layer.kind)) > 1),
@@ -77,7 +80,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
     names = own_names(context)
     return (
-        # This file keeps Debian's package from creating a cluster of its own, outside Patroni.
+        # This file keeps Debian's package from creating a database server of its own, outside Patroni.
         *_once_per_host(
             context, _rendered_file("/etc/postgresql-common/createcluster.conf", "createcluster.conf.j2", early=True)
         ),
@@ -127,8 +130,8 @@ def _verify_command(context: Context) -> tuple[str, ...]:
 
 def _packages(context: Context) -> tuple[Package, ...]:
     names = own_names(context)
-    # The dcs client is installed explicitly, because Debian's package of Patroni only recommends it. Both packages
-    # are Python code that the unit loads at startup, so an update of either restarts the unit.
+    # The dcs client is installed explicitly, because Debian's package of Patroni only recommends it. The unit
+    # loads Patroni and the client at startup, so an update of either restarts it.
     python_packages = (Package(name, names.unit) for name in ("patroni", _dcs_terms(context).client_package))
     extensions = resolve_dependencies(PostgresOptions.of(context.layer).extensions)
     package_names = [f"postgresql-{names.version}", f"postgresql-client-{names.version}"]
@@ -152,7 +155,12 @@ def _script_parts(context: Context) -> tuple[Part, ...]:
             for name in SCRIPTS
         ),
         _rendered_file(
-            names.script("drift"), "drift.sh.j2", mode=0o755, names=names, drift=drift_query, session=SAFE_SESSION
+            names.script("drift"),
+            "drift.sh.j2",
+            mode=0o755,
+            names=names,
+            drift=drift_query,
+            session=SUPERUSER_SESSION,
         ),
         _pre_promote_script(context),
     )
@@ -195,7 +203,7 @@ def _facts(context: Context) -> dict[str, object]:
 
 
 def _guard_parts(context: Context) -> tuple[Part, ...]:
-    """Return the service that runs `service/guard.py`, if another member could take over."""
+    """Return the service that runs `service/guard.py`, or nothing if the database has only one member."""
     names = own_names(context)
     service = render(__package__, "guard.service.j2", layer=context.layer.name, command=names.program("guard"))
     # The guard restarts when its code changes, but not when the facts change, because it rereads them. Needless
@@ -252,13 +260,13 @@ def _configuration_parts(context: Context) -> tuple[Part, ...]:
     options, durability = PostgresOptions.of(context.layer), context.spec.promises.durability
     # Count the hosts of both sites: a standby needs at least as many WAL senders as the server that it follows.
     host_count = len(context.peers) + len(other_site_peers(context))
-    shared_config = dynamic_configuration(durability, options, host_count, names.tls, _archive_terms(context))
-    shared_config |= SLOTS if context.spec.sites else {}
-    restart_config, reload_config = split_by_restart(shared_config)
+    dynamic_config = dynamic_configuration(durability, options, host_count, names.tls, _archive_terms(context))
+    dynamic_config |= SLOTS if context.spec.sites else {}
+    restart_config, reload_config = split_by_restart(dynamic_config)
     return (
         File(
             names.patroni_file,
-            _render_patroni_config(context, shared_config),
+            _render_patroni_config(context, dynamic_config),
             group="postgres",
             mode=0o640,
             unit=names.unit,
@@ -277,7 +285,7 @@ def _to_json(data: object) -> str:
     return json.dumps(data, indent=2, sort_keys=True) + "\n"
 
 
-def _render_patroni_config(context: Context, shared_config: dict[str, Any]) -> str:
+def _render_patroni_config(context: Context, dynamic_config: dict[str, Any]) -> str:
     names, is_rotating = own_names(context), context.spec.rotation.overlaps
     return render(
         __package__,
@@ -297,7 +305,7 @@ def _render_patroni_config(context: Context, shared_config: dict[str, Any]) -> s
         },
         initdb=INITDB,
         archive=_archive_terms(context),
-        bootstrap_config=shared_config | {"synchronous_mode": bool(shared_config["synchronous_mode"])},
+        bootstrap_config=dynamic_config | {"synchronous_mode": bool(dynamic_config["synchronous_mode"])},
         # During a password rotation each role has a stand-in: a second role that accepts the new password. In the
         # phase in which the roles' own passwords change, the members log in as these stand-ins.
         user=stand_in_role if context.spec.rotation is Phase.SWITCH else lambda role: role,
@@ -354,7 +362,9 @@ def _extension_parts(context: Context) -> tuple[Part, ...]:
         }
         for extension in resolve_dependencies(options.extensions)
     ]
-    file, program = f"{names.config_dir}/extensions.json", names.program("extensions")
+    extensions_file, program = f"{names.config_dir}/extensions.json", names.program("extensions")
     step_name = f"extensions{step_name_suffix(context)}"
-    step = Step(step_name, (*program, "apply", file), (*program, "check", file), timeout_s=900.0)
-    return (File(file, _to_json(extensions)), step) if extensions else ()
+    step = Step(
+        step_name, (*program, "apply", extensions_file), (*program, "check", extensions_file), timeout_s=900.0
+    )
+    return (File(extensions_file, _to_json(extensions)), step) if extensions else ()

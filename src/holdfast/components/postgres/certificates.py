@@ -1,4 +1,4 @@
-"""A member's three certificates, each in its own folder: for serving, for Patroni's API and for the dcs."""
+"""A member's three certificates, each in its own folder: one as a server, and two as a client."""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -18,9 +18,9 @@ def certificates(names: PostgresNames, host: str) -> Iterable[Part]:
     files_in = partial(tls_files, owner="postgres", group="postgres", unit=names.unit, modes=(0o644, 0o600))
     # The server certificate, for both PostgreSQL and Patroni's API.
     yield from files_in(names.tls, host, purpose="")
-    # Client certificates, by which Patroni's API authorises changes.
+    # The client certificate that Patroni's API requires for changes, and the CA that verifies such certificates.
     clients_ca, *client_files = files_in(f"{names.tls}/api", host, purpose="sql")
     yield replace(clients_ca, path=f"{names.tls}/api/clients.crt")
     yield from client_files
-    # Mutual authentication between the dcs and its clients.
+    # The client certificate for the dcs, Patroni's distributed configuration store.
     yield from files_in(f"{names.tls}/dcs", host, purpose="dcs")

@@ -16,8 +16,8 @@ from holdfast.model.terms import ArchiveTerms
 #   promotion.
 # - A `retry_timeout` of 5 s lets the dcs hold an election (1 to 2 s, or twice that on a split vote) without the
 #   database's leader stepping down.
-# A leader that is cut off stops writing after loop_wait + retry_timeout = 6 s. Its key expires after ttl - loop_wait
-# = 19 s at the earliest, and only then can another member lead.
+# A leader that is cut off stops writing after loop_wait + retry_timeout = 6 s. Its key expires after
+# ttl - loop_wait = 19 s at the earliest, and only then can another member lead.
 TTL_S, LOOP_WAIT_S, RETRY_TIMEOUT_S = 20, 1, 5
 
 # Small WAL segments shorten a failover. A new leader starts a new segment (see templates/promoted.sh.j2), and its
@@ -37,7 +37,7 @@ INITDB = (*INITDB_FORMAT, "auth-local=peer", "auth-host=scram-sha-256")
 
 SLOT_LIMIT = "max_slot_wal_keep_size"
 # Each member derives these parameters from its own disk and memory (service/sizing.py).
-_SIZED_PER_MEMBER = (
+_MEASURED_PARAMETERS = (
     SLOT_LIMIT,
     "temp_file_limit",
     "max_wal_size",
@@ -73,8 +73,8 @@ _PARAMETERS: Mapping[str, str] = {
     "wal_log_hints": "on",
     # This keeps a vacuum on the leader from cancelling queries on the replicas.
     "hot_standby_feedback": "on",
-    # A read on a replica that conflicts with a change (its table was altered) delays replay for this long, and is
-    # then cancelled. Meanwhile other sessions read stale rows, and a promotion waits for replay to finish. With the
+    # If a query on a replica conflicts with a change such as ALTER TABLE, replay waits this long and then cancels
+    # the query. Meanwhile other sessions read stale rows, and a promotion waits for replay to finish. With the
     # default of 30 s, a forgotten transaction stretched a failover from 1 s to 25 s.
     "max_standby_streaming_delay": "3s",
     "max_standby_archive_delay": "3s",
@@ -112,7 +112,7 @@ def dynamic_configuration(
 ) -> dict[str, Any]:
     """Return Patroni's complete dynamic configuration for a cluster with ``host_count`` database hosts.
 
-    ``tls_dir`` is the folder of its certificates. ``archive`` describes its WAL archive, if it has one.
+    ``tls_dir`` is the folder of the certificates. ``archive`` describes the WAL archive, if there is one.
     """
     return {
         "ttl": TTL_S,
@@ -134,7 +134,7 @@ def dynamic_configuration(
             "remove_data_directory_on_rewind_failure": False,
             "remove_data_directory_on_diverged_timelines": False,
             "parameters": _merge_parameters(options, host_count, tls_dir, archive),
-            # After a long absence, a replica fetches from the archive the WAL that the leader no longer has.
+            # After a long absence, a replica may need WAL that the leader no longer has, but the archive does.
             **({"recovery_conf": {"restore_command": archive.fetch}} if archive else {}),
         },
     }
@@ -148,7 +148,7 @@ def _merge_parameters(
     user_parameters = {
         name.lower(): escape_marks(format_value(name, value)) for name, value in options.parameters.items()
     }
-    certificate = {"ssl_cert_file": f"{tls_dir}/host.crt", "ssl_key_file": f"{tls_dir}/host.key"}
+    tls_parameters = {"ssl_cert_file": f"{tls_dir}/host.crt", "ssl_key_file": f"{tls_dir}/host.key"}
     # A partly filled segment is archived after 30 s, which bounds the data loss if all servers are lost.
     archive_parameters = (
         {"archive_mode": "on", "archive_command": archive.push, "archive_timeout": "30s"} if archive else {}
@@ -156,7 +156,7 @@ def _merge_parameters(
     extension_parameters = parameters_for(options.extensions, user_parameters)
     return {
         **_PARAMETERS,
-        **certificate,
+        **tls_parameters,
         **replication_limits,
         **archive_parameters,
         **user_parameters,
@@ -167,7 +167,7 @@ def _merge_parameters(
 def list_measured_parameters(options: PostgresOptions) -> list[str]:
     """Return the parameters that each member sizes from its disk and memory, except those set in the cluster file."""
     configured_names = {name.lower() for name in options.parameters}
-    return [name for name in _SIZED_PER_MEMBER if name not in configured_names]
+    return [name for name in _MEASURED_PARAMETERS if name not in configured_names]
 
 
 def max_connections(options: PostgresOptions) -> int:
@@ -178,7 +178,7 @@ def max_connections(options: PostgresOptions) -> int:
 def list_staging_settings(options: PostgresOptions) -> list[str]:
     """Return the settings that a staging copy takes from production, as NAME=VALUE.
 
-    These are the settings that loading a dump needs, or that change the meaning of a query.
+    These are the settings that are needed to load a dump, or that change the meaning of a query.
     """
     names = ("timezone", "datestyle", "search_path", "default_text_search_config", "max_locks_per_transaction")
     parameters = _merge_parameters(options, host_count=0, tls_dir="", archive=None)

@@ -6,7 +6,7 @@ _SCHEMA = "holdfast_drill"
 
 DIALECT = SqlDialect(
     driver="psycopg",
-    # Server-side timeouts, so that a client that is cut off does not hold its locks for long. None of them interrupts
+    # Server-side timeouts, so that a disconnected client does not hold its locks for long. No timeout interrupts
     # a commit that waits for a synchronous standby.
     settings=(
         ("search_path", _SCHEMA),
@@ -18,7 +18,7 @@ DIALECT = SqlDialect(
     drop=(f"DROP SCHEMA IF EXISTS {_SCHEMA} CASCADE",),
     position="SELECT pg_current_wal_lsn()::text",
     has_replayed="SELECT NOT pg_is_in_recovery() OR pg_last_wal_replay_lsn() >= %s::pg_lsn",
-    # The insert returns the server's timeline. It takes that from the name of the current WAL file, because the
+    # The insert returns the server's timeline, taken from the name of the current WAL file, because the
     # control file lags behind after a promotion.
     insert="""
     INSERT INTO ledger VALUES (%s, %s, %s)

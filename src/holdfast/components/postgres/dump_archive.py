@@ -2,8 +2,8 @@
 
 `pg_restore -f -` cannot replace this module. Every statement is checked and rewritten on the operator's computer
 (`dump_rules.py`), where pg_restore may be missing or older than the archive. Running pg_restore on a database host
-is no better: a C program would parse an untrusted file beside production. The dump would also cross the network three
-times: to the host, back as text, and to the host again.
+is no better: a C program would parse an untrusted file on a production host. The dump would also cross the network
+three times: to the host, back as text, and to the host again.
 
 PostgreSQL's pg_backup_archiver.c defines the layout of an archive: a table of contents, followed by the rows of each
 table in the same order.
@@ -46,17 +46,17 @@ class _ArchiveReader:
     """A reader for integers and strings in pg_dump's encoding."""
 
     def __init__(self, chunks: Iterable[bytes]) -> None:
-        self._text = DumpBuffer(chunks)
+        self._buffer = DumpBuffer(chunks)
         self._int_bytes = 4
         self._offset_bytes = 8
 
-    def read_bytes(self, size: int) -> bytes:
-        if not 0 <= size <= STATEMENT_BYTES_MAX:
+    def read_bytes(self, size_bytes: int) -> bytes:
+        if not 0 <= size_bytes <= STATEMENT_BYTES_MAX:
             raise DumpError(_DAMAGED_MESSAGE)
-        while len(self._text) < size:
-            if not self._text.read_more():
+        while len(self._buffer) < size_bytes:
+            if not self._buffer.read_more():
                 raise DumpError("the dump ends in the middle: make or copy it again")
-        return self._text.take(size)
+        return self._buffer.take(size_bytes)
 
     def read_byte(self) -> int:
         return self.read_bytes(1)[0]
@@ -66,8 +66,8 @@ class _ArchiveReader:
         return -magnitude if sign else magnitude
 
     def read_string(self) -> bytes | None:
-        size = self.read_int()
-        return self.read_bytes(size) if size >= 0 else None
+        size_bytes = self.read_int()
+        return self.read_bytes(size_bytes) if size_bytes >= 0 else None
 
     def skip_strings(self, count: int) -> None:
         for _ in range(count):
@@ -110,17 +110,17 @@ class _ArchiveReader:
         return TocEntry(dump_id, has_rows, kind, definition, copy_statement, schema)
 
     def read_rows(self, compression: int) -> Iterator[bytes]:
-        # Each block is preceded by its length, and a length of 0 ends the rows.
-        blocks = map(self.read_bytes, iter(self.read_int, 0))
-        return _inflate(blocks) if compression == _GZIP else blocks
+        # The rows are stored in chunks. Each is preceded by its length, and a length of 0 marks the end.
+        chunks = map(self.read_bytes, iter(self.read_int, 0))
+        return _inflate(chunks) if compression == _GZIP else chunks
 
 
-def _inflate(blocks: Iterable[bytes]) -> Iterator[bytes]:
+def _inflate(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Decompress a zlib stream into chunks of at most `BATCH_BYTES`. Raises DumpError."""
     inflater = zlib.decompressobj()
     try:
-        for block in blocks:
-            yield inflater.decompress(block, BATCH_BYTES)
+        for chunk in chunks:
+            yield inflater.decompress(chunk, BATCH_BYTES)
             while inflater.unconsumed_tail and not inflater.eof:
                 yield inflater.decompress(inflater.unconsumed_tail, BATCH_BYTES)
             if inflater.unused_data:

@@ -11,15 +11,15 @@ _CREATE = re.compile(
 )
 _FILLED_RELATION = re.compile(rb"(?:COPY |INSERT INTO |SELECT pg_catalog\.setval\(')([^\s']+)")
 
-# A trial import loads a dump into a separate database. pg_cron can exist in only one database, so such a load skips
+# A trial import loads a dump into a separate database. pg_cron can exist in only one database, so a trial skips
 # the extension and its tables.
 CRON_OBJECTS = {"pg_cron", "cron.job", "cron.jobid_seq", "cron.job_run_details", "cron.runid_seq"}
 # The name and schema of every extension.
 EXTENSION_SCHEMAS_QUERY = """
 SELECT extname, nspname FROM pg_extension JOIN pg_namespace ON pg_namespace.oid = extnamespace
 """
-# The extensions that the application owns and may drop. That excludes any that a superuser's extension depends on,
-# because the drop would cascade to it.
+# The extensions that the application owns and may drop. Dependencies of a superuser's extension are excluded,
+# because dropping them would drop that extension too.
 REPLACEABLE_EXTENSIONS_QUERY = """
 SELECT extname FROM pg_extension AS candidate WHERE pg_has_role(extowner, 'USAGE') AND extname <> 'plpgsql'
 AND NOT EXISTS (
@@ -46,7 +46,7 @@ WHERE namespace.oid IN ({EXTENSION_OWNED_SCHEMAS_QUERY}) AND pg_has_role(nspowne
 ORDER BY objid
 """  # noqa: S608
 # Extensions' tables and sequences whose rows appear in dumps, such as spatial_ref_sys. Columns: the name, the filter
-# for the dumped rows, whether the application may write to it, and whether it is a table.
+# for the dumped rows, whether the application may write to the relation, and whether it is a table.
 CONFIG_TABLES_QUERY = """
 SELECT format('%I.%I', nspname, relname), row_filter, has_table_privilege(pg_class.oid, 'UPDATE'), relkind = 'r'
 FROM pg_extension, unnest(extconfig, extcondition) AS config (table_oid, row_filter)
@@ -77,7 +77,7 @@ def must_be_listed(name: str) -> bool:
 
 
 def extension_advice(statement: bytes, extension_schemas: Mapping[str, str]) -> str:
-    """Return advice for a dump's CREATE EXTENSION that cannot work as written; "" if there is none.
+    """Return advice on how to make a dump's CREATE EXTENSION work; "" if no advice applies.
 
     ``extension_schemas`` maps each extension that the database already has to its schema.
     """

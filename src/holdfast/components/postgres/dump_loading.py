@@ -18,7 +18,7 @@ from holdfast.components.postgres.dump_extensions import (
 )
 from holdfast.components.postgres.dump_rules import DumpTranslator, is_optional_statement, leading_keywords
 from holdfast.components.postgres.names import PostgresNames
-from holdfast.components.postgres.service.pinned import AS_POSTGRES, SAFE_SESSION
+from holdfast.components.postgres.service.pinned import AS_POSTGRES, SUPERUSER_SESSION
 from holdfast.model.dump import (
     TRIAL_SUFFIX,
     DumpContents,
@@ -40,22 +40,22 @@ SET lock_timeout = 0; SET search_path = public; BEGIN
 # The schema of Holdfast's own records (`service/migrations.py`), which are not application data.
 _HOLDFAST_SCHEMA = "holdfast"
 _IS_USER_SCHEMA = f"nspname !~ '^pg_' AND nspname NOT IN ('information_schema', '{_HOLDFAST_SCHEMA}')"
-_TABLES = f"""
+_TABLES_QUERY = f"""
 SELECT format('%I.%I', nspname, relname) FROM pg_catalog.pg_class
 JOIN pg_catalog.pg_namespace ON pg_namespace.oid = relnamespace
 WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND {_IS_USER_SCHEMA} AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend
     WHERE classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND objid = pg_class.oid AND deptype = 'e') ORDER BY 1
 """  # noqa: S608
-_SCHEMAS = (
+_SCHEMAS_QUERY = (
     "SELECT nspname FROM pg_catalog.pg_namespace "  # noqa: S608
     f"WHERE {_IS_USER_SCHEMA} AND oid NOT IN ({EXTENSION_OWNED_SCHEMAS_QUERY}) ORDER BY 1"
 )
-# A load that replaces the contents appends this to the names of the existing schemas, and drops them when it commits.
+# With ``replace``, `load_dump` renames the existing schemas with this suffix, and drops them when it commits.
 _FORMER_SUFFIX = " before the import"
 # Matches a COPY statement without strings or comments. In such a statement, a semicolon can only be part of a quoted
 # name.
 _PLAIN_COPY = re.compile(rb'(?:[\w\s.,()]|"[^"]*")*')
-# Matches the start of a dump that disables psql's meta-commands.
+# Matches the \restrict line at the start of a dump. That line disables psql's meta-commands.
 _RESTRICTED = re.compile(rb"(?:(?:--.*)?\n)*\\restrict \w+\n")
 # The context that `_confine_to_transaction` adds to the server's errors; it repeats the whole statement.
 _WRAPPER_CONTEXT = re.compile(
@@ -81,7 +81,7 @@ def read_contents(chunks: Iterable[bytes]) -> DumpContents:
 
 def list_tables(_database: str) -> SqlScript[tuple[str, ...]]:
     """Return the database's tables and views."""
-    return _fetch_names(_TABLES)
+    return _fetch_names(_TABLES_QUERY)
 
 
 def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, int | None]]:
@@ -89,11 +89,11 @@ def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, i
     counts: dict[str, int | None] = {}
     # In an extension's table, count only the rows that a dump contains. A dump omits the extension's built-in rows.
     config_tables = yield from _fetch_rows(CONFIG_TABLES_QUERY)
-    conditions = {table: row_filter for table, row_filter, *_ in config_tables}
-    read_only_tables = _read_only_tables(config_tables, database)
-    for table in (name for name in tables if name not in read_only_tables):
-        # The table's name comes from the dump. It is safe here, because it was read by a pattern for identifiers.
-        query = f"SELECT count(*) FROM ONLY {table} {conditions.get(table, '')}".rstrip()  # noqa: S608
+    row_filters = {table: row_filter for table, row_filter, *_ in config_tables}
+    skipped_names = _names_to_skip(config_tables, database)
+    for table in (name for name in tables if name not in skipped_names):
+        # The table's name comes from the dump. It is safe here, because it has matched a pattern for identifiers.
+        query = f"SELECT count(*) FROM ONLY {table} {row_filters.get(table, '')}".rstrip()  # noqa: S608
         # A refusal must not end the transaction of the load.
         yield _query("SAVEPOINT counted")
         rows = yield Query(query.encode(), may_fail=True)
@@ -114,7 +114,7 @@ def require_restricted(chunks: Iterable[bytes]) -> None:
 def dump_command(names: PostgresNames) -> tuple[str, ...]:
     """Return the command that dumps a database as plain SQL, without owners and privileges."""
     exclusions = ("--no-owner", "--no-privileges", "--no-tablespaces", f"--exclude-schema={_HOLDFAST_SCHEMA}")
-    prefix = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}")
+    prefix = (*AS_POSTGRES, "env", f"PGOPTIONS={SUPERUSER_SESSION}")
     return (*prefix, f"{names.bin_dir}/pg_dump", f"--port={names.port}", "--encoding=UTF8", *exclusions)
 
 
@@ -130,9 +130,9 @@ def load_dump(chunks: Iterable[bytes], database: str, replace: bool) -> SqlScrip
     dropped_extensions = (yield from _drop_extensions()) if replace else ()
     former_schemas = (yield from _set_schemas_aside()) if replace else ()
     extension_schemas: dict[str, str] = dict((yield from _fetch_rows(EXTENSION_SCHEMAS_QUERY)))
-    read_only_tables = _read_only_tables((yield from _fetch_rows(CONFIG_TABLES_QUERY)), database)
+    skipped_names = _names_to_skip((yield from _fetch_rows(CONFIG_TABLES_QUERY)), database)
     try:
-        for statement in batch_inserts(_skip_tables(read_only_tables, DumpTranslator().translate(chunks))):
+        for statement in batch_inserts(_skip_statements(skipped_names, DumpTranslator().translate(chunks))):
             if not is_optional_statement(statement.text):
                 yield _confine_to_transaction(statement)
             elif problem := (yield from _try_statement(statement, extension_schemas)):
@@ -162,7 +162,7 @@ def _confine_to_transaction(statement: Statement, may_fail: bool = False) -> Que
     return Query(block, statement.line, may_fail=may_fail)
 
 
-def _skip_tables(skipped_names: Container[str], statements: Iterable[Statement]) -> Iterator[Statement]:
+def _skip_statements(skipped_names: Container[str], statements: Iterable[Statement]) -> Iterator[Statement]:
     """Yield the statements, except those that fill a table or create an extension in ``skipped_names``."""
     for statement in statements:
         if (parse_filled_relation(statement.text) or parse_created_extension(statement.text)[0]) not in skipped_names:
@@ -177,13 +177,13 @@ def _try_statement(statement: Statement, extension_schemas: Mapping[str, str]) -
     yield _query("SAVEPOINT tried")
     answer = yield _confine_to_transaction(statement, may_fail=True)
     yield _query("ROLLBACK TO tried" if isinstance(answer, Refusal) else "RELEASE tried")
-    remedy = extension_advice(statement.text, extension_schemas)
+    advice = extension_advice(statement.text, extension_schemas)
     if not isinstance(answer, Refusal):
-        return remedy if parse_created_extension(statement.text)[0] in extension_schemas else ""
+        return advice if parse_created_extension(statement.text)[0] in extension_schemas else ""
     message = _WRAPPER_CONTEXT.sub("", answer.message)
-    if remedy:
+    if advice:
         # Only the first line is kept, because the hints that follow it are meant for superusers.
-        return f"{message.splitlines()[0]}: {remedy}"
+        return f"{message.splitlines()[0]}: {advice}"
     return "" if leading_keywords(statement.text).startswith(("SET", "COMMENT")) else message
 
 
@@ -217,7 +217,7 @@ def _set_schemas_aside() -> SqlScript[tuple[str, ...]]:
     for table, row_filter, is_writable, is_table in (yield from _fetch_rows(CONFIG_TABLES_QUERY)):
         if is_writable and is_table:
             yield _query(f"DELETE FROM {table} {row_filter}")  # noqa: S608
-    schemas = yield from _fetch_names(_SCHEMAS)
+    schemas = yield from _fetch_names(_SCHEMAS_QUERY)
     for schema in schemas:
         new_name = _quote_identifier(schema + _FORMER_SUFFIX)
         yield _query(f"ALTER SCHEMA {_quote_identifier(schema)} RENAME TO {new_name}")
@@ -226,8 +226,8 @@ def _set_schemas_aside() -> SqlScript[tuple[str, ...]]:
     return schemas
 
 
-def _read_only_tables(config_tables: Rows, database: str) -> set[str]:
-    """Return the tables of extensions that the application may not write to; a load leaves them out."""
+def _names_to_skip(config_tables: Rows, database: str) -> set[str]:
+    """Return the names that a load skips: extensions' read-only tables, and in a trial import `CRON_OBJECTS`."""
     tables = {table for table, _, is_writable, _ in config_tables if not is_writable}
     return tables | CRON_OBJECTS if database.endswith(TRIAL_SUFFIX) else tables
 

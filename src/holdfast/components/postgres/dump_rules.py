@@ -1,4 +1,4 @@
-"""Decide which statements of a PostgreSQL dump to load, as a role that owns its database and has no other rights."""
+"""Decide which statements of a PostgreSQL dump to load. The importing role has no rights beyond its own database."""
 
 import re
 from collections.abc import Container, Iterable, Iterator
@@ -11,20 +11,20 @@ from holdfast.model.dump import TRUNCATED_MESSAGE, DumpContents, DumpError, Stat
 
 _IDENTIFIER = rb'(?:"(?:[^"]|"")+"|[\w$]+)'
 _QUALIFIED_NAME = rb"((?:" + _IDENTIFIER + rb"\.)?" + _IDENTIFIER + rb")"
-_TABLE = re.compile(
+_TABLE_STATEMENT = re.compile(
     rb"(?:CREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?|COPY\s+|INSERT\s+INTO\s+)" + _QUALIFIED_NAME, re.IGNORECASE
 )
-_VIEW = re.compile(rb"CREATE\s+(?:OR\s+REPLACE\s+|MATERIALIZED\s+)?VIEW\s+" + _QUALIFIED_NAME, re.IGNORECASE)
+_CREATE_VIEW = re.compile(rb"CREATE\s+(?:OR\s+REPLACE\s+|MATERIALIZED\s+)?VIEW\s+" + _QUALIFIED_NAME, re.IGNORECASE)
 _UNLOGGED = re.compile(
     rb"CREATE\s+UNLOGGED\s+(?=\w+\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _QUALIFIED_NAME + rb")", re.IGNORECASE
 )
-_SETTING = re.compile(rb"ALTER\s+DATABASE\s+" + _IDENTIFIER + rb"\s+SET\s+(\S+)", re.IGNORECASE)
+_DATABASE_SETTING = re.compile(rb"ALTER\s+DATABASE\s+" + _IDENTIFIER + rb"\s+SET\s+(\S+)", re.IGNORECASE)
 _STRING = re.compile(STRING, re.DOTALL)
 _BETWEEN_ROWS = re.compile(rb"\)\s*,\s*\(")
-_SCHEMA = re.compile(rb"CREATE\s+SCHEMA\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _QUALIFIED_NAME, re.IGNORECASE)
+_CREATE_SCHEMA = re.compile(rb"CREATE\s+SCHEMA\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _QUALIFIED_NAME, re.IGNORECASE)
 _SEARCH_PATH = re.compile(rb"SET\s+search_path\s*(?:=|TO)\s*" + _QUALIFIED_NAME, re.IGNORECASE)
 _CONNECT = re.compile(rb"\\c(?:onnect)?\s+(?:-\S+\s+)*(\S.*)")
-# The psql meta-commands that pg_dump writes. Apart from `\connect`, any other one makes the import fail.
+# The psql meta-commands that pg_dump writes. `\connect` is handled separately; all others make the import fail.
 _HARMLESS_COMMANDS = (b"\\restrict", b"\\unrestrict", b"\\encoding")
 # The comments with which a dump begins and ends. In the output of pg_dumpall, such pairs are nested.
 _MARKER = re.compile(rb"-- PostgreSQL database (?:cluster )?dump(?P<end> complete)?")
@@ -70,7 +70,7 @@ def leading_keywords(text: bytes) -> str:
 
 
 def _find_entry(keywords: str, entries: Container[str]) -> str:
-    """Look up a statement's two ``keywords`` in ``entries``, first together and then the first word alone.
+    """Look up a statement's ``keywords`` in ``entries``: both words together, or else only the first.
 
     Returns the entry that was found, or "".
     """
@@ -87,15 +87,15 @@ class DumpTranslator:
 
     def __init__(self) -> None:
         self.contents = DumpContents()
-        self._database = self._schema = b""
+        self._database = self._schema_prefix = b""
 
     def translate(self, chunks: Iterable[bytes]) -> Iterator[Statement]:
         """Yield the statements to run. Raises DumpError if the dump is truncated or has more than one database."""
-        open_dump_count, is_complete = 0, False
+        nesting_depth, is_complete = 0, False
         for statement in split_statements(as_text(chunks)):
             if marker := _MARKER.fullmatch(statement.text):
-                open_dump_count += -1 if marker["end"] else 1
-                is_complete = bool(marker["end"]) and open_dump_count <= 0
+                nesting_depth += -1 if marker["end"] else 1
+                is_complete = bool(marker["end"]) and nesting_depth <= 0
             elif statement.text.startswith(b"\\"):
                 self._check_meta_command(statement)
             elif not statement.text.startswith(b"--"):
@@ -117,7 +117,7 @@ class DumpTranslator:
 
     def _translate_statement(self, statement: Statement) -> Statement | None:
         text, keywords = statement.text, leading_keywords(statement.text)
-        if match := _SETTING.match(text):
+        if match := _DATABASE_SETTING.match(text):
             self.contents.record_change("left out, as these are settings of the old database", _decode(match[1]))
         if (extension := parse_created_extension(text)[0]) and must_be_listed(extension):
             self.contents.record_change("left out unless listed under the database layer's `extensions`", extension)
@@ -132,27 +132,27 @@ class DumpTranslator:
         if keywords.startswith("ALTER") and (owner := _OWNER.search(text)):
             self.contents.record_change("now owned by the application instead of", _decode(owner[1]).strip('"'))
             return None
-        if match := _SCHEMA.match(text):
+        if match := _CREATE_SCHEMA.match(text):
             return Statement(b"CREATE SCHEMA IF NOT EXISTS " + match[1], statement.line)
         if match := _SEARCH_PATH.match(text):
-            self._schema = match[1] + b"."
-        if view := _VIEW.match(text):
+            self._schema_prefix = match[1] + b"."
+        if view := _CREATE_VIEW.match(text):
             self.contents.views.add(self._qualify(view[1]))
-        if match := _TABLE.match(text):
+        if match := _TABLE_STATEMENT.match(text):
             return self._count_statement_rows(statement, match[1])
         return statement
 
     def _qualify(self, name: bytes) -> str:
         unquoted_parts = re.sub(rb'"(?:[^"]|"")+"', b"", name)
-        return _decode(name if b"." in unquoted_parts else (self._schema or b"public.") + name)
+        return _decode(name if b"." in unquoted_parts else (self._schema_prefix or b"public.") + name)
 
     def _count_statement_rows(self, statement: Statement, name: bytes) -> Statement:
         table = self._qualify(name)
         if statement.rows is not None:
             return Statement(statement.text, statement.line, self._count_copy_rows(table, statement.rows))
         is_insert = statement.text[:6].upper() == b"INSERT"
-        rows = len(_BETWEEN_ROWS.findall(_STRING.sub(b"", statement.text))) + 1 if is_insert else 0
-        self.contents.add_rows(table, rows)
+        row_count = len(_BETWEEN_ROWS.findall(_STRING.sub(b"", statement.text))) + 1 if is_insert else 0
+        self.contents.add_rows(table, row_count)
         return statement
 
     def _count_copy_rows(self, table: str, rows: Iterable[bytes]) -> Iterator[bytes]:

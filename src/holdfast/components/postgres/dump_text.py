@@ -29,49 +29,49 @@ def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
 
     The caller must consume the rows of a COPY statement before it asks for the next statement.
     """
-    text = DumpBuffer(chunks)
+    dump = DumpBuffer(chunks)
     while True:
-        text.skip_blanks()
-        if len(text) < 2:
-            text.read_more()
-        if not len(text):
+        dump.skip_blanks()
+        if len(dump) < 2:
+            dump.read_more()
+        if not len(dump):
             return
-        line, prefix = text.line, text.buffer[text.position : text.position + 2]
+        line, prefix = dump.line, dump.buffer[dump.position : dump.position + 2]
         if prefix == b"--" or prefix.startswith(b"\\"):
-            yield Statement(text.take_line(), line)
+            yield Statement(dump.take_line(), line)
         elif prefix == b"/*":
-            text.take_to(text.find_end(b"*/", 2))
+            dump.take_to(dump.find_end(b"*/", 2))
         else:
-            statement = text.take_to(_statement_length(text))
-            text.take(1)
+            statement = dump.take_to(_statement_length(dump))
+            dump.take(1)
             if _COPY_FROM_STDIN.match(statement[:10_000]):
-                text.take_line()
-                text.take(1)
-                yield Statement(statement, line, _read_copy_rows(text))
+                dump.take_line()
+                dump.take(1)
+                yield Statement(statement, line, _read_copy_rows(dump))
             elif statement:
                 yield Statement(statement, line)
 
 
-def _statement_length(text: DumpBuffer) -> int:
+def _statement_length(dump: DumpBuffer) -> int:
     """Return the length of the next statement; -1 if it is unterminated."""
     offset = 0
     while True:
-        offset = text.skip_matches(_PLAIN, offset)
-        if len(text) - offset < _TAG_BYTES and text.read_more():
+        offset = dump.skip_matches(_PLAIN, offset)
+        if len(dump) - offset < _TAG_BYTES and dump.read_more():
             continue
-        lookahead = text.buffer[text.position + offset : text.position + offset + _TAG_BYTES]
+        lookahead = dump.buffer[dump.position + offset : dump.position + offset + _TAG_BYTES]
         if lookahead.startswith(b";"):
-            if not _is_unfinished(text.buffer[text.position : text.position + offset]):
+            if not _is_unfinished(dump.buffer[dump.position : dump.position + offset]):
                 return offset
             offset += 1
-        elif not lookahead or (lookahead[:1] in b"'\"" and not text.read_more()):
+        elif not lookahead or (lookahead[:1] in b"'\"" and not dump.read_more()):
             return -1
         elif lookahead.startswith(b"--"):
-            offset = text.find(b"\n", offset)
+            offset = dump.find(b"\n", offset)
         elif lookahead.startswith(b"/*"):
-            offset = text.find_end(b"*/", offset + 2)
+            offset = dump.find_end(b"*/", offset + 2)
         elif tag := _DOLLAR_TAG.match(lookahead):
-            offset = text.find_end(tag[0], offset + len(tag[0]))
+            offset = dump.find_end(tag[0], offset + len(tag[0]))
         elif lookahead[:1] not in b"'\"":
             offset += 1
         if offset < 0:
@@ -87,18 +87,18 @@ def _is_unfinished(text: bytes) -> bool:
     return _RULE.match(text) is not None and text.count(b"(") != text.count(b")")
 
 
-def _read_copy_rows(text: DumpBuffer) -> Iterator[bytes]:
+def _read_copy_rows(dump: DumpBuffer) -> Iterator[bytes]:
     """Yield COPY data in chunks of whole lines, up to the end-of-data line."""
     while True:
-        while len(text) < 4 and text.read_more():
+        while len(dump) < 4 and dump.read_more():
             pass
-        if text.buffer.startswith((b"\\.\n", b"\\.\r\n"), text.position):
-            text.take_line()
+        if dump.buffer.startswith((b"\\.\n", b"\\.\r\n"), dump.position):
+            dump.take_line()
             return
-        end = text.buffer.find(b"\n\\.", text.position)
+        end = dump.buffer.find(b"\n\\.", dump.position)
         # The last line may continue in the next chunk.
-        end = end if end >= 0 else text.buffer.rfind(b"\n", text.position)
+        end = end if end >= 0 else dump.buffer.rfind(b"\n", dump.position)
         if end >= 0:
-            yield text.take(end + 1 - text.position)
-        elif not text.read_more():
-            raise DumpError(f"the dump ends inside COPY data, on line {text.line}: make or copy it again")
+            yield dump.take(end + 1 - dump.position)
+        elif not dump.read_more():
+            raise DumpError(f"the dump ends inside COPY data, on line {dump.line}: make or copy it again")

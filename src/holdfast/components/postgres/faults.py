@@ -12,14 +12,14 @@ from holdfast.components.injections import (
     swap_file,
 )
 from holdfast.components.postgres.names import api_url, own_names
-from holdfast.components.postgres.service.pinned import AS_POSTGRES, SAFE_SESSION
+from holdfast.components.postgres.service.pinned import AS_POSTGRES, SUPERUSER_SESSION
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection, Milestone
 from holdfast.model.probes import Output
 from holdfast.model.quoting import python_argv, shell_argv
 
-# SAFE_SESSION keeps the functions of a database's owner from shadowing PostgreSQL's built-in ones.
-_PSQL = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}", "psql", "-XqAt", "-v", "ON_ERROR_STOP=1")
+# SUPERUSER_SESSION keeps user-defined functions from shadowing PostgreSQL's built-in ones.
+_PSQL = (*AS_POSTGRES, "env", f"PGOPTIONS={SUPERUSER_SESSION}", "psql", "-XqAt", "-v", "ON_ERROR_STOP=1")
 _SESSIONS_UNIT = "holdfast-drill-sessions.service"
 _EXPECT_RECOVERY = "writes are back within the promised time, and nothing acknowledged is lost"
 _EXPECT_NO_IMPACT = "writes continue: the leader is not affected"
@@ -33,7 +33,7 @@ kill -s "$1" "$pid"
 _SHOW_PROCESS_STATE = """
 pid=$(head -n 1 "$1/postmaster.pid") && sed -n 's/^State:[[:space:]]*//p' "/proc/$pid/status"
 """
-# Kills an application's oldest session, as the OOM killer would. The arguments are a command that prints its PID.
+# Kills an application's oldest session, as the OOM killer would. Arguments: a command that prints the PID.
 _KILL_BACKEND = """
 pid=$("$@") || exit 1
 [ -n "$pid" ] || { echo "no application is connected here" >&2; exit 1; }
@@ -41,7 +41,7 @@ kill -s KILL "$pid"
 """
 _OLDEST_BACKEND = """select pid from pg_stat_activity where backend_type = 'client backend' and usename = 'app'
     order by backend_start limit 1"""
-# Opens sessions until only those reserved for administrators are left, like a connection leak in an application.
+# Opens sessions until only the administrators' reserved connections are free, as a leaking application would.
 _EXHAUST_SESSIONS = """
 import sys, time, psycopg2
 connect = lambda: psycopg2.connect(sys.argv[1], dbname="postgres", application_name="holdfast-drill")
@@ -144,11 +144,11 @@ MILESTONES = (
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
-    by_host = {context.host.name: context for context in contexts}
-    return (*_process_faults(by_host), *_session_faults(by_host), *_data_faults(by_host))
+    contexts_by_host = {context.host.name: context for context in contexts}
+    return (*_process_faults(contexts_by_host), *_session_faults(contexts_by_host), *_data_faults(contexts_by_host))
 
 
-def _process_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
+def _process_faults(contexts_by_host: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
             name="postgres-postmaster-kill",
@@ -156,7 +156,7 @@ def _process_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             target="leader",
             promise=_EXPECT_RECOVERY,
             diagnosis="PostgreSQL on {hosts} was killed by signal 9; Patroni noticed at once",
-            injections=on_each_member(by_host, _postmaster_kill),
+            injections=on_each_member(contexts_by_host, _kill_postmaster),
             codes=("A1",),
         ),
         Fault(
@@ -165,7 +165,7 @@ def _process_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             target="leader",
             promise=_EXPECT_RECOVERY,
             diagnosis="an operator or the OOM killer killed a session on {hosts}, so PostgreSQL reset all sessions",
-            injections=on_each_member(by_host, _backend_kill),
+            injections=on_each_member(contexts_by_host, _kill_backend),
             codes=("A2",),
         ),
         Fault(
@@ -173,10 +173,10 @@ def _process_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             title="suspend the postmaster on {hosts}: existing sessions work, new ones hang",
             target="leader",
             promise=_EXPECT_RECOVERY
-            if _fails_over_early(by_host)
+            if _fails_over_early(contexts_by_host)
             else "existing sessions continue; new ones hang, because Patroni does not fail over",
             diagnosis="PostgreSQL on {hosts} accepts connections but starts no sessions; it keeps the leader key",
-            injections=on_each_member(by_host, _postmaster_hang),
+            injections=on_each_member(contexts_by_host, _hang_postmaster),
             codes=("A3",),
         ),
         Fault(
@@ -186,7 +186,7 @@ def _process_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             promise="Patroni restarts and adopts the running PostgreSQL; nothing acknowledged is lost",
             diagnosis="Patroni on {hosts} was killed by signal 9 while its PostgreSQL stayed up",
             injections=on_each_member(
-                by_host, lambda context: kill_unit(context.host.name, own_names(context).unit, whom="main")
+                contexts_by_host, lambda context: kill_unit(context.host.name, own_names(context).unit, whom="main")
             ),
             codes=("A4",),
         ),
@@ -197,7 +197,7 @@ def _process_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             promise=_EXPECT_RECOVERY,
             diagnosis="Patroni on {hosts} let the leader key expire while PostgreSQL stayed up; a replica took over",
             injections=on_each_member(
-                by_host, lambda context: hang_unit(context.host.name, own_names(context).unit, whom="main")
+                contexts_by_host, lambda context: hang_unit(context.host.name, own_names(context).unit, whom="main")
             ),
             codes=("A4",),
             hold_s=40.0,
@@ -205,20 +205,22 @@ def _process_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
     )
 
 
-def _fails_over_early(by_host: dict[str, Context]) -> bool:
-    """Return whether early failover is active. Early failover detects a hung postmaster."""
-    return any(context.options.fails_over_early(context.spec, context.layer.hosts) for context in by_host.values())
+def _fails_over_early(contexts_by_host: dict[str, Context]) -> bool:
+    """Return whether early failover is active. Without it, a hung postmaster goes undetected."""
+    return any(
+        context.options.fails_over_early(context.spec, context.layer.hosts) for context in contexts_by_host.values()
+    )
 
 
-def _postmaster_kill(context: Context) -> Injection:
+def _kill_postmaster(context: Context) -> Injection:
     inject = shell_argv(_SIGNAL_POSTMASTER, "KILL", own_names(context).data, "1")
     # The postmaster's children notice its death, and Patroni logs it.
     evidence = Evidence(recent_journal_command(own_names(context).unit), read_crash)
     return Injection(context.host.name, (inject,), heal=(), evidence=(evidence,))
 
 
-def _psql_command(context: Context, text: str) -> tuple[str, ...]:
-    return (*_PSQL, "-d", own_names(context).conninfo(), "-c", " ".join(text.split()))
+def _psql_command(context: Context, sql: str) -> tuple[str, ...]:
+    return (*_PSQL, "-d", own_names(context).conninfo(), "-c", " ".join(sql.split()))
 
 
 def read_crash(output: Output) -> str:
@@ -228,23 +230,23 @@ def read_crash(output: Output) -> str:
     return f"the journal says: {lines[0]}" if lines and not output.exit_code else ""
 
 
-def _backend_kill(context: Context) -> Injection:
+def _kill_backend(context: Context) -> Injection:
     inject = shell_argv(_KILL_BACKEND, *_psql_command(context, _OLDEST_BACKEND))
     read_kill = expect_output("was terminated by signal 9", "a session was terminated by signal 9")
     evidence = Evidence(recent_journal_command(own_names(context).unit), read_kill)
     return Injection(context.host.name, (inject,), heal=(), evidence=(evidence,))
 
 
-def _postmaster_hang(context: Context) -> Injection:
-    data = own_names(context).data
+def _hang_postmaster(context: Context) -> Injection:
+    data_dir = own_names(context).data
     read_stopped = expect_output("T (stopped)", "the postmaster is stopped (state T)")
-    evidence = Evidence(shell_argv(_SHOW_PROCESS_STATE, data), read_stopped)
-    inject = shell_argv(_SIGNAL_POSTMASTER, "STOP", data, "1")
-    heal = shell_argv(_SIGNAL_POSTMASTER, "CONT", data, "0")
+    evidence = Evidence(shell_argv(_SHOW_PROCESS_STATE, data_dir), read_stopped)
+    inject = shell_argv(_SIGNAL_POSTMASTER, "STOP", data_dir, "1")
+    heal = shell_argv(_SIGNAL_POSTMASTER, "CONT", data_dir, "0")
     return Injection(context.host.name, (inject,), (heal,), (evidence,))
 
 
-def _session_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
+def _session_faults(contexts_by_host: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
             name="postgres-sessions",
@@ -252,7 +254,7 @@ def _session_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             target="leader",
             promise="existing sessions continue; new ones are refused with a clear error; the leader does not change",
             diagnosis="the connections of {hosts} are used up by idle sessions of one client",
-            injections=on_each_member(by_host, _exhaust_sessions),
+            injections=on_each_member(contexts_by_host, _exhaust_sessions),
             codes=("B8",),
         ),
         Fault(
@@ -261,7 +263,7 @@ def _session_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             target="leader",
             promise="the slot does not fill the disk: Patroni drops unknown slots, and the others have a size limit",
             diagnosis="a replication slot on {hosts} keeps WAL that nobody reads",
-            injections=on_each_member(by_host, _make_slot),
+            injections=on_each_member(contexts_by_host, _make_slot),
             codes=("B9",),
         ),
     )
@@ -297,7 +299,7 @@ def read_slot(output: Output) -> str:
     return "Patroni dropped the slot" if "slot 'holdfast_drill'" in output.stdout and not output.exit_code else ""
 
 
-def _data_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
+def _data_faults(contexts_by_host: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
             name="postgres-data",
@@ -305,7 +307,7 @@ def _data_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             target="leader",
             promise="another member takes over, and the old leader is rebuilt from it; nothing acknowledged is lost",
             diagnosis="the data directory on {hosts} was deleted: Patroni has rebuilt it from the leader",
-            injections=on_each_member(by_host, _delete_data),
+            injections=on_each_member(contexts_by_host, _delete_data),
             codes=("D10",),
         ),
         Fault(
@@ -314,7 +316,7 @@ def _data_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             target="replica",
             promise=_EXPECT_NO_IMPACT,
             diagnosis="page 0 of one table is damaged on {hosts} only: rebuild that replica from the leader",
-            injections=on_each_member(by_host, _corrupt_page),
+            injections=on_each_member(contexts_by_host, _corrupt_page),
             codes=("D7",),
         ),
         Fault(
@@ -323,7 +325,7 @@ def _data_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             target="everyone",
             promise="an old leader that cannot be rewound is rebuilt automatically, and follows the new leader",
             diagnosis="pg_rewind failed on {hosts}, so that member was rebuilt from the leader",
-            injections=on_each_member(by_host, _break_rewind),
+            injections=on_each_member(contexts_by_host, _break_rewind),
             codes=("D9",),
             hold_s=150.0,
         ),
@@ -333,7 +335,7 @@ def _data_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             target="replica",
             promise=_EXPECT_NO_IMPACT,
             diagnosis="the certificate of PostgreSQL and Patroni on {hosts} has expired",
-            injections=on_each_member(by_host, _expired_certificate),
+            injections=on_each_member(contexts_by_host, _expired_certificate),
             codes=("E6",),
         ),
     )
@@ -360,9 +362,9 @@ def _delete_data(context: Context) -> Injection:
 
 def _corrupt_page(context: Context) -> Injection:
     names = own_names(context)
-    data, saved_page = names.data, f"{names.data}.page-before-drill"
-    inject = python_argv(_CORRUPT_PAGE, data, saved_page, *_PSQL, "-d", names.conninfo("app"))
-    evidence = Evidence(python_argv(_COMPARE_PAGE, data, saved_page), read_damage)
+    data_dir, saved_page = names.data, f"{names.data}.page-before-drill"
+    inject = python_argv(_CORRUPT_PAGE, data_dir, saved_page, *_PSQL, "-d", names.conninfo("app"))
+    evidence = Evidence(python_argv(_COMPARE_PAGE, data_dir, saved_page), read_damage)
     heal = python_argv(_REBUILD, saved_page, api_url(context), names.tls)
     return Injection(context.host.name, (inject,), (heal,), (evidence,))
 

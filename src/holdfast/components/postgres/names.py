@@ -1,4 +1,4 @@
-"""A database cluster's names on its hosts: ports, units, paths, its prefix in the dcs, and its secrets."""
+"""The ports, units, paths, key prefix and secret names of a database cluster."""
 
 from dataclasses import dataclass
 
@@ -8,7 +8,7 @@ from holdfast.model.component import Context
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Layer, Spec
 
-# Each cluster has a folder below this prefix in the dcs.
+# Each cluster has a folder below this prefix in the dcs, Patroni's distributed configuration store.
 NAMESPACE = "/holdfast/"
 # The name of the default database, and of the role that owns it. Both always exist, for use by clients that the
 # cluster file does not list.
@@ -118,7 +118,7 @@ class PostgresNames:
 
     @property
     def skipped_patches_file(self) -> str:
-        """The file that lists the patches of `service/sitecustomize.py` that do not fit the running Patroni."""
+        """The file that lists the patches in `sitecustomize` that are incompatible with the running Patroni."""
         return f"/run/{self.runtime_name}/unpatched.json"
 
     @property
@@ -138,7 +138,7 @@ class PostgresNames:
 
     @property
     def strict_marker(self) -> str:
-        """A file that exists while a restore has enabled ``synchronous_mode_strict``. It holds the previous value."""
+        """The file that saves the previous value of ``synchronous_mode_strict`` while a restore forces it on."""
         return f"{self.data}.strict"
 
     @property

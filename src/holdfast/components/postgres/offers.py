@@ -18,7 +18,7 @@ from holdfast.model.terms import Terms
 def offers(
     names: PostgresNames, options: PostgresOptions, alerts: tuple[Alert, ...], *, has_several_databases: bool
 ) -> tuple[Offer[Terms], ...]:
-    """Return a member's offers: how applications, backups, the watcher and the monitoring use it."""
+    """Return a member's offers: how applications, backups, the watcher and the monitoring use the member."""
     all_terms = (
         _sql_terms(names, options),
         _wal_terms(names),
@@ -69,8 +69,8 @@ def database_environment(login: SqlLogin) -> Mapping[str, str]:
 
 def _database_url(login: SqlLogin, port: int) -> str:
     server = f"postgresql://{login.rotation_user or login.account}:{login.password}@{login.host}:{port}"
-    mode = f"verify-full&sslrootcert={login.ca_file}" if login.ca_file else "disable"
-    return f"{server}/{login.account}?sslmode={mode}"
+    ssl_mode = f"verify-full&sslrootcert={login.ca_file}" if login.ca_file else "disable"
+    return f"{server}/{login.account}?sslmode={ssl_mode}"
 
 
 def _wal_terms(names: PostgresNames) -> WalTerms:

@@ -8,7 +8,7 @@ A restore's ``record`` is a `RestoreRecord` (`service/restore_note.py`) as a dic
 - ``alone``: whether the database has only one member.
 - ``former``, ``before``: the leader before the restore, and its timeline.
 - ``leads``: the member that must become the leader before the others may start.
-- ``given_up``: the operator cancels the restore.
+- ``given_up``: whether the operator has cancelled the restore.
 """
 
 import json
@@ -97,7 +97,7 @@ def _parse_recovery_target(record: dict[str, Any]) -> RecoveryTarget:
 def restore(
     contexts: tuple[Context, ...], readings: Mapping[Member, Reading], target: RecoveryTarget
 ) -> tuple[Task, ...]:
-    """Return a restore's tasks: stop every member, the leader last, and then restore one member.
+    """Return a restore's tasks: stop every member (the leader last), and then restore one member.
 
     The others then follow the restored member. If possible, the restored member is not the former leader. In any case
     the former leader keeps its data until the restore has ended.
@@ -117,15 +117,15 @@ def restore(
     if record.get("given_up"):
         return (_undo_task(restored_context, record),)
     record["alone"] = len(restored_context.layer.hosts) == 1
-    leader_last = sorted(contexts, key=lambda context: context.host.name == record["former"])
-    hold_tasks = (_hold_task(context, record, is_resumed) for context in leader_last)
+    stop_order = sorted(contexts, key=lambda context: context.host.name == record["former"])
+    hold_tasks = (_hold_task(context, record, is_resumed) for context in stop_order)
     return (*hold_tasks, _restore_task(restored_context, record, [context.member for context in contexts]))
 
 
 def _current_leadership(contexts: Iterable[Context], readings: Mapping[Member, Reading]) -> dict[str, Any]:
     """Return the current leader and timeline, under the record's keys ``former`` and ``before``.
 
-    The leader is "" if there is none; a rollback then has no member to return to.
+    The leader is "" if there is none; cancelling the restore then has no leader to reinstate.
     """
     leaders = [context.host.name for context in contexts if readings[context.member].role == "leader"]
     newest_timeline = max(_timeline(reading) for reading in readings.values())
@@ -142,10 +142,10 @@ def _has_restored_leader(readings: Mapping[Member, Reading], old_timeline: int) 
 
 
 def _hold_task(context: Context, record: Mapping[str, Any], is_resumed: bool) -> Task:
-    member, is_last = context.member, context.host.name == record["former"]
+    member, is_former_leader = context.member, context.host.name == record["former"]
     # A member reports "held" once it has stopped, and "archived" once it has also tried to archive its last WAL. Only
-    # a leader archives WAL, so only the former leader must reach "archived". If it is unknown, all members must.
-    done_fact = "archived" if is_last or not record["former"] else "held"
+    # a leader archives WAL, so only the former leader must reach "archived". If no leader is known, all must.
+    done_fact = "archived" if is_former_leader or not record["former"] else "held"
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         # A newer timeline means restored data only if this restore is resumed. Otherwise it comes from a failover.
@@ -155,9 +155,9 @@ def _hold_task(context: Context, record: Mapping[str, Any], is_resumed: bool) ->
     return Task(
         member,
         (*own_names(context).program("restore"), "hold", json.dumps(record)),
-        description=f"{member.name} stops" + (", as the last one" if is_last else ""),
+        description=f"{member.name} stops" + (", as the last one" if is_former_leader else ""),
         reason="no client may read or write data that is about to be replaced",
-        interruption="the database is unavailable until it is restored" if is_last else "",
+        interruption="the database is unavailable until it is restored" if is_former_leader else "",
         pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )

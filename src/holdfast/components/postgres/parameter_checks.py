@@ -19,11 +19,11 @@ _NUMBER = re.compile(
     r"[ \t]*(?P<number>[-+]?(?:0[xX][0-9a-fA-F]+|(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][-+]?[0-9]+)?))"
     r"[ \t]*(?P<unit>[A-Za-z]*)[ \t]*"
 )
-_CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
+_CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 _OCTAL = re.compile(r"[-+]?0[0-9]+")
 # The size of each unit, for converting a value into its parameter's unit.
-_BYTES = {"B": 1, "kB": 1024, "8kB": 8192, "MB": 1024**2, "GB": 1024**3, "TB": 1024**4}
-_SECONDS = {"us": 1e-6, "ms": 1e-3, "s": 1, "min": 60, "h": 3600, "d": 86400}
+_BYTES_PER_UNIT = {"B": 1, "kB": 1024, "8kB": 8192, "MB": 1024**2, "GB": 1024**3, "TB": 1024**4}
+_SECONDS_PER_UNIT = {"us": 1e-6, "ms": 1e-3, "s": 1, "min": 60, "h": 3600, "d": 86400}
 # The words for a boolean value. PostgreSQL also accepts any unambiguous prefix of them.
 _BOOLEANS = {"true": "on", "yes": "on", "on": "on", "1": "on", "false": "off", "no": "off", "off": "off", "0": "off"}
 _KIND_DESCRIPTIONS = {"string": "text in quotes", "integer": "a whole number", "real": "a number"}
@@ -90,12 +90,12 @@ def format_value(name: str, value: Scalar) -> str:
 
 
 def check_parameter(name: str, value: Scalar) -> ParameterProblem | None:
-    """Return why PostgreSQL would refuse a parameter, or Patroni discard it; None if it is valid."""
+    """Return why PostgreSQL would refuse a parameter, or why Patroni would ignore it; None if it is valid."""
     if not _NAME.fullmatch(name):
         hint = "use letters, digits and _, with one dot after an extension's name"
         return ParameterProblem(f"{name[:60]!r} is not a valid PostgreSQL parameter name", hint, on_key=True)
     text = format_value(name, value)
-    if _CONTROL.search(text):
+    if _CONTROL_CHARACTER.search(text):
         return ParameterProblem(f"{name} must be one line of text")
     parameter = catalogue().get(name.lower())
     if parameter is None:
@@ -159,7 +159,7 @@ def _check_number(parameter: Parameter, text: str) -> ParameterProblem | None:
 
 
 def _units(parameter: Parameter) -> Mapping[str, float]:
-    return next((units for units in (_BYTES, _SECONDS) if parameter.unit in units), {})
+    return next((units for units in (_BYTES_PER_UNIT, _SECONDS_PER_UNIT) if parameter.unit in units), {})
 
 
 def numeric_value(name: str, value: Scalar) -> float | None:

@@ -12,7 +12,7 @@ from holdfast.model.parameters import Risk, Scalar, above, below, find_risky_par
 from holdfast.model.spec import Layer
 
 _ON, _OFF = one_of("on"), one_of("off")
-_PER_SESSION = "remove it, and set it in the sessions that need it"
+_PER_SESSION_REMEDY = "remove it, and set it in the sessions that need it"
 RISKS = (
     Risk(
         "zero_damaged_pages|ignore_(checksum_failure|invalid_pages)|data_sync_retry",
@@ -27,11 +27,11 @@ RISKS = (
     ),
     Risk("autovacuum|track_counts", _OFF, "without autovacuum, tables grow without limit and queries slow down"),
     Risk("autovacuum_naptime", above(3600), "autovacuum would hardly run: tables grow and queries slow down"),
-    Risk("session_replication_role", one_of("replica"), "foreign keys and triggers are ignored", _PER_SESSION),
+    Risk("session_replication_role", one_of("replica"), "foreign keys and triggers are ignored", _PER_SESSION_REMEDY),
     Risk("standard_conforming_strings", _OFF, "backslashes in strings become escapes, which invites SQL injection"),
     Risk("lo_compat_privileges", _ON, "every user can read and change all large objects"),
-    Risk("row_security", _OFF, "queries on tables with row security policies fail", _PER_SESSION),
-    Risk("enable_(seqscan|indexscan)", _OFF, "this forces bad plans on all queries", _PER_SESSION),
+    Risk("row_security", _OFF, "queries on tables with row security policies fail", _PER_SESSION_REMEDY),
+    Risk("enable_(seqscan|indexscan)", _OFF, "this forces bad plans on all queries", _PER_SESSION_REMEDY),
     Risk("log_statement", one_of("all", "mod"), "the log gets every statement, with personal data and passwords"),
     Risk(
         "log_min_duration_statement",
@@ -72,7 +72,7 @@ RISKS = (
     Risk("checkpoint_timeout", above(3600), "recovery after a crash may have hours of WAL to replay"),
     Risk("max_wal_size", below(64), "PostgreSQL would write checkpoints all the time"),
     Risk("wal_keep_size|(min|max)_wal_size", above(100 * 1024), "WAL may take over 100 GB of the database's disk"),
-    Risk("search_path", one_of(""), "applications no longer find their tables", _PER_SESSION),
+    Risk("search_path", one_of(""), "applications no longer find their tables", _PER_SESSION_REMEDY),
     Risk("commit_delay", above(10_000), "commits wait this long under load"),
     Risk(
         "shared_buffers",
@@ -80,7 +80,7 @@ RISKS = (
         "this value is less than 16MB; a number without a unit counts pages of 8kB",
         "write 256MB or more",
     ),
-    Risk("work_mem", above(512 * 1024), "each sort of each session may take this much memory", _PER_SESSION),
+    Risk("work_mem", above(512 * 1024), "each sort of each session may take this much memory", _PER_SESSION_REMEDY),
     Risk("max_connections", above(2000), "each connection is a process, and this many can exhaust the memory"),
     Risk("superuser_reserved_connections", one_of("0"), "applications can take all connections and lock Patroni out"),
     Risk("(superuser_)?reserved_connections", above(20), "applications cannot use these connections"),

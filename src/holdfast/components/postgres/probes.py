@@ -65,7 +65,7 @@ def read_leader_sample(answer: str) -> WatchSample | None:
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Return a message if several members accept writes. Writes that one of them has acknowledged will be lost."""
+    """Return a message if several members accept writes. One of them will lose acknowledged writes."""
     leaders = [(member, reading) for member, reading in sorted(readings.items()) if reading.role == "leader"]
     if len(leaders) < 2:
         return ()

@@ -14,7 +14,9 @@ _UNLOGGED_MESSAGE = (
     "WHERE relpersistence = 'u' finds them, and ALTER TABLE … SET LOGGED keeps their rows"
 )
 _CORRUPT_MESSAGE = "its data is corrupt: a page failed its checksum"
-_STARTING = frozenset({"starting", "restarting", "initializing new cluster", "running custom bootstrap script"})
+_STARTING_STATES = frozenset(
+    {"starting", "restarting", "initializing new cluster", "running custom bootstrap script"}
+)
 
 
 def read_postgres(
@@ -23,7 +25,7 @@ def read_postgres(
     rebuild_command: str = "holdfast host replace",
     is_only_member: bool = False,
 ) -> Reading:
-    """Interpret the member's status, the cluster's, and the details that `service/probe.py` collects.
+    """Interpret the status of the member and of the cluster, and the details that `service/probe.py` collects.
 
     - ``patronictl``, ``rebuild_command``: the commands that a remedy tells the operator to run.
     - ``is_only_member``: the database has one member, which therefore cannot be rebuilt. Corruption is then only a
@@ -95,7 +97,7 @@ def _held_reading(answer: Mapping[str, Any]) -> Reading:
         f"{restore['leads']} leads" if restore["leads"] else f"the database is restored on {restore['host']}"
     )
     remedy = "if the restore was interrupted, holdfast restore resumes it (--to may differ), and --undo cancels it"
-    # The restore waits for the fact "archived", so that fact is set even if archiving has failed. Otherwise damaged
+    # The fact "archived" is set even if archiving has failed, because the restore waits for it. Otherwise damaged
     # data could block the restore that is meant to repair it.
     facts = {"held": restore["host"]}
     if answer.get("archived"):
@@ -146,7 +148,7 @@ def _determine_state(
 ) -> tuple[State, str]:
     if reason := details.get("waits_for_backups"):
         return State.DOWN, f"has no data yet: {reason}"
-    if status["state"] in _STARTING:
+    if status["state"] in _STARTING_STATES:
         return State.STARTING, f"PostgreSQL is {status['state']}"
     if not _role(status):
         return State.DOWN, f"PostgreSQL: {status['state']}"

@@ -24,7 +24,7 @@ def other_site_peers(context: Context) -> tuple[Host, ...]:
 
 
 def site_command(context: Context) -> str:
-    """Return the command line of `service/site.py`, without its verb; "" without sites."""
+    """Return the command line of `service/site.py`, without its verb; "" if there is only one site."""
     names = own_names(context)
     return " ".join((*names.program("site"), f"{names.config_dir}/site.json")) if context.spec.sites else ""
 
@@ -67,7 +67,7 @@ def site_parts(context: Context, facts_json: str, archive: ArchiveTerms | None) 
 
 
 def forget_sites(context: Context) -> tuple[str, ...]:
-    """Return the command that drops the function which served archived WAL to the other site.
+    """Return the command to drop `holdfast_segment`, the SQL function that served archived WAL to the other site.
 
     Patroni drops the replication slot itself. The table of heartbeats stays, because it records which host wrote each
     timeline. Dropping it would also mislead `holdfast restore --before-drop`, which looks for the last dropped table.

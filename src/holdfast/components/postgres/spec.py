@@ -19,14 +19,14 @@ from holdfast.model.spec import Durability, Layer, Options, Problem, Spec
 # The time from the death of the leader's host to the next leader's first commit, when the failover waits for the
 # lease to expire. It is 22 to 26 s with the timings of defaults.py.
 LEASE_FAILOVER_S = 26.0
-# The same time with `early_failover`. It was measured at 1.6 to 2.2 s.
+# The corresponding time with `early_failover`. It was measured at 1.6 to 2.2 s.
 EARLY_FAILOVER_S = 3.0
 # Early failover needs this many hosts, so that a majority remains without the leader.
 EARLY_FAILOVER_MIN_HOSTS = 3
 SHARED_BUFFERS = "256MB"
 
 # The parameters that this component or Patroni sets, as patterns, each with the reason.
-_MANAGED = {
+_MANAGED_PARAMETERS = {
     "cluster_name|listen_addresses|port|unix_socket_directories": "members and routers use it to connect",
     "(config|external_pid|hba|ident)_file|data_directory": "Patroni manages this file",
     "fsync|full_page_writes": "without it a power cut corrupts the database",
@@ -46,7 +46,7 @@ _ALTERNATIVES = {
 # Patroni accepts these only for a server that is created from a backup.
 _RECOVERY = re.compile("recovery_(end_command|min_apply_delay|target.*)|restore_command|archive_cleanup_command")
 # PostgreSQL starts with each of these values, but is then unusable.
-_HARMFUL = {
+_HARMFUL_VALUES = {
     ("default_transaction_isolation", "serializable"): "replicas would reject every query, including Patroni's",
     ("default_transaction_read_only", "on"): "all writes would fail",
 }
@@ -122,7 +122,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def early_failover_requirement(spec: Spec, hosts: tuple[str, ...]) -> str:
-    """Return the requirement of early failover that one site's hosts do not meet; "" if it can work."""
+    """Return what a site with these hosts lacks for early failover; "" if it lacks nothing."""
     if spec.promises.durability is Durability.PERFORMANCE:
         # Replicas cannot fence a leader that does not wait for them.
         return "`durability: availability` or `durability: protection`"
@@ -191,7 +191,7 @@ def _check_managed(name: str) -> ParameterProblem | None:
     lower_name = name.lower()
     if _RECOVERY.fullmatch(lower_name):
         return ParameterProblem(f"{name} applies only to a server that is restored from a backup", "remove it")
-    for pattern, reason in _MANAGED.items():
+    for pattern, reason in _MANAGED_PARAMETERS.items():
         if re.fullmatch(pattern, lower_name):
             return ParameterProblem(
                 f"{name} is set by Holdfast: {reason}", _ALTERNATIVES.get(lower_name, "remove it")
@@ -201,7 +201,7 @@ def _check_managed(name: str) -> ParameterProblem | None:
 
 def _check_harmful(name: str, value: Scalar) -> ParameterProblem | None:
     text = format_value(name, value).lower()
-    reason = _HARMFUL.get((name.lower(), text))
+    reason = _HARMFUL_VALUES.get((name.lower(), text))
     if not reason:
         return None
     return ParameterProblem(f"{name} cannot be {text} server-wide: {reason}", "set it per session")
@@ -236,7 +236,7 @@ def outage(context: Context, loss: Loss) -> Outage:
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    """Report a durability that can lose commits or stops writes when one host dies, and harmful parameters."""
+    """Report risky parameters, and a ``durability`` that can lose commits or block writes if one host dies."""
     options = PostgresOptions.of(layer)
     promises = spec.promises
     if promises.durability is Durability.PERFORMANCE and len(layer.hosts) > 1:

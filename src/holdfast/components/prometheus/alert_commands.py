@@ -45,11 +45,11 @@ def alert_commands(context: Context) -> AlertCommands | None:
     """Return the commands for a member's Alertmanager API, or None if its host runs no Alertmanager."""
     if context.host.name not in server_hosts(context.spec, context.layer):
         return None
-    address = f"https://{context.host.address}:{ALERTMANAGER_PORT}"
+    base_url = f"https://{context.host.address}:{ALERTMANAGER_PORT}"
     curl = (*CURL_WITH_CERTIFICATE, "--max-time", "20")
-    list_url = f"{address}/api/v2/alerts?active=true&silenced=false&inhibited=false&receiver={OPERATORS_RECEIVER}"
+    list_url = f"{base_url}/api/v2/alerts?active=true&silenced=false&inhibited=false&receiver={OPERATORS_RECEIVER}"
     receiver_count = len(MetricsOptions.of(context.layer).alerts)
-    test_argv = shell_argv(TEST_ALERT_SCRIPT, str(receiver_count), address, *curl) if receiver_count else ()
+    test_argv = shell_argv(TEST_ALERT_SCRIPT, str(receiver_count), base_url, *curl) if receiver_count else ()
     return AlertCommands((*curl, list_url), read_alerts, test_argv)
 
 

@@ -5,22 +5,23 @@ from holdfast.model.monitoring import Chart, Limit
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from holdfast.model.warnings import Code
 
-_DISKS = 'node_filesystem_{}_bytes{{fstype!~"tmpfs|ramfs|squashfs|efivarfs",mountpoint!~"/usr/lib/.*"}}'
+_DISK_METRIC = 'node_filesystem_{}_bytes{{fstype!~"tmpfs|ramfs|squashfs|efivarfs",mountpoint!~"/usr/lib/.*"}}'
 # A data folder that is bind-mounted onto itself would report its disk a second time.
 _BIND_MOUNTS = (
     'node_filesystem_size_bytes{mountpoint=~"/var/lib/.+"} '
     'and on (host, device) node_filesystem_size_bytes{mountpoint=~"/|/var|/var/lib"}'
 )
-_FREE_BYTES, _SIZE_BYTES = _DISKS.format("avail"), f"({_DISKS.format('size')} unless ({_BIND_MOUNTS}))"
+_FREE_BYTES, _SIZE_BYTES = _DISK_METRIC.format("avail"), f"({_DISK_METRIC.format('size')} unless ({_BIND_MOUNTS}))"
 
 
-def _label_template(metric: str, label: str, keys: tuple[str, ...] = ("host", "member")) -> str:
+def _label_template(metric: str, label: str, match_labels: tuple[str, ...] = ("host", "member")) -> str:
     """Return an alert template that prints the value of ``label`` in the metric ``holdfast_member_<metric>``.
 
-    The template selects the sample whose labels ``keys`` equal those of the alert. The value is not made a label of
-    the alert itself, because every change of an alert's labels restarts the alert.
+    The template selects the sample that has the same ``match_labels`` as the alert. The value is not made a label
+    of the alert itself, because every change of an alert's labels restarts the alert.
     """
-    matchers, values = ",".join(f"{key}=%q" for key in keys), " ".join(f"$labels.{key}" for key in keys)
+    matchers = ",".join(f"{name}=%q" for name in match_labels)
+    values = " ".join(f"$labels.{name}" for name in match_labels)
     query = f'printf "holdfast_member_{metric}{{{matchers}}}" {values}'
     return f'{{{{ with query ({query}) }}}}{{{{ . | first | label "{label}" }}}}{{{{ end }}}}'
 
@@ -126,7 +127,7 @@ HOST_ALERTS = (
     ),
     Alert(
         "DiskFillsNow",
-        # The short window confirms that the disk is still filling, so a finished large copy raises no alert.
+        # The short window confirms that the disk is still filling, so a past burst of writes raises no alert.
         f"predict_linear({_FREE_BYTES}[10m], 3600) < 0 and predict_linear({_FREE_BYTES}[2m], 3600) < 0 "
         f"and {_FREE_BYTES} / {_SIZE_BYTES} < 0.5",
         "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} will be full within the hour",
@@ -165,7 +166,7 @@ MONITORING_ALERTS = (
         for_s=120,
         urgent=True,
     ),
-    # Always firing: an external service raises the alarm when it stops arriving.
+    # This alert always fires. An external service warns the operators if the alert stops arriving.
     Alert("Heartbeat", "vector(1)", "the monitoring works", NO_REMEDY, for_s=0),
 )
 

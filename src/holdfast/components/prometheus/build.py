@@ -1,4 +1,4 @@
-"""Parts of the metrics layer: an exporter on every host, and Prometheus and Alertmanager on two of them."""
+"""Parts of the metrics layer: an exporter on every host, and Prometheus and Alertmanager on two hosts."""
 
 import json
 from collections.abc import Iterable
@@ -103,11 +103,11 @@ def _json_file(path: str, data: object, unit: str) -> File:
 
 
 def _server_parts(context: Context) -> Iterable[Part]:
-    config, rules_path = f"{FOLDER}/prometheus.yml", f"{FOLDER}/rules.yml"
+    config_path, rules_path = f"{FOLDER}/prometheus.yml", f"{FOLDER}/rules.yml"
     scrape_targets, options = context.bindings_of(MetricsTerms), MetricsOptions.of(context.layer)
     settings = rules.configuration(scrape_targets, context.bindings_of(AlertsTerms), rules_path, TLS)
     yield Package("prometheus")
-    yield _json_file(config, settings, SERVER_UNIT)
+    yield _json_file(config_path, settings, SERVER_UNIT)
     yield _json_file(rules_path, rules.rules(scrape_targets, runbook_url(context.spec, options)), SERVER_UNIT)
     arguments = _render_arguments(context, "server.j2", port=SERVER_PORT, keep=options.keep)
     yield File(BLOCK_CHECK, render(__package__, "block.sh.j2"), mode=0o755)
@@ -117,11 +117,11 @@ def _server_parts(context: Context) -> Iterable[Part]:
         SERVER_UNIT, "prometheus", TSDB, "opening storage failed", "wal", "chunks_head", test=BLOCK_CHECK
     )
     yield from _unit_files(SERVER_UNIT, arguments, pre_start)
-    yield Unit(SERVER_UNIT, verify=("promtool", "check", "config", config))
+    yield Unit(SERVER_UNIT, verify=("promtool", "check", "config", config_path))
 
 
 def _alertmanager_parts(context: Context) -> Iterable[Part]:
-    config, template_path, layer = f"{FOLDER}/alertmanager.yml", f"{FOLDER}/words.tmpl", context.layer
+    config_path, template_path, layer = f"{FOLDER}/alertmanager.yml", f"{FOLDER}/words.tmpl", context.layer
     yield Package("prometheus-alertmanager")
     for option, path in user_files(layer).items():
         name = f"{layer.name}/{option.replace('.', '-')}"
@@ -134,7 +134,7 @@ def _alertmanager_parts(context: Context) -> Iterable[Part]:
     text = render(__package__, "words.tmpl.j2", cluster=context.spec.name, page=page_url(context.spec, options))
     yield File(template_path, text, unit=ALERTMANAGER_UNIT, effect=Effect.RELOAD)
     routing = routes.configuration(options, FOLDER, template_path, context.host.address, context.spec.mail)
-    yield _json_file(config, routing, ALERTMANAGER_UNIT)
+    yield _json_file(config_path, routing, ALERTMANAGER_UNIT)
     peers = [context.spec.host(name) for name in server_hosts(context.spec, layer) if name != context.host.name]
     arguments = _render_arguments(context, "alertmanager.j2", port=ALERTMANAGER_PORT, mesh=MESH_PORT, peers=peers)
     mesh_config = render(__package__, "mesh.yml.j2", tls=TLS)
@@ -145,7 +145,7 @@ def _alertmanager_parts(context: Context) -> Iterable[Part]:
         ALERTMANAGER_UNIT, "prometheus", ALERTMANAGER_DATA, "proto: |unexpected EOF|snapshot", "nflog", "silences"
     )
     yield from _unit_files(ALERTMANAGER_UNIT, arguments, pre_start)
-    yield Unit(ALERTMANAGER_UNIT, verify=("amtool", "check-config", config))
+    yield Unit(ALERTMANAGER_UNIT, verify=("amtool", "check-config", config_path))
 
 
 def data_folders(context: Context) -> tuple[str, ...]:

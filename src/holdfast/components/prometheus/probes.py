@@ -18,20 +18,20 @@ from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, http_request
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Return probes that request a cheap page from every service on the host."""
+    """Return probes that send a cheap HTTP request to every service on the host."""
     base_url = f"https://{context.host.address}"
     if context.host.name not in server_hosts(context.spec, context.layer):
         # This host has no client certificate for metrics, so the exporter is expected to refuse the request.
         request = http_request(f"{base_url}:{EXPORTER_PORT}/", ca_file="/etc/holdfast/ca.crt")
         return (Probe("refusal", request, read_refusal, (EXPORTER_UNIT,), LOCAL_REQUEST_TIMEOUT_S),)
 
-    def probe_page(name: str, port: int, path: str, unit: str) -> Probe:
+    def http_probe(name: str, port: int, path: str, unit: str) -> Probe:
         request = http_request(f"{base_url}:{port}{path}", ca_file=f"{TLS}/ca.crt", identity=f"{TLS}/client")
         return Probe(name, request, read_http_status, (unit,), LOCAL_REQUEST_TIMEOUT_S)
 
     return (
-        probe_page("exporter", EXPORTER_PORT, "/", EXPORTER_UNIT),
-        probe_page("server", SERVER_PORT, "/-/ready", SERVER_UNIT),
-        probe_page("alerts", ALERTMANAGER_PORT, "/-/ready", ALERTMANAGER_UNIT),
+        http_probe("exporter", EXPORTER_PORT, "/", EXPORTER_UNIT),
+        http_probe("server", SERVER_PORT, "/-/ready", SERVER_UNIT),
+        http_probe("alerts", ALERTMANAGER_PORT, "/-/ready", ALERTMANAGER_UNIT),
         quarantine_probe(TSDB, SERVER_UNIT),
     )

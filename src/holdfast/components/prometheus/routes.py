@@ -15,8 +15,8 @@ def configuration(
 ) -> dict[str, Any]:
     """Return the Alertmanager configuration of the host at ``address``.
 
-    ``folder`` holds the files with URLs and passwords. Mail for a receiver that names no server of its own goes
-    directly to ``mail_service``. It bypasses the cluster's mail relay, because an alert must be able to report that
+    ``folder`` holds the files with URLs and passwords. If a receiver names no mail server, its mail goes
+    directly to ``mail_service``. This bypasses the cluster's mail relay, because an alert must be able to report that
     the relay is stuck.
 
     An alert that fires on several hosts within 10 s is sent as one message, and so is its resolution. Alerts that are
@@ -24,10 +24,10 @@ def configuration(
     """
     operators_receiver: dict[str, Any] = {"name": OPERATORS_RECEIVER}
     for index, receiver in enumerate(options.alerts):
-        kind, settings = _receiver_settings(receiver, f"{folder}/alerts.{index}", address)
+        config_key, settings = _receiver_settings(receiver, f"{folder}/alerts.{index}", address)
         if mail_service and receiver.mail and not receiver.mail.server:
             settings |= _mail_service_settings(mail_service, receiver.mail.sender, f"{folder}/service")
-        operators_receiver.setdefault(kind, []).append({"send_resolved": True, **settings})
+        operators_receiver.setdefault(config_key, []).append({"send_resolved": True, **settings})
     heartbeat_webhooks = [{"url_file": f"{folder}/heartbeat", "send_resolved": False}] if options.heartbeat else []
     host_down = {"source_matchers": ['alertname="HostDown"']}
     return {

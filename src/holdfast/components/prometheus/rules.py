@@ -14,13 +14,13 @@ from holdfast.model.terms import AlertsTerms
 # are scraped and evaluated at the fast interval, so that a dead host is reported within half a minute.
 FAST_INTERVAL_S, DEFAULT_INTERVAL_S = 5, 15
 
-Metrics = tuple[Binding[MetricsTerms], ...]
+ScrapeTargets = tuple[Binding[MetricsTerms], ...]
 
 
 def configuration(
-    metrics: Metrics, alertmanagers: tuple[Binding[AlertsTerms], ...], rules_path: str, tls_folder: str
+    scrape_targets: ScrapeTargets, alertmanagers: tuple[Binding[AlertsTerms], ...], rules_path: str, tls_folder: str
 ) -> dict[str, Any]:
-    """Return the server's configuration. ``alertmanagers`` are the Alertmanagers that receive its alerts."""
+    """Return the server's configuration."""
     tls_config = {
         "ca_file": f"{tls_folder}/ca.crt",
         "cert_file": f"{tls_folder}/client.crt",
@@ -34,19 +34,18 @@ def configuration(
             "alertmanagers": [{"scheme": "https", "tls_config": tls_config, "static_configs": [{"targets": targets}]}]
         },
         "scrape_configs": [
-            _scrape_config(name, bindings, tls_config) for name, bindings in _group_by_job(metrics).items()
+            _scrape_config(name, bindings, tls_config) for name, bindings in _group_by_job(scrape_targets).items()
         ],
     }
 
 
-def _group_by_job(metrics: Metrics) -> dict[str, Metrics]:
+def _group_by_job(scrape_targets: ScrapeTargets) -> dict[str, ScrapeTargets]:
     """Group the scrape targets by job name, in sorted order."""
-
-    jobs = group_by_key((binding.offer.terms.job or binding.server.component, binding) for binding in metrics)
+    jobs = group_by_key((binding.offer.terms.job or binding.server.component, binding) for binding in scrape_targets)
     return {job: tuple(jobs[job]) for job in sorted(jobs)}
 
 
-def _scrape_config(name: str, bindings: Metrics, tls_config: Mapping[str, str]) -> dict[str, Any]:
+def _scrape_config(name: str, bindings: ScrapeTargets, tls_config: Mapping[str, str]) -> dict[str, Any]:
     terms = bindings[0].offer.terms
     is_fast = terms.records or any(alert.for_s < DEFAULT_INTERVAL_S for alert in terms.alerts)
     return {
@@ -62,11 +61,11 @@ def _scrape_config(name: str, bindings: Metrics, tls_config: Mapping[str, str]) 
     }
 
 
-def rules(metrics: Metrics, runbook_url: str) -> dict[str, Any]:
+def rules(scrape_targets: ScrapeTargets, runbook_url: str) -> dict[str, Any]:
     """Return the rule groups of all engines. ``runbook_url`` is the page that alerts link to, or ""."""
     build_rule = partial(_alert_rule, runbook_url=runbook_url)
     groups: list[dict[str, Any]] = []
-    for name, bindings in _group_by_job(metrics).items():
+    for name, bindings in _group_by_job(scrape_targets).items():
         terms = bindings[0].offer.terms
         fast_alerts = [alert for alert in terms.alerts if alert.for_s < DEFAULT_INTERVAL_S]
         records = [{"record": record, "expr": expression} for record, expression in terms.records.items()]

@@ -115,7 +115,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
 def check_file_contents(
     spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime
 ) -> tuple[Problem | Finding, ...]:
-    """Refuse URL files that contain no URL; otherwise report malformed files and weak URLs."""
+    """Refuse URL files that contain no URL; otherwise report malformed files and unsafe URLs."""
     expected_formats = {
         option: key_files.PASSWORD if option.endswith("password") else key_files.TOKEN for option in texts
     }
@@ -127,10 +127,10 @@ def check_file_contents(
             problems.append(Problem(("layers", layer.name, *keys), "this file contains no URL", hint))
     if problems:
         return tuple(problems)
-    return (*key_files.find_malformed_files(layer, texts, expected_formats), *_find_weak_urls(spec, layer, texts))
+    return (*key_files.find_malformed_files(layer, texts, expected_formats), *_find_unsafe_urls(spec, layer, texts))
 
 
-def _find_weak_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Iterator[Finding]:
+def _find_unsafe_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Iterator[Finding]:
     """Report unencrypted URLs, and a heartbeat URL inside the cluster. The findings never quote a URL."""
     loopback = {"localhost", "127.0.0.1"}
     cluster_addresses = {*loopback, spec.edge.vip, *spec.domains}

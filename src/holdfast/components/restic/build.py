@@ -31,9 +31,9 @@ from holdfast.model.terms import KeptFilesTerms, SavedFilesTerms, SharedFolderTe
 FOLDER = "/etc/restic"
 PROGRAM = f"{LIBRARY}/restic-files"
 KEY, DATABASE_KEY = "backup/files", "backup/databases"
-# Has one file per application, which contains "here" once the application's files are complete on this host.
+# Holds one marker per application. A marker contains "here" once the application's files are complete on this host.
 RESTORE_STATUS_FOLDER = "/var/lib/restic/known"
-UNITS = "/etc/systemd/system"
+UNIT_FOLDER = "/etc/systemd/system"
 # The suffixes of an endpoint's units. A connection to SOCKET passes through systemd's SOCKET_PROXY to SERVER, which
 # terminates TLS, and from there to REPOSITORY, which is restic's REST server.
 SOCKET, SERVER, SOCKET_PROXY, REPOSITORY = "door.socket", "server.service", "door.service", "repository.service"
@@ -45,7 +45,7 @@ STATE_TIMER, STATE_UNIT = "restic-state.timer", "restic-state.service"
 class Endpoint:
     """Where a repository host accepts one kind of backup: of files, or of databases.
 
-    Each endpoint has its own CA, so a host that has only files cannot reach the backups of databases.
+    Each endpoint has its own CA, so a host that backs up only files cannot reach the backups of databases.
 
     - ``name``: the repository's folder in an off-site storage.
     - ``folder``: the repository's path on a host.
@@ -166,7 +166,7 @@ def _storage_parts(repository: Repository) -> Iterable[Part]:
 def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> File:
     """Return the file with the `ResticSettings` of `service/settings.py`, under their stored keys."""
     applications = (binding.offer.terms for binding in context.bindings_of(KeptFilesTerms))
-    bulk_load = next((folder.offer.terms.bulk_load for folder in context.bindings_of(SharedFolderTerms)), ())
+    bulk_load = next((binding.offer.terms.bulk_load for binding in context.bindings_of(SharedFolderTerms)), ())
     settings = {
         "host": context.host.name,
         "days": retention_days(BackupOptions.of(context.layer).keep),
@@ -237,13 +237,13 @@ def _server_parts(endpoint: Endpoint, address: str) -> Iterable[Part]:
             program=PROGRAM,
         )
         affected_unit, effect = effects.get(suffix, (socket, Effect.NONE))
-        yield File(f"{UNITS}/{endpoint.unit(suffix)}", text, unit=affected_unit, effect=effect)
+        yield File(f"{UNIT_FOLDER}/{endpoint.unit(suffix)}", text, unit=affected_unit, effect=effect)
     yield Unit(socket)
 
 
 def _timer_parts(timer: str, *services: str) -> Iterable[Part]:
     for unit in services:
-        yield File(f"{UNITS}/{unit}", render(__package__, f"{unit}.j2", program=PROGRAM, check=CHECK_UNIT))
+        yield File(f"{UNIT_FOLDER}/{unit}", render(__package__, f"{unit}.j2", program=PROGRAM, check=CHECK_UNIT))
     yield from running_unit(timer, render(__package__, f"{timer}.j2"))
 
 

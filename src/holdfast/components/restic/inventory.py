@@ -14,13 +14,13 @@ from holdfast.model.terms import KeptFilesTerms
 def inventory(context: Context, _thorough: bool, folder: str = "") -> Inventory:
     """Return the query that lists the backups in all repositories that a member reaches.
 
-    With ``folder``, it lists the backups of the site that uses this folder in the off-site storages.
+    With ``folder``, it lists the backups of another site, which are in that folder of the off-site storages.
     """
     applications = (binding.offer.terms for binding in context.bindings_of(KeptFilesTerms))
-    expected = frozenset(
+    set_names = frozenset(
         _backup_set_name(terms.application, context.host.name) for terms in applications if terms.folders
     )
-    return Inventory((PROGRAM, "list", *listing_options(thorough=False, folder=folder)), read_inventory, expected)
+    return Inventory((PROGRAM, "list", *listing_options(thorough=False, folder=folder)), read_inventory, set_names)
 
 
 def _backup_set_name(application: str, host: str) -> str:
@@ -30,7 +30,7 @@ def _backup_set_name(application: str, host: str) -> str:
 def read_inventory(output: Output) -> tuple[BackupListing, ...]:
     """Parse the output of `restic-files list` into one entry per repository, application and host.
 
-    A repository that lists no backups gets an empty entry for each application and host that other repositories list.
+    A repository without backups gets an empty entry for each application and host found in the other repositories.
     """
     if output.exit_code:
         return ()
@@ -45,12 +45,12 @@ def read_inventory(output: Output) -> tuple[BackupListing, ...]:
 def _parse_repository_listing(listing: Mapping[str, Any]) -> tuple[BackupListing, ...]:
     """Parse one repository. "place" is its name, and "proven" is the time of its last successful verification."""
     verified_at = from_unix_time(listing["proven"]) if listing["proven"] else None
-    by_name: dict[str, list[Backup]] = {}
-    newest_backup_faults = {}
+    backups_by_name: dict[str, list[Backup]] = {}
+    newest_backup_problems = {}
     for backup in listing["backups"]:
         name = _backup_set_name(backup["application"], backup["host"])
-        by_name.setdefault(name, []).append(parse_full_backup(backup))
-        newest_backup_faults[name] = f"backup {backup['id']} {backup['fault']}" if backup.get("fault") else ""
+        backups_by_name.setdefault(name, []).append(parse_full_backup(backup))
+        newest_backup_problems[name] = f"backup {backup['id']} {backup['fault']}" if backup.get("fault") else ""
     # The latest restorable time is the start of the newest backup, but never before the end of the first one.
     return tuple(
         BackupListing(
@@ -60,7 +60,7 @@ def _parse_repository_listing(listing: Mapping[str, Any]) -> tuple[BackupListing
             max(backups[-1].begun, backups[0].ended),
             tested_at=verified_at,
             problem=listing["error"],
-            newest_backup_problem=newest_backup_faults[name],
+            newest_backup_problem=newest_backup_problems[name],
         )
-        for name, backups in by_name.items()
+        for name, backups in backups_by_name.items()
     )

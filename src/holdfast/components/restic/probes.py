@@ -11,7 +11,7 @@ from holdfast.model.probes import Probe, own_collector
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Return the probe that reads the state files of backups, verifications and uploads of the cluster's state."""
+    """Return the probe that reads the recorded results of backups, verifications and cluster state uploads."""
     storages = state_storages(context)
     parser = partial(
         read_files, has_files=bool(layers_with_files(context.spec, context.host.name)), storages=storages

@@ -1,4 +1,4 @@
-"""Interpret the answer of the probe of file backups."""
+"""Interpret the answer from the file backup probe."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -9,31 +9,31 @@ from holdfast.model.warnings import Code, CodedWarning, by_code
 
 # The folder to which `service/repair.py` moves the damaged files of a repository.
 DAMAGED = "/var/lib/restic/damaged"
-# A backup counts as shrunk if it has less than `SHRUNK_SHARE` of the files of an earlier backup. Earlier backups with
-# fewer than `MANY_FILES` files are ignored.
-SHRUNK_SHARE, MANY_FILES = 0.1, 10
+# A backup counts as shrunk if it has less than `SHRUNK_RATIO` of the files of an earlier backup. Earlier backups
+# with fewer than `MIN_FILE_COUNT` files are ignored.
+SHRUNK_RATIO, MIN_FILE_COUNT = 0.1, 10
 
 
 def read_files(report: Answer, has_files: bool, storages: Sequence[str] = ()) -> Reading:
-    """Return the reading for the state files that the probe collects.
+    """Return the reading for the probe's report.
 
     - ``report``: the result of `collect` in `service/probe.py`, which explains its keys.
     - ``has_files``: whether the host has files to back up.
     - ``storages``: the off-site storages to which the host uploads the cluster's state.
     """
     now, progress, checks = report["now"], report["note"], report["checks"]
-    state_faults = _state_upload_faults(report, storages)
+    upload_problems = _state_upload_problems(report, storages)
     backup_failures = _backup_failures(progress, now) if has_files else ()
     problems = (
         *(text for _, text in backup_failures),
         *(check["why"] for check in checks.values() if check["why"]),
-        *filter(None, state_faults),
+        *filter(None, upload_problems),
     )
     backup_times = progress.get("newest", {}).values()
     facts = {"newest_backup": str(max(backup_times))} if backup_times and not progress.get("slow") else {}
     facts |= {f"restored of {name}": str(restored_at) for name, restored_at in progress.get("restored", {}).items()}
     if storages and report.get("changed"):
-        facts["state"] = "not sent yet" if state_faults else "sent"
+        facts["state"] = "not sent yet" if upload_problems else "sent"
     return Reading(
         State.DEGRADED if problems else State.OK,
         reason="; ".join(problems),
@@ -42,7 +42,7 @@ def read_files(report: Answer, has_files: bool, storages: Sequence[str] = ()) ->
     )
 
 
-def _state_upload_faults(report: Mapping[str, Any], storages: Sequence[str]) -> list[str]:
+def _state_upload_problems(report: Mapping[str, Any], storages: Sequence[str]) -> list[str]:
     """Return one text for every storage that lacks the newest state of the cluster.
 
     The text says what is wrong. It is empty if the upload has not failed and is not late yet.
@@ -60,7 +60,7 @@ def _state_upload_faults(report: Mapping[str, Any], storages: Sequence[str]) -> 
 
 def _find_warnings(report: Mapping[str, Any], awaits_first_backup: bool) -> Iterator[CodedWarning]:
     if awaits_first_backup:
-        # This is only a warning, so that no apply waits for the first backup, which may take hours.
+        # This is only a warning, so that `apply` does not wait for the first backup, which may take hours.
         yield Code.NO_BACKUP_YET, "there is no backup of the files yet"
     for name, started_at in report["note"].get("slow", {}).items():
         message = (
@@ -71,7 +71,7 @@ def _find_warnings(report: Mapping[str, Any], awaits_first_backup: bool) -> Iter
         message = f"backups of {name} leave out sparse files that are larger than the whole disk"
         yield Code.BACKUP_INCOMPLETE, f"{message}, such as {path[:200]!a}: delete them"
     for name, (file_count, peak_count) in report["note"].get("counts", {}).items():
-        if peak_count >= MANY_FILES and file_count < peak_count * SHRUNK_SHARE:
+        if peak_count >= MIN_FILE_COUNT and file_count < peak_count * SHRUNK_RATIO:
             message = f"the newest backup of {name} has {file_count} files, but one in the past week had {peak_count}"
             yield (
                 Code.BACKUP_SHRUNK,

@@ -12,7 +12,7 @@ def layers_with_files(spec: Spec, host: str = "") -> tuple[str, ...]:
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the hosts with data to back up and the repository hosts; none if there is nothing to back up."""
+    """Return the repository hosts and the hosts with data to back up; none if there is nothing to back up."""
     source_hosts = source_hosts_of(spec)
     if not source_hosts or not layer.hosts:
         return ()
@@ -49,7 +49,7 @@ def has_database_backup_access(spec: Spec, layer: Layer, host: str) -> bool:
 
 
 def signed_layers(spec: Spec, layer: Layer, host: str) -> tuple[str, ...]:
-    """Return the layers whose signing key a host has. With that key, hosts sign the backups of the layer's files.
+    """Return the layers for which ``host`` has the key that signs their file backups.
 
     A host that stores a repository has the keys of all layers. Any other host has those of the layers that it runs.
     """

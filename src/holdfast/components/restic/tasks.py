@@ -12,12 +12,12 @@ from holdfast.model.terms import KeptFilesTerms
 
 
 def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task, ...]:
-    """Return one task for each host that has files of applications. The task backs them up now."""
+    """Return a backup task for each host that has application files."""
     tasks, participating_hosts = [], {context.host.name for context in contexts}
     for context in contexts:
         if names := layers_with_files(context.spec, context.host.name):
-            # An application's first host backs up its shared folders. If that host is not among ``contexts``,
-            # --shared makes this host back them up.
+            # An application's first host backs up its shared folders. If the first host does not participate,
+            # --shared makes ``context.host`` back them up instead.
             first_hosts = {context.spec.layers[name].hosts[0] for name in names}
             argv = (PROGRAM, "run", *(("--shared",) if first_hosts - participating_hosts else ()))
             destinations = " and ".join(

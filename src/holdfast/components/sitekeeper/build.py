@@ -1,7 +1,7 @@
 """Build the service that tells a host which of two sites is in charge.
 
-A *term* is a numbered period in which one site is in charge. The *gate* is a file that exists, or is "open", while
-the host's site is in charge. Applications run only while the gate is open.
+A *term* is a numbered period in which one site is in charge. The *gate* is a file that exists while the host's site
+is in charge. The gate is then called open. Applications run only while it is open.
 """
 
 import json

@@ -13,11 +13,11 @@ from holdfast.model.warnings import Code
 MAX_LAG_S = 10.0
 # Files may lag longer, because they are copied in passes, and a pass may have to examine every file.
 MAX_FILES_LAG_S = 600.0
-Layers = Mapping[str, Sequence[str]]
+LayerHosts = Mapping[str, Sequence[str]]
 
 
 def read_site(
-    answer: Answer, site: str, local_layers: Layers, remote_layers: Layers, file_layers: Sequence[str] = ()
+    answer: Answer, site: str, local_layers: LayerHosts, remote_layers: LayerHosts, file_layers: Sequence[str] = ()
 ) -> Reading:
     """Interpret a host's `SiteView`. The age of the view is measured with that host's own clock.
 
@@ -63,7 +63,7 @@ def read_site(
     return Reading(State.OK, "active host" if is_active_site else "standby host", facts=facts, warnings=warnings)
 
 
-def _lag_facts(view: SiteView, standby_layers: Layers) -> Iterator[tuple[str, str]]:
+def _lag_facts(view: SiteView, standby_layers: LayerHosts) -> Iterator[tuple[str, str]]:
     for layer, hosts in standby_layers.items():
         reports = view.reports(layer, hosts).values()
         if replayed_until := max((report.complete_until for report in reports), default=0.0):
@@ -71,13 +71,13 @@ def _lag_facts(view: SiteView, standby_layers: Layers) -> Iterator[tuple[str, st
             yield site_state.BEHIND_PREFIX + layer, f"{max(view.at - replayed_until, 0.0):.1f}"
 
 
-def _transaction_facts(view: SiteView, local_layers: Layers) -> Iterator[tuple[str, str]]:
+def _transaction_facts(view: SiteView, local_layers: LayerHosts) -> Iterator[tuple[str, str]]:
     for layer, hosts in local_layers.items():
         if count := max((report.transactions for report in view.reports(layer, hosts).values()), default=0):
             yield site_state.TRANSACTIONS_PREFIX + layer, str(count)
 
 
-def _not_ready_reasons(view: SiteView, standby_layers: Layers, file_layers: Sequence[str]) -> Iterator[str]:
+def _not_ready_reasons(view: SiteView, standby_layers: LayerHosts, file_layers: Sequence[str]) -> Iterator[str]:
     for layer, hosts in standby_layers.items():
         reports, max_lag_s = view.reports(layer, hosts), MAX_FILES_LAG_S if layer in file_layers else MAX_LAG_S
         for host in hosts:

@@ -72,6 +72,6 @@ def _sender_parts(context: Context, server: Binding[LogStoreTerms]) -> Iterable[
 
 def _log_file_variables(terms: LogFileTerms) -> dict[str, str]:
     """Return the template variables for a log file. ``line`` is its line format in syslog-ng's syntax."""
-    # Each {field} becomes the macro ${NAME.field}, where NAME is the name of the log file.
+    # Each {field} becomes the macro ${LOG.field}, where LOG is the name of the log file.
     line = re.sub(r"\{(\w+)\}", lambda match: f"${{{terms.name}.{match.group(1)}}}", terms.text)
     return {**asdict(terms), "line": line}

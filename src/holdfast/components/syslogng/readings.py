@@ -15,8 +15,8 @@ def read_statistics(answer: Answer) -> Reading:
     if not outputs or not all("SourceName;" in output.stdout for output in outputs.values()):
         raise ValueError("no statistics")
     dropped_counts = {server: sum(map(int, _DROPPED.findall(output.stdout))) for server, output in outputs.items()}
-    if lost_counts := {server: count for server, count in dropped_counts.items() if count}:
-        reason = ", ".join(f"{count} lines were not accepted by {server}" for server, count in lost_counts.items())
+    if nonzero_counts := {server: count for server, count in dropped_counts.items() if count}:
+        reason = ", ".join(f"{count} lines were not accepted by {server}" for server, count in nonzero_counts.items())
         return Reading(
             State.DEGRADED, reason=reason, remedy="journalctl on the sending host still shows the lost lines"
         )

@@ -19,7 +19,7 @@ from holdfast.model.tls_files import tls_files
 
 USER = "valkey"
 CHECK_KEY = "holdfast:check"
-USERS = ("app", "operator", "probe", "replication", "sentinel")
+ACL_USERS = ("app", "operator", "probe", "replication", "sentinel")
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -30,7 +30,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offer the cache on data hosts, and declare the replication and sentinel connections between peers."""
     # Small packets between members are sent twice, to survive packet loss. Clients use the server's port too, and
-    # duplicating their packets would halve the cache's speed. So on that port only Valkey's own packets are doubled.
+    # duplicating their packets would halve the cache's speed. So on that port this applies only to Valkey's packets.
     names = names_of(layer)
     replication = Peer(names.port, "replication, and sentinels watching", twice=True, sender=USER)
     peers = (replication, Peer(names.sentinel_port, "sentinels voting", twice=True))
@@ -39,7 +39,7 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 
 def _cache_terms(names: CacheNames) -> CacheTerms:
-    # The router's health check deletes a missing key. That changes nothing, but succeeds only on a primary that
+    # The router's check deletes a nonexistent key. That changes nothing, but succeeds only on a primary that
     # accepts writes. A replica refuses it, and so does a primary that has lost all its replicas. After a refusal,
     # QUIT ends the connection at once, so that the check does not wait for its timeout.
     checks = ((f"AUTH probe {value_mark(names.secret('probe'))}", "+OK"), (f"DEL {CHECK_KEY}\r\nQUIT", ":0"))
@@ -50,7 +50,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     host_name, names = context.host.name, names_of(context.layer)
     return (
-        *(Secret(names.secret(user)) for user in USERS),
+        *(Secret(names.secret(user)) for user in ACL_USERS),
         Package("valkey-tools"),
         File(names.settings_file, _render_settings(context), mode=0o600, sensitive=True),
         # The launcher is written before all other files. A primary switches over before it is updated, and the
@@ -109,8 +109,8 @@ def _render_settings(context: Context) -> str:
     return json.dumps(settings, indent=2, sort_keys=True) + "\n"
 
 
-def _addresses(spec: Spec, names: tuple[str, ...]) -> list[str]:
-    return [spec.host(name).address for name in names]
+def _addresses(spec: Spec, hosts: tuple[str, ...]) -> list[str]:
+    return [spec.host(host).address for host in hosts]
 
 
 def _server_parts(context: Context) -> tuple[Part, ...]:
@@ -151,7 +151,7 @@ def _config_file(context: Context, path: str, template: str, unit: str, effect: 
     names, rotation = names_of(context.layer), context.spec.rotation
     accepted_passwords = {
         user: " ".join(f">{password}" for password in rotation.accepted_passwords(names.secret(user)))
-        for user in USERS
+        for user in ACL_USERS
     }
     content = render(
         __package__,
@@ -160,7 +160,7 @@ def _config_file(context: Context, path: str, template: str, unit: str, effect: 
         host=context.host,
         options=ValkeyOptions.of(context.layer),
         min_replicas=min_replicas(context.layer),
-        password={user: value_mark(names.secret(user)) for user in USERS},
+        password={user: value_mark(names.secret(user)) for user in ACL_USERS},
         accepted=accepted_passwords,
         check_key=CHECK_KEY,
     )

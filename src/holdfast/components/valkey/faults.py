@@ -16,11 +16,11 @@ MILESTONES = (
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
     contexts_by_host = {context.host.name: context for context in contexts}
-    sentinel = names_of(contexts[0].layer).sentinel if contexts else ""
+    sentinel_unit = names_of(contexts[0].layer).sentinel if contexts else ""
 
     def majority_down(_targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-        voters = sentinel_hosts(contexts[0].spec, contexts[0].layer) if contexts else ()
-        return tuple(keep_down(host, sentinel) for host in voters[: len(voters) // 2 + 1])
+        hosts = sentinel_hosts(contexts[0].spec, contexts[0].layer) if contexts else ()
+        return tuple(keep_down(host, sentinel_unit) for host in hosts[: len(hosts) // 2 + 1])
 
     return (
         Fault(
@@ -38,7 +38,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             target="cache_primary",
             promise="nothing changes for clients",
             diagnosis="the sentinel on {hosts} was paused, and stays in TILT mode for 30 s afterwards",
-            injections=on_each_host(contexts_by_host, lambda host: hang_unit(host, sentinel)),
+            injections=on_each_host(contexts_by_host, lambda host: hang_unit(host, sentinel_unit)),
             hold_s=10.0,
         ),
     )

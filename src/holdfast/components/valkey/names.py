@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Layer
 
-# Starts one of the programs that all caches of a host share.
+# The launcher of the programs in `service/`. All caches of a host share it.
 TOOL = f"{LIBRARY}/cache-tool"
 # A cache with a custom name uses one pair of ports from this range, chosen by a hash of the name.
 FIRST_PORT, PORT_PAIRS = 10000, 5000
@@ -19,10 +19,10 @@ class CacheNames:
     - ``server``, ``sentinel``: the systemd units.
     - ``folder``: the folder of the configuration.
     - ``state``: the folder of the server's and the sentinel's data.
-    - ``settings_file``: the settings of Holdfast's programs. It contains the operator's password, so it lies outside
-      ``folder``, because Valkey's own user may write to that folder.
+    - ``settings_file``: the settings of Holdfast's programs. It contains the password of the ACL user "operator".
+      So it lies outside ``folder``, which Valkey's system user can write to.
     - ``library``: the folder of the cache's scripts.
-    - ``secret_prefix``: the prefix of the names of its secrets.
+    - ``secret_prefix``: the prefix of the names of the cache's secrets.
     """
 
     group: str

@@ -18,12 +18,12 @@ def probes(context: Context) -> tuple[Probe, ...]:
     info = ask(port=names.port, query=("INFO", "replication", "persistence", "memory", "stats", "commandstats"))
     quorum = ask(port=names.sentinel_port, query=("SENTINEL", "CKQUORUM", names.group))
     server = Probe("server", info, read_server, (names.server,), LOCAL_REQUEST_TIMEOUT_S)
-    keeps_data = host_name in context.layer.hosts
-    # The member takes its role from the server, or from the sentinel on a host without data.
-    reader = read_sentinel if keeps_data else read_sentinel_only
+    has_server = host_name in context.layer.hosts
+    # The member takes its role from the server, or from the sentinel on a host without a server.
+    reader = read_sentinel if has_server else read_sentinel_only
     sentinel = Probe("sentinel", quorum, reader, (names.sentinel,), LOCAL_REQUEST_TIMEOUT_S)
     return (
-        *((server,) if keeps_data else ()),
+        *((server,) if has_server else ()),
         *((sentinel,) if host_name in sentinel_hosts(context.spec, context.layer) else ()),
     )
 

@@ -9,7 +9,7 @@ from holdfast.model.warnings import Code, by_code
 PRIMARY, REPLICA, SENTINEL_ROLE = "primary", "replica", "sentinel"
 # Commands that programs use to queue jobs. Pages and sessions are stored with other commands.
 _QUEUE_COMMANDS = ("lpush", "rpush", "xadd", "zadd")
-# From this fraction of maxmemory on, a cache without eviction is about to refuse writes.
+# A cache without eviction gets a warning when it uses this fraction of maxmemory.
 _NEARLY_FULL = 0.9
 
 

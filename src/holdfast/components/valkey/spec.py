@@ -149,7 +149,7 @@ def _cache_outage(seconds: float, description: str, lost_data: str = "") -> Outa
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return the outage that a loss of members causes, given the sentinels' quorum rules."""
+    """Return the outage caused by a loss of members, given the sentinels' quorum rules."""
     spec, layer = context.spec, context.layer
     data_hosts = loss.surviving_hosts & set(layer.hosts)
     if not data_hosts:

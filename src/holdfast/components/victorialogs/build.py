@@ -16,7 +16,7 @@ from holdfast.model.terms import KeptFilesTerms, LogStoreTerms
 PORT = 9428
 NAME = "victorialogs"
 FOLDER = f"/etc/{NAME}"
-SERVER, MAINTENANCE_PROGRAM = f"{LIBRARY}/victoria-logs", f"{LIBRARY}/{NAME}-upkeep"
+EXECUTABLE, MAINTENANCE_PROGRAM = f"{LIBRARY}/victoria-logs", f"{LIBRARY}/{NAME}-upkeep"
 UNIT, TIMER, MAINTENANCE_UNIT = f"{NAME}.service", f"{NAME}-upkeep.timer", f"{NAME}-upkeep.service"
 # The archive has one compressed file for each hour.
 ARCHIVE = f"/var/lib/{NAME}-archive"
@@ -45,8 +45,8 @@ def is_archived(spec: Spec) -> bool:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one server."""
     host = context.host
-    script, check_script = (render(__package__, f"{name}.sh.j2", server=SERVER) for name in ("build", "built"))
-    curl = render(__package__, "curl.j2", folder=FOLDER, login=LOGIN, password=value_mark(PASSWORD_SECRET))
+    script, check_script = (render(__package__, f"{name}.sh.j2", server=EXECUTABLE) for name in ("build", "built"))
+    curl_config = render(__package__, "curl.j2", folder=FOLDER, login=LOGIN, password=value_mark(PASSWORD_SECRET))
     return (
         User(NAME),
         Directory(FOLDER),
@@ -57,7 +57,7 @@ def build(context: Context) -> tuple[Part, ...]:
         File.private(f"{FOLDER}/tls/host.key", value_mark(f"pki/host/{host.name}.key"), NAME),
         Secret(PASSWORD_SECRET, length=48),
         File.private(f"{FOLDER}/password", value_mark(PASSWORD_SECRET), NAME),
-        File.private(f"{FOLDER}/curl", curl, NAME),
+        File.private(f"{FOLDER}/curl", curl_config, NAME),
         Step(
             "VictoriaLogs",
             ("sh", "-c", script),
@@ -75,7 +75,7 @@ def _render_unit(context: Context) -> str:
     return render(
         __package__,
         "server.service.j2",
-        server=SERVER,
+        server=EXECUTABLE,
         before=quarantine_setting(UNIT, user=NAME, folder=PARTITIONS, error_pattern="FATAL|panic"),
         name=NAME,
         address=context.host.address,

@@ -12,7 +12,7 @@ from holdfast.model.storage import Days
 
 # The disk space of a typical line, after compression.
 LINE_BYTES = 50
-# A rule of thumb: even a quiet server writes a line a second.
+# A rule of thumb: even a quiet host writes a line a second.
 QUIET_LINES_PER_DAY = 86_400
 
 DiskQuota = Annotated[str, PlainValidator(size_validator("10gb", ("gb", "tb"))), size_schema("gb", "tb")]

@@ -21,7 +21,7 @@ FIRST_PORT, PORT_COUNT = 7400, 200
 class WatcherNames:
     """The names of one database's watcher.
 
-    ``suffix`` ends each of these names. It is "" for the layer named database, and "-NAME" for any other layer.
+    Each name includes ``suffix``. It is "" for the layer named "database", and "-NAME" for any other layer.
     """
 
     suffix: str
@@ -97,16 +97,16 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory("/etc/holdfast"),
         Directory(names.tls, mode=0o700),
         *_certificates(names, context.host.name),
-        _restarting_file(names, names.settings, settings_json),
+        _config_file(names, names.settings, settings_json),
         systemd_unit(names.unit, unit),
         Unit(names.unit, verify=("python3", "-I", "-m", "json.tool", names.settings, "/dev/null")),
     )
 
 
 def lift_fence_command(context: Context, host: Host) -> tuple[str, ...]:
-    """Return the command that lifts this host's fence if it is directed against ``host``.
+    """Return the command that lifts the fence on ``context.host``, if its target is ``host``.
 
-    A fence is a set of nftables rules that cuts this host off from an old leader (see `service/fencing.py`).
+    A fence is a set of nftables rules that cuts a replica off from an old leader (see `service/fencing.py`).
     The command works even if the watcher's files are gone.
     """
     script = 'if "$1" list table inet "$2" | grep -qF "ip daddr $3 "; then "$1" delete table inet "$2"; fi'
@@ -117,13 +117,13 @@ def _certificates(names: WatcherNames, host: str) -> Iterable[File]:
     """Yield the client certificates, keys and trusted CAs for the dcs and for the database's API."""
     for peer, purpose, ca_certificate in (("store", "dcs", "pki/ca/dcs.crt"), ("database", "sql", "pki/ca.crt")):
         # A changed CA file restarts the watcher, because a reload can add trusted CAs but cannot remove one.
-        yield _restarting_file(names, f"{names.tls}/{peer}-ca.crt", value_mark(ca_certificate))
+        yield _config_file(names, f"{names.tls}/{peer}-ca.crt", value_mark(ca_certificate))
         path, certificate = f"{names.tls}/{peer}", f"pki/{purpose}/{host}"
         yield File(f"{path}.crt", value_mark(f"{certificate}.crt"), unit=names.unit, effect=Effect.RELOAD)
         yield File.private(f"{path}.key", value_mark(f"{certificate}.key"), "root", names.unit, Effect.RELOAD)
 
 
-def _restarting_file(names: WatcherNames, path: str, content: str) -> File:
+def _config_file(names: WatcherNames, path: str, content: str) -> File:
     # A restart is harmless: a fence stays in force, and the new process resumes where the old one stopped.
     return File(path, content, unit=names.unit, effect=Effect.RESTART)
 
@@ -162,7 +162,7 @@ def watcher_settings(context: Context) -> dict[str, object]:
 def _is_first_watcher(context: Context) -> bool:
     """Return whether this is the first watcher on its host.
 
-    The layer named database comes first, and the others follow in the order of their names.
+    The layer named "database" comes first, and the others follow in the order of their names.
     """
     sort_keys = (
         (layer.name != layer.kind, layer.name)

@@ -36,22 +36,24 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Declare the tunnel's port, which carries the only traffic between the public addresses."""
+    """Declare the tunnel's port, the only port that hosts use between their public addresses."""
     return Declaration(peers=(Peer(PORT, "the tunnel", "udp", between_sites=True, outside=True),))
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     phase = context.spec.rotation
-    make_verb = "make-next" if phase is Phase.ACCEPT else "make"
-    unit = render(__package__, "tunnel.service.j2", program=PROGRAM, interface=TUNNEL_INTERFACE, keys=KEYS_FOLDER)
+    subcommand = "make-next" if phase is Phase.ACCEPT else "make"
+    unit_text = render(
+        __package__, "tunnel.service.j2", program=PROGRAM, interface=TUNNEL_INTERFACE, keys=KEYS_FOLDER
+    )
     return (
         *map(Package, ("iproute2", "iputils-ping", "wireguard-go", "wireguard-tools")),
         replace(launcher_file(PROGRAM, "wireguard tunnel"), early=True),
-        KeyPair(_public_keys_name(context.host), generate_argv=(PROGRAM, make_verb), show_argv=(PROGRAM, "show")),
+        KeyPair(_public_keys_name(context.host), generate_argv=(PROGRAM, subcommand), show_argv=(PROGRAM, "show")),
         # A change only reloads the unit, because a restart would cut the host off.
         File(SETTINGS, json.dumps(tunnel_settings(context), indent=2) + "\n", unit=UNIT, effect=Effect.RELOAD),
-        File(f"/etc/systemd/system/{UNIT}", unit, unit=UNIT, effect=Effect.RELOAD),
+        File(f"/etc/systemd/system/{UNIT}", unit_text, unit=UNIT, effect=Effect.RELOAD),
         Unit(UNIT),
         # The unit stays "active" when somebody removes the interface or adds a peer, so this step checks the
         # interface itself.
@@ -76,8 +78,8 @@ def _switch_phase_parts() -> tuple[Part, ...]:
     follower = running_unit(FOLLOWER_UNIT, render(__package__, "follow.service.j2", program=PROGRAM, tunnel=UNIT))
     # The effect RESTART makes hosts switch one at a time. If two switched at once, their handshakes could collide and
     # be delayed by 5 s.
-    has_switched = ("test", "!", "-e", f"{KEYS_FOLDER}/next")
-    switch = Step("use the new key", (PROGRAM, "switch"), unless=has_switched, effect=Effect.RESTART, timeout_s=120)
+    switched_test = ("test", "!", "-e", f"{KEYS_FOLDER}/next")
+    switch = Step("use the new key", (PROGRAM, "switch"), unless=switched_test, effect=Effect.RESTART, timeout_s=120)
     return (*follower, switch)
 
 

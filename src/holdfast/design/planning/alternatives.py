@@ -1,6 +1,7 @@
 """Compare ways to run the application: failures survived, cost, labour, and goals missed.
 
 A cluster's outage times come from the failure model. Those of the other alternatives are rules of thumb.
+The *entry* of a site routes visitors to its servers. It is a floating address, a load balancer, or DNS failover.
 """
 
 from collections.abc import Iterator, Sequence
@@ -52,13 +53,13 @@ MANUAL_RESPONSE_S = {
     Staff.NOBODY: DAY_S,
 }
 # The outage after a server fails: at a web hosting company, in managed cloud hosting, and with failover by DNS.
-HOSTER_S, MANAGED_S, DNS_S = 2 * HOUR_S, 2 * MINUTE_S, 3 * MINUTE_S
+WEB_HOST_OUTAGE_S, MANAGED_OUTAGE_S, DNS_OUTAGE_S = 2 * HOUR_S, 2 * MINUTE_S, 3 * MINUTE_S
 # Time to set up a new server, and to restore each GB of its backups.
-REBUILD_S, RESTORE_GB_S = 2 * HOUR_S, 40.0
+REBUILD_S, RESTORE_S_PER_GB = 2 * HOUR_S, 40.0
 # The limits of shared hosting for one website, and the largest disk of a VPS.
-SHARED_PROCESSORS, SHARED_GB, VPS_GB = 2, 50, 600
+SHARED_PROCESSORS, SHARED_GB, MAX_VPS_DISK_GB = 2, 50, 600
 # Each application server gets at most this many processors, so that its failure removes little capacity.
-APP_PROCESSORS = 16
+MAX_APP_PROCESSORS = 16
 MAX_APP_SERVERS = 24
 DNS_FAILOVER = "DNS failover"
 
@@ -78,16 +79,16 @@ def _design_from_text(text: str) -> Design:
 def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alternative | None:
     """Evaluate a design as an alternative; return None if no server class is large enough for it."""
     main_site, *standby_sites = design.spec.by_site
-    count, manual_s = len(main_site.hosts), MANUAL_RESPONSE_S[answers.staff]
+    count, response_s = len(main_site.hosts), MANUAL_RESPONSE_S[answers.staff]
     data_loss: Loss | None = Loss.SECONDS
     if count > 1:
         outage_s = _longest_outage_s(answers, design.at_main_site())
         if main_site.promises.durability is not Durability.PERFORMANCE and len(main_site.hosts_of("database")) != 1:
             data_loss = Loss.NEVER
     elif standby_sites:
-        outage_s = manual_s
+        outage_s = response_s
     else:
-        outage_s = manual_s + _rebuild_s(answers)
+        outage_s = response_s + _rebuild_s(answers)
         data_loss = None if answers.second_place is SecondPlace.NONE else Loss.HOUR
     has_failover = count > 1 and not isinf(outage_s)
     if not (sizes := size_servers(answers, prices, _host_duties(main_site), hosts_down=int(has_failover))):
@@ -99,7 +100,7 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
             return None
         sizes += tuple(replace(size, role=f"standby {size.role}".strip()) for size in standby_sizes)
         name += " + second site"
-        site_downtime_s = min(site_downtime_s, manual_s)
+        site_downtime_s = min(site_downtime_s, response_s)
     costs = _monthly_costs(
         answers, prices, sizes, entry_count=sum(len(site.hosts) > 1 for site in design.spec.by_site)
     )
@@ -110,7 +111,7 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
     server_hours = ceil(sum(size.count for size in sizes) / 2)
     labour_hours = 2 + int(has_failover) + server_hours + 3 * len(standby_sites) + answers.app_count // 3
     alternative = Alternative(name, sizes, costs, outage_s, downtime_s, data_loss, labour_hours, by_holdfast=True)
-    return replace(alternative, missed_goals=tuple(_unmet_goals(alternative, answers, prices)))
+    return replace(alternative, missed_goals=tuple(_missed_goals(alternative, answers, prices)))
 
 
 def _longest_outage_s(answers: Answers, design: Design) -> float:
@@ -118,7 +119,7 @@ def _longest_outage_s(answers: Answers, design: Design) -> float:
     spec = design.spec
     # In two cases the design does not show how long visitors are routed to a failed server, so `entry_failover_s`
     # estimates that time. One is failover by DNS, which a cluster file cannot describe. The other is a design with
-    # the lab's floating address, which is only a placeholder for the real entry point.
+    # the lab's floating address, which is only a placeholder for the real entry.
     uses_dns_failover = answers.hosting is Hosting.VPS and not (spec.edge.vip or spec.edge.is_behind_balancer)
     is_entry_estimated = uses_dns_failover or spec.edge.vip == LAB_VIP
     ignored_edges = {layer.engine for layer in spec.of_kind("edge") if uses_dns_failover}
@@ -133,14 +134,14 @@ def _longest_outage_s(answers: Answers, design: Design) -> float:
 def _rebuild_s(answers: Answers) -> float:
     """Return the time to set up a new server and restore the off-site backups."""
     load = estimate_load(answers)
-    return REBUILD_S + RESTORE_GB_S * (load.data_gb + load.uploads_gb)
+    return REBUILD_S + RESTORE_S_PER_GB * (load.data_gb + load.uploads_gb)
 
 
 @cache
 def entry_failover_s(hosting: Hosting) -> float:
     """Return how long visitors are still routed to a failed server."""
     if hosting in (Hosting.OWN, Hosting.VPS):
-        return DNS_S if hosting is Hosting.VPS else 0
+        return DNS_OUTAGE_S if hosting is Hosting.VPS else 0
     # Ask the failure model about a minimal cluster behind the provider's floating address or load balancer.
     servers = replace(lab_servers(MIN_SERVERS), vip="198.51.100.100" if hosting.provider else "")
     design = sketch_design(interpret_answers({"database": "none", "uploads": "none", "hosting": hosting}), servers)
@@ -148,7 +149,7 @@ def entry_failover_s(hosting: Hosting) -> float:
 
 
 def _host_duties(spec: Spec) -> list[Duties]:
-    """Return, for each host of one site, the kinds of layers that use its resources."""
+    """Return, for each host of one site, the kinds of layers that run on it."""
     hosts_by_kind = {kind: spec.hosts_of(kind) for kind in ("app", "database")}
     hosts_by_kind["files"] = spec.hosts_of("files") or hosts_by_kind["app"]
     hosts_by_kind |= {kind: spec.choose_pair(hosts) for kind in ("logs", "metrics") if (hosts := spec.hosts_of(kind))}
@@ -169,10 +170,12 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
         is_small = processors_needed(answers, load) < SHARED_PROCESSORS and load.data_gb + load.uploads_gb < SHARED_GB
         if is_small and answers.business in (Business.SITE, Business.ASSOCIATION, Business.OTHER):
             name, costs = "shared hosting", (("web space", ceil(prices.shared * answers.app_count)),)
-        downtime_s = FAILURES_PER_YEAR * HOSTER_S + UPDATES_PER_YEAR * REBOOT_S + SITE_DOWNTIME_S[Hosting.RENTED]
+        downtime_s = (
+            FAILURES_PER_YEAR * WEB_HOST_OUTAGE_S + UPDATES_PER_YEAR * REBOOT_S + SITE_DOWNTIME_S[Hosting.RENTED]
+        )
         hours = 1 + answers.app_count // 4
-        alternative = Alternative(name, sizes, costs, HOSTER_S, downtime_s, Loss.DAY, hours)
-        yield replace(alternative, missed_goals=tuple(_unmet_goals(alternative, answers, prices)))
+        alternative = Alternative(name, sizes, costs, WEB_HOST_OUTAGE_S, downtime_s, Loss.DAY, hours)
+        yield replace(alternative, missed_goals=tuple(_missed_goals(alternative, answers, prices)))
     hosts = [frozenset({"app", "files"})] * app_server_count(answers)
     if has_database:
         hosts += [frozenset({"database", "backup"})] * 2
@@ -181,16 +184,18 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
         name = "managed cloud hosting"
         costs = _monthly_costs(cloud_answers, prices, sizes, entry_count=1, managed_factor=prices.managed)
         downtime_s = (
-            FAILURES_PER_YEAR * MANAGED_S + UPDATES_PER_YEAR * MINUTE_S + SITE_DOWNTIME_S[cloud_answers.hosting]
+            FAILURES_PER_YEAR * MANAGED_OUTAGE_S
+            + UPDATES_PER_YEAR * MINUTE_S
+            + SITE_DOWNTIME_S[cloud_answers.hosting]
         )
         hours = 3 + answers.app_count // 2
-        alternative = Alternative(name, sizes, costs, MANAGED_S, downtime_s, Loss.NEVER, hours)
-        yield replace(alternative, missed_goals=tuple(_unmet_goals(alternative, answers, prices)))
+        alternative = Alternative(name, sizes, costs, MANAGED_OUTAGE_S, downtime_s, Loss.NEVER, hours)
+        yield replace(alternative, missed_goals=tuple(_missed_goals(alternative, answers, prices)))
 
 
 def app_server_count(answers: Answers) -> int:
     """Return how many dedicated servers the applications need, including one spare."""
-    return min(ceil(processors_needed(answers, estimate_load(answers)) / APP_PROCESSORS), MAX_APP_SERVERS) + 1
+    return min(ceil(processors_needed(answers, estimate_load(answers)) / MAX_APP_PROCESSORS), MAX_APP_SERVERS) + 1
 
 
 def minimum_price(answers: Answers, prices: Prices) -> int:
@@ -221,17 +226,19 @@ def _monthly_costs(
         elif existing_size and size.need.disk_gb > existing_size.disk_gb:
             servers_needing_disks.append(size)
     dedicated_price = prices.dedicated if hosting is Hosting.VPS else 0
-    rents = (max(size.server.price, dedicated_price if size.need.disk_gb > VPS_GB else 0) for size in new_servers)
+    rents = (
+        max(size.server.price, dedicated_price if size.need.disk_gb > MAX_VPS_DISK_GB else 0) for size in new_servers
+    )
     if hosting.provider:
         entry = "floating address"
     else:
         entry = DNS_FAILOVER if hosting is Hosting.VPS else "load balancer"
     entry_price = prices.floating_address if hosting.provider else prices.balancer
     off_site_gb = backups_gb(load, bool(answers.databases)) + load.bucket_gb
-    per_gb = {Hosting.OWN: prices.own_disk_gb, Hosting.VPS: prices.local_disk_gb}.get(hosting, prices.disk_gb)
+    price_per_gb = {Hosting.OWN: prices.own_disk_gb, Hosting.VPS: prices.local_disk_gb}.get(hosting, prices.disk_gb)
     items = {
         "servers": managed_factor * sum(rents) * (prices.own if is_self_hosted else 1),
-        "disks": managed_factor * sum(size.need.disk_gb for size in servers_needing_disks) * per_gb,
+        "disks": managed_factor * sum(size.need.disk_gb for size in servers_needing_disks) * price_per_gb,
         entry: 0 if is_self_hosted else entry_count * entry_price,
         "object storage": load.bucket_gb * prices.bucket_gb,
         "off-site backups": 0 if answers.second_place is SecondPlace.NONE else off_site_gb * prices.storage_gb,
@@ -239,7 +246,7 @@ def _monthly_costs(
     return tuple((item, ceil(round(price * provider_factor, 2))) for item, price in items.items() if price)
 
 
-def _unmet_goals(alternative: Alternative, answers: Answers, prices: Prices) -> Iterator[tuple[str, str]]:
+def _missed_goals(alternative: Alternative, answers: Answers, prices: Prices) -> Iterator[tuple[str, str]]:
     if alternative.outage_s > answers.outage_s:
         duration = "until that server is back"
         if not isinf(alternative.outage_s):

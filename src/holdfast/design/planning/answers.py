@@ -1,7 +1,7 @@
 """The parsed answers to `holdfast init`, which describe what a business needs.
 
-Each member of a `Choice` below is written as its name, followed by the description that the menu shows. The words
-after a colon in the description are examples, by which the user can also select that member.
+Each member of a `Choice` below has a name and a description, which the menu shows. The words after a colon in the
+description are examples. The user can type an example instead of the name.
 """
 
 from collections.abc import Mapping
@@ -130,9 +130,9 @@ class App:
 
 @dataclass(frozen=True, slots=True)
 class Answers:
-    """All parsed answers. Each field is named after the key of its question in `QUESTIONS`, followed by its unit.
+    """All parsed answers. A field's name is the key of a question in `QUESTIONS`, plus the unit if there is one.
 
-    - ``trust``: "yes" if the owners of all applications accept that they share a database server.
+    - ``trust``: "yes" if the owners of all applications agree to share a database server.
     - ``peak_traffic``: the peak, if the user gave it as an amount of traffic rather than as a multiple.
     - ``peak``: the traffic on the busiest day, as a multiple of today's usual traffic.
     - ``growth``: the traffic a year from now, as a multiple of today's.

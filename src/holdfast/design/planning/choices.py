@@ -24,7 +24,7 @@ _OVERRIDES: dict[str, tuple[str, ...]] = {
     "standby": ("backups",),
     "WooCommerce": ("WordPress",),
 }
-# Words that carry no meaning beside the name of a choice.
+# Filler words, which are ignored when they accompany the name of a choice.
 _FILLER = r"(\b(an?|our|my|the|with|on|at|in|it|and|we('d|'ll)?|they|them|are|(web ?)?sites?|apps?|servers?)\b|\W)*"
 
 
@@ -48,9 +48,9 @@ class Choice(StrEnum):
 class Pick(NamedTuple):
     """A choice that an answer selects.
 
-    - ``name``: the name of the choice that the answer used.
+    - ``name``: the name by which the answer refers to the choice.
     - ``quantity``: the count given with the name, such as 12 in "12 wordpress"; 1 by default.
-    - ``rest``: the text of the answer that did not select the choice.
+    - ``rest``: the remaining text of the answer.
     """
 
     choice: Any
@@ -99,8 +99,10 @@ def parse_pick(text: str, menu: Menu, fallback: Choice | None = None) -> Pick:
     if fallback and not matches and re.search("[a-z]", phrase):
         return Pick(fallback, "", 1, text)
     hint = "\n  ".join(("give a number or a name, and put any remark in brackets:", *format_menu(menu)))
-    fault = f"names several choices ({', '.join(map(str, choices))})" if choices[1:] else "is not one of the choices"
-    raise FieldError(f"{quote_input(text)} {fault}", hint)
+    problem = (
+        f"names several choices ({', '.join(map(str, choices))})" if choices[1:] else "is not one of the choices"
+    )
+    raise FieldError(f"{quote_input(text)} {problem}", hint)
 
 
 def find_choices(text: str, menu: Menu) -> tuple[dict[Any, str], str]:

@@ -20,16 +20,16 @@ from holdfast.model.errors import UsageError
 from holdfast.model.spec import Durability, Spec
 from holdfast.model.templates import render
 
-# The fewest servers that tolerate one failure, and two failures.
+# The number of servers needed to tolerate one failure and two failures, respectively.
 MIN_SERVERS, SERVERS_FOR_TWO_FAILURES = 3, 5
 # The RTO that every engine meets with its default settings.
 USUAL_RTO_S = 30.0
 _LAB_PREFIX, _LAB_STANDBY_PREFIX = "10.77.0", "10.78.0"
 LAB_VIP = f"{_LAB_PREFIX}.100"
 TOKEN_FILE = "provider.token"  # noqa: S105 (a file name, not a token)
-# The answers assumed when a file is generated without any.
+# These answers are used if the user gives none.
 DEFAULT_ANSWERS = interpret_answers({"software": "python", "uploads": "none", "hosting": "own"})
-# The source folder of a cluster's only application, by its `Software.sample`. By default the sample's name is used.
+# The source folder for each `Software.sample`, in a cluster with one application. The default is the sample's name.
 _APP_FOLDERS = {"python": "app", "php": "site", "static": "site"}
 _STAMP = "\n# `holdfast init` may rewrite this file until you edit or apply it: "
 
@@ -152,7 +152,7 @@ def first_file(
 def _resolve_layer_clashes(text: str) -> str:
     """Return the cluster file ``text`` with layers renamed until no two of them get the same ports or user IDs.
 
-    Ports and user IDs are derived from a hash of the layer's name, so two different names can yield the same ones.
+    Ports and user IDs are derived from a hash of the layer's name, so two different names can clash.
     """
     try:
         spec_of(text)

@@ -83,8 +83,8 @@ class Hardware:
 
 
 MAX_SERVERS = 30
-# A peak that is given as a number without a unit is read as a multiple of the usual traffic. Above this limit such a
-# number is rejected, because it is more likely to be a count of orders.
+# A peak without a unit is read as a multiple of the usual traffic. It is rejected if it exceeds this limit, because
+# it is then more likely to be a count of orders.
 MAX_BARE_PEAK = 50
 _PERIOD = r"^(in )?an?\b|(/ ?|\ban? )(hour|day|week|month|year)|\b(per|each|every|(dai|week|month|year|annual)ly)\b"
 _COMPARISON = r"\b(as|than|like|same|more|less|fewer|faster|slower|twice|half|minus|down|drop|declin|shrink)"
@@ -105,8 +105,8 @@ _CURRENCIES = {"€": "EUR", "euro": "EUR", "euros": "EUR", "$": "USD", "dollars
 _CURRENCIES |= {code.lower(): code for code in ("EUR", "USD", "GBP", "CHF")}
 
 
-def parse_quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
-    """Parse the quantity in ``text`` with ``read``; return its value and the surrounding text.
+def parse_quantity(parse: Callable[[str], Any], text: str) -> tuple[Any, str]:
+    """Parse the quantity in ``text`` with ``parse``; return its value and the surrounding text.
 
     For a range, such as "5 to 10 GB", the upper end is used. The surrounding text is ignored later, so it must not
     contain anything that could change the meaning: a number, a unit, a period, a comparison or a negation.
@@ -122,12 +122,12 @@ def parse_quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
         tokens = text.removeprefix(prefix).split()
         for end in range(len(tokens), 0, -1):
             head, rest = " ".join(tokens[:end]).rstrip(",;"), " ".join(tokens[end:])
-            lacks_unit = re.fullmatch(f"{NUMBER}|no|(the )?same", head) and read is not parse_server_count
+            lacks_unit = re.fullmatch(f"{NUMBER}|no|(the )?same", head) and parse is not parse_server_count
             rest_may_matter = rest and (lacks_unit or re.search(_QUALIFIER, rest))
             if not rest_may_matter:
                 with suppress(FieldError):
-                    return read(head), (prefix + rest).strip(" ,;:")
-    return read(text), ""
+                    return parse(head), (prefix + rest).strip(" ,;:")
+    return parse(text), ""
 
 
 def extract_hardware(text: str) -> tuple[Hardware | None, str]:
@@ -220,8 +220,8 @@ def parse_budget(text: str) -> Money | None:
         return None
     # A one-time budget is spread over five years, the lifetime of a server.
     quantity_text, period_s = split_period(re.sub("(once|one-off|one-time)$", "in 5 years", text))
-    signs = "|".join(map(re.escape, _CURRENCIES))
-    match = re.fullmatch(f"({signs})? ?({NUMBER}) ?(?(1)|({signs})?)", quantity_text)
+    currency_pattern = "|".join(map(re.escape, _CURRENCIES))
+    match = re.fullmatch(f"({currency_pattern})? ?({NUMBER}) ?(?(1)|({currency_pattern})?)", quantity_text)
     if not match:
         raise unclear_error(text)
     monthly = parse_number(match[2], is_count=True) * (MONTH_S / (period_s or MONTH_S))

@@ -6,7 +6,7 @@ from dataclasses import replace
 from holdfast.design.design import Design
 from holdfast.design.planning import verdict
 from holdfast.design.planning.alternatives import (
-    APP_PROCESSORS,
+    MAX_APP_PROCESSORS,
     app_server_count,
     cluster_alternative,
     hosted_alternatives,
@@ -61,7 +61,7 @@ def _list_candidates(answers: Answers, prices: Prices) -> Iterator[tuple[Servers
     if (needed_processors := processors_needed(answers, estimate_load(answers))) > MIN_SERVERS:
         # Four servers survive no more failures than three, but each of them may be one size smaller.
         counts.add(MIN_SERVERS + 1)
-    if needed_processors > APP_PROCESSORS:
+    if needed_processors > MAX_APP_PROCESSORS:
         database_servers = MIN_SERVERS if answers.databases else 0
         counts.add(max(MIN_SERVERS, database_servers + app_server_count(answers)))
     for count in sorted(counts):
@@ -88,11 +88,11 @@ def _choose_servers(answers: Answers, prices: Prices) -> Servers:
         missed_goals, is_single = dict(alternative.missed_goals).keys(), len(servers.hosts) == 1
         # A single server is avoided if it misses a goal other than the budget, or if the user already has enough
         # servers for a cluster.
-        is_unwise_single = is_single and bool(missed_goals - {"budget"} or answers.existing >= MIN_SERVERS)
+        is_unsuitable_single_server = is_single and bool(missed_goals - {"budget"} or answers.existing >= MIN_SERVERS)
         price_over_budget = alternative.monthly_price if "budget" in missed_goals else 0
         return (
             len(missed_goals - {"budget"}),
-            is_unwise_single,
+            is_unsuitable_single_server,
             price_over_budget,
             alternative.has_little_margin(answers),
             alternative.monthly_with_wages(prices),

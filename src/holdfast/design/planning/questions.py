@@ -1,4 +1,4 @@
-"""The questions of `holdfast init`. Questions whose answer can rule Holdfast out come first."""
+"""The questions of `holdfast init`. The first ones find out whether Holdfast fits at all."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -29,7 +29,10 @@ class Question:
     menu: Menu = field(default_factory=dict)
 
 
-_TRUST = {"yes": "all owners accept that: same owner, all ours", "no": "they must be isolated: different clients"}
+_TRUST_MENU = {
+    "yes": "all owners accept that: same owner, all ours",
+    "no": "they must be isolated: different clients",
+}
 _TRAFFIC = "40,000 visits a month; 200 orders a day; 50 requests a second; 300 users at once"
 _PEAK = "10 times; the same; 3,000 orders a day; 800 orders in 10 minutes; 500 users at once"
 _MACHINES = "2; 3 with 8 cores, 32 GB, 2 TB"
@@ -37,7 +40,7 @@ QUESTIONS = {
     "software": Question("Which applications will run?", "other", "1, 7; Moodle; 12 WordPress", menu=SOFTWARE),
     "database": Question("Which database, not counting caches? Name one, or one per application.", menu=DATABASES),
     "trust": Question(
-        "May applications share MySQL, though a hacked one can reach all its data?", "yes", menu=_TRUST
+        "May applications share MySQL, though a hacked one can reach all its data?", "yes", menu=_TRUST_MENU
     ),
     "staff": Question("Who will look after the servers?", "developer", menu=Staff.menu()),
     "hosting": Question("Where will the servers be?", "rented", menu=Hosting.menu()),

@@ -39,9 +39,9 @@ MAX_ANSWER_LENGTH = 400
 _NOT_KNOWN = r"|\?+|(i |we )?(don'?t|do not) (know|care)|unknown|no idea|not sure|n/a"
 _SMALL = "(very )?(tiny|small|little|low)|not much"
 # A menu of the extras (see `Extra`) that users often name in their answers about software or databases.
-_IMPLIED = {extra: extra.description for extra in (Extra.QUEUE, Extra.CACHE)}
-# The shortest duration that selects each goal for data loss, if the user gives that goal as a duration.
-_LOSSES_S = {Loss.DAY: DAY_S, Loss.HOUR: HOUR_S, Loss.SECONDS: 1, Loss.NONE: 0}
+_IMPLIED_EXTRAS_MENU = {extra: extra.description for extra in (Extra.QUEUE, Extra.CACHE)}
+# The user may give the acceptable data loss as a duration. Each goal applies from this duration upwards.
+_LOSS_THRESHOLDS_S = {Loss.DAY: DAY_S, Loss.HOUR: HOUR_S, Loss.SECONDS: 1, Loss.NONE: 0}
 _AT_PEAK = r"\b((at|during|in|on) (the |our )?(peak|busiest)\b|(?<!off.)(?<!non.)(?<!no )peak$|^peak\b)"
 _REMARK = r"\(([^()]*)\)"
 
@@ -90,28 +90,34 @@ def _parse_loss(normalized: str) -> tuple[Loss, list[str]]:
     """Parse a data loss goal, which may also be given as a duration, or as "no order may be lost"."""
     if re.match(r"0|[0-9.-]+ ?[a-z]|an? ", normalized):
         lost_s, rest = parse_quantity(parse_duration_s, normalized.replace("'s ", " of "))
-        return next(loss for loss, least_s in _LOSSES_S.items() if lost_s >= least_s), [rest]
+        return next(loss for loss, least_s in _LOSS_THRESHOLDS_S.items() if lost_s >= least_s), [rest]
     return _parse_menu_answer("loss", re.sub(r"^no (lost \w+|\w+ ((may|must|can) be )?lost)$", Loss.NONE, normalized))
 
 
 def _parse_menu_answer(key: str, normalized: str) -> tuple[Any, list[str]]:
     """Return the choice (a list of picks for a multiple-choice question), and the unused text."""
     if key in ("software", "database") and _implied_extras(normalized):
-        normalized = find_choices(normalized, _IMPLIED)[1].replace("…", "") or normalized
+        normalized = find_choices(normalized, _IMPLIED_EXTRAS_MENU)[1].replace("…", "") or normalized
     menu = QUESTIONS[key].menu
     fallback = {"business": Business.OTHER, "extras": Extra.OTHER}.get(key)
-    is_multiple = key in MULTIPLE_CHOICE_KEYS
-    picks = parse_picks(normalized, menu, fallback) if is_multiple else [parse_pick(normalized, menu, fallback)]
+    is_multiple_choice = key in MULTIPLE_CHOICE_KEYS
+    picks = (
+        parse_picks(normalized, menu, fallback) if is_multiple_choice else [parse_pick(normalized, menu, fallback)]
+    )
     leftovers = []
     for pick in picks:
         is_count_unused = pick.quantity != 1 and key not in ("software", "staff")
         leftovers.append(f"{pick.quantity} {pick.rest}".strip() if is_count_unused else pick.rest)
     leftovers += [pick.name for pick in picks if pick.choice is Extra.OTHER]
-    return picks if is_multiple else picks[0].choice, leftovers
+    return picks if is_multiple_choice else picks[0].choice, leftovers
 
 
 def _implied_extras(normalized: str) -> list[Extra]:
-    return [] if re.search(NEGATION, normalized) else list(find_choices(re.sub(_REMARK, "", normalized), _IMPLIED)[0])
+    return (
+        []
+        if re.search(NEGATION, normalized)
+        else list(find_choices(re.sub(_REMARK, "", normalized), _IMPLIED_EXTRAS_MENU)[0])
+    )
 
 
 def interpret_answers(texts: Mapping[str, str]) -> Answers:
@@ -140,12 +146,12 @@ def interpret_answers(texts: Mapping[str, str]) -> Answers:
     implied_extras = [
         extra for key in ("software", "database") for extra in _implied_extras(normalize_answer(texts.get(key, "")))
     ]
-    values["extras"] = tuple(dict.fromkeys([selection.choice for selection in values["extras"]] + implied_extras))
+    values["extras"] = tuple(dict.fromkeys([pick.choice for pick in values["extras"]] + implied_extras))
     return _mark_unused_answers(Answers(**values, apps=apps, texts=texts, unused_parts=tuple(unused)))
 
 
 def _mark_unused_answers(answers: Answers) -> Answers:
-    """Mark as unused the answers that other answers make pointless or impossible."""
+    """Mark each answer as unused if the other answers make it pointless or impossible."""
     apps, texts, unused = answers.apps, answers.texts, list(answers.unused_parts)
     if answers.peak_traffic and answers.peak == 1:
         unused.append(("peak", f"{answers.peak_traffic}, which is no more than the usual traffic"))

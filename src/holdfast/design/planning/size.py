@@ -14,15 +14,15 @@ from holdfast.model.grouping import group_by_key
 Duties = frozenset[str]
 
 # Most visitors of a shop only browse, so an order takes many visits. MIN_VISITS_PER_ORDER applies where most
-# visitors come to buy: during a rush of at most an hour, and in any business other than a shop or a site.
+# visitors come to buy: during a rush of at most an hour, and in any business other than a shop or a content website.
 VISITS_PER_ORDER, MIN_VISITS_PER_ORDER = 30, 5
 REQUESTS_PER_VISIT = {Business.SHOP: 8, Business.SITE: 4, Business.ASSOCIATION: 5, Business.WHOLESALE: 20}
 REQUESTS_PER_VISIT |= {Business.SERVICE: 40, Business.RECORDS: 60, Business.OTHER: 20}
-# The requests a second from each user who is online.
+# The request rate of one user who is online.
 REQUESTS_PER_USER_S = 0.1
 # With background jobs, the processors have JOBS_FACTOR times as much work as with requests alone.
-# An idle application, worker or cache takes IDLE_GB of memory.
-JOBS_FACTOR, IDLE_GB = 1.25, 0.25
+# An idle application, worker or cache takes IDLE_MEMORY_GB of memory.
+JOBS_FACTOR, IDLE_MEMORY_GB = 1.25, 0.25
 MAX_PLANNED_CONNECTIONS = 1000
 # The share of a day's traffic that falls in its busiest hour.
 BUSY_HOUR_SHARE = 0.12
@@ -42,8 +42,8 @@ MIN_DISK_GB, MAX_DISK_GB = 40, 30_000
 # The share of the data that should be cached in memory, and the largest useful cache.
 HOT_DATA_SHARE, MAX_HOT_GB = 0.1, 48
 # Disk space as a multiple of the data's size. DATABASE_DISK_FACTOR includes room for the transaction log and for
-# rebuilding indexes. DATABASE_BACKUPS and UPLOAD_BACKUPS each cover two weeks of compressed backups.
-DATABASE_DISK_FACTOR, DATABASE_BACKUPS, UPLOAD_BACKUPS = 1.5, 1.5, 1.2
+# rebuilding indexes. The two backup factors each cover two weeks of compressed backups.
+DATABASE_DISK_FACTOR, DATABASE_BACKUP_FACTOR, UPLOAD_BACKUP_FACTOR = 1.5, 1.5, 1.2
 # The log lines of one request, the lines that an idle cluster logs in a day, and the size of a stored line.
 LINES_PER_REQUEST, QUIET_LINES_PER_DAY, LINE_GB = 3, 600_000, 50e-9
 
@@ -66,7 +66,7 @@ def estimate_load(answers: Answers) -> Load:
 
 
 def busy_requests_per_s(traffic: Traffic, business: Business) -> float:
-    """Return the requests a second in the busiest minutes of a day with this traffic."""
+    """Return the requests per second in the busiest minutes of a day with this traffic."""
     per_s = traffic.count / traffic.period_s
     if traffic.unit is TrafficUnit.ONLINE:
         per_s *= REQUESTS_PER_USER_S
@@ -96,7 +96,7 @@ def connections_needed(answers: Answers) -> int:
 
 def backups_gb(load: Load, has_database: bool) -> float:
     """Return the size of one repository's backups: those of the uploads, and of the database if there is one."""
-    return (DATABASE_BACKUPS * load.data_gb if has_database else 0) + UPLOAD_BACKUPS * load.uploads_gb
+    return (DATABASE_BACKUP_FACTOR * load.data_gb if has_database else 0) + UPLOAD_BACKUP_FACTOR * load.uploads_gb
 
 
 def size_servers(
@@ -119,7 +119,7 @@ def size_servers(
         if "database" in role_hosts[0]:
             busy_cpus += database_cpus
             cache_gb = min(HOT_DATA_SHARE * load.data_gb, MAX_HOT_GB)
-            memory_gb += max(cache_gb, IDLE_GB * len(answers.databases))
+            memory_gb += max(cache_gb, IDLE_MEMORY_GB * len(answers.databases))
         used_gb = max(_disk_usage_gb(answers, load, duties, has_database) for duties in role_hosts)
         disk_gb = max(MIN_DISK_GB, _round_up(used_gb / MAX_DISK_USAGE, 20))
         min_cpus = busy_cpus + IDLE_PROCESSORS
@@ -150,7 +150,7 @@ def _app_memory_gb(answers: Answers, busy_cpus: float) -> float:
     idle_processes = answers.app_count - 1 + sum(len(answers.caches(app)) * app.count for app in answers.apps)
     if Extra.STAGING in answers.extras:
         idle_processes += 2
-    return busy_processes * max(app.software.worker_gb for app in answers.apps) + idle_processes * IDLE_GB
+    return busy_processes * max(app.software.worker_gb for app in answers.apps) + idle_processes * IDLE_MEMORY_GB
 
 
 def _role(duties: Duties, has_database: bool) -> str:
@@ -166,8 +166,8 @@ def _role(duties: Duties, has_database: bool) -> str:
 def _disk_usage_gb(answers: Answers, load: Load, duties: Duties, has_database: bool) -> float:
     # A staging copy needs room for the data of one application. Assume the worst case: all data belongs to the kind
     # of software that has the fewest applications, and is divided evenly among those applications.
-    sharing_apps = min((app.count for app in answers.apps if app.software.sample != "static"), default=1)
-    staged_share = 1 / sharing_apps if Extra.STAGING in answers.extras else 0.0
+    smallest_app_count = min((app.count for app in answers.apps if app.software.sample != "static"), default=1)
+    staged_share = 1 / smallest_app_count if Extra.STAGING in answers.extras else 0.0
     logs_copies = 2 if load.logs_gb > MIN_LOGS_GB else 1
     gb_by_duty = {
         # A restore test needs a second copy of the data.

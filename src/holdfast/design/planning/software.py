@@ -25,8 +25,8 @@ DEFAULT_DATABASE = Database("PostgreSQL", engine="postgres", connections=200)
 MYSQL = Database("MySQL", engine="galera", connections=500)
 NO_DATABASE, EXTERNAL = Database("none"), Database("external")
 SQLITE = Database("SQLite", alternative_protection="continuous off-site backups, such as Litestream's, on one server")
-# DATABASES and SOFTWARE are menus (see `choices.Menu`). Each value is a description, in which a colon introduces
-# other names that select the same choice.
+# DATABASES and SOFTWARE are menus (see `choices.Menu`). Each value has the form "description: alias, alias".
+# Both parts are optional. The user can select a choice by any of its aliases.
 DATABASES = {
     DEFAULT_DATABASE: "also: Postgres, PostGIS, pgvector",
     MYSQL: "also: MariaDB, Percona",
@@ -40,7 +40,7 @@ DATABASES = {
         "another database", alternative_protection="its vendor's replication"
     ): ": other, Access, Db2, Firebird, Cassandra",
 }
-# Maps a word in the answer about databases to the database extension that it stands for.
+# The name of each database extension, keyed by the word that users write for it.
 EXTENSIONS = {"postgis": "postgis", "pgvector": "vector"}
 CACHE_DESCRIPTION = "a cache for sessions or pages: Redis"
 
@@ -126,7 +126,7 @@ SOFTWARE = {
 
 @dataclass(frozen=True, slots=True)
 class FolderLayout:
-    """The folders that a PHP product writes to, its cron job, and its document root."""
+    """A PHP product's writable folders, cron job and document root."""
 
     folders: str = ""
     cron: str = ""

@@ -16,8 +16,8 @@ YEAR_S = 365 * DAY_S
 MONTH_S = YEAR_S / 12
 
 _DIGITS = r"[0-9](?:[0-9.,_' ]{0,20}[0-9])?(?:e[0-9])?"
-_MULTIPLES = {"hundred": 100, "k": 1e3, "thousand": 1e3, "m": 1e6, "mio": 1e6, "million": 1e6, "billion": 1e9}
-NUMBER = rf"{_DIGITS}(?: ?(?:{'|'.join(_MULTIPLES)})\b)?"
+_MULTIPLIERS = {"hundred": 100, "k": 1e3, "thousand": 1e3, "m": 1e6, "mio": 1e6, "million": 1e6, "billion": 1e9}
+NUMBER = rf"{_DIGITS}(?: ?(?:{'|'.join(_MULTIPLIERS)})\b)?"
 _TIME_UNITS_S = {
     "ms|milliseconds?": 0.001,
     "s|secs?|seconds?": 1.0,
@@ -29,14 +29,23 @@ _TIME_UNITS_S = {
     "quarters?": 3 * MONTH_S,
     "y|yrs?|years?|yearly|annually": YEAR_S,
 }
-_SIZES_GB = {"k": 1e-6, "m": 1e-3, "g": 1.0, "t": 1e3, "p": 1e6}
-_FACTORS = {"no( growth| peaks?)?|none|flat|stable|(the )?same": 1.0, "not much|(a )?little|slow(ly)?|hardly": 1.1}
-_FACTORS |= {"twice|doubl(es?|ing)": 2.0, "tripl(es?|ing)": 3.0, "tenfold": 10.0}
+_SIZE_UNITS_GB = {"k": 1e-6, "m": 1e-3, "g": 1.0, "t": 1e3, "p": 1e6}
+_FACTOR_PHRASES = {
+    "no( growth| peaks?)?|none|flat|stable|(the )?same": 1.0,
+    "not much|(a )?little|slow(ly)?|hardly": 1.1,
+}
+_FACTOR_PHRASES |= {"twice|doubl(es?|ing)": 2.0, "tripl(es?|ing)": 3.0, "tenfold": 10.0}
 _NUMBER_WORDS = {
     word: value for value, word in enumerate(re.split(" ", "one two three four five six seven eight nine ten"), 1)
 }
 # Phrases that stand for a number, and the number that replaces each.
-_ROUGHLY = {"half an?": 0.5, "(?:a )?few|several": 3, "a couple of": 2, "a dozen": 12, "a(?= million| thousand)": 1}
+_NUMBER_PHRASES = {
+    "half an?": 0.5,
+    "(?:a )?few|several": 3,
+    "a couple of": 2,
+    "a dozen": 12,
+    "a(?= million| thousand)": 1,
+}
 _HEDGE = (
     r"^(?:(?:about|around|roughly|approx\.?|ca\.?|maybe|just|only|at most|up to|under|less than|we (?:have|run|use)"
     r"|(?:not?|never) more than|max\.?) |[~<] ?)+| (?:at most|or so|on average|is fine|is ok)$"
@@ -48,7 +57,7 @@ NEGATION = r"\b(?:no|not|never|without|except|cannot|instead|formerly|away|\w+n'
 def normalize_answer(text: str) -> str:
     """Return ``text`` in lower case, with numbers as digits, and without hedges such as "about"."""
     text = re.sub(_HEDGE, "", " ".join(text.lower().replace("’", "'").split())).rstrip(".!")
-    for pattern, value in (_ROUGHLY | _NUMBER_WORDS).items():
+    for pattern, value in (_NUMBER_PHRASES | _NUMBER_WORDS).items():
         text = re.sub(rf"\b(?:{pattern})(?= |$)", str(value), text)
     return text
 
@@ -69,14 +78,14 @@ def parse_number(text: str, is_count: bool = False) -> float:
 
     A number such as 1.500 is rejected as ambiguous. With ``is_count`` it is read as 1500, because counts are whole.
     """
-    match = re.fullmatch(rf"({_DIGITS}) ?({'|'.join(_MULTIPLES)})?", text)
+    match = re.fullmatch(rf"({_DIGITS}) ?({'|'.join(_MULTIPLIERS)})?", text)
     if not match:
         raise unclear_error(text)
-    digits, multiplier = match[1], _MULTIPLES.get(match[2], 1)
+    digits, multiplier = match[1], _MULTIPLIERS.get(match[2], 1)
     if re.fullmatch(r"[1-9][0-9]{0,2}[.,][0-9]{3}", digits) and not (is_count and multiplier == 1):
         decimal = float(digits.replace(",", "."))
         raise FieldError(f"{digits} can be read in two ways", f"write {decimal * 1000:.0f} or {round(decimal, 2):g}")
-    # Remove the thousands separators (group 2). The decimal part (group 3) must begin with another character.
+    # Remove the thousands separators (group 2). The decimal part (group 3) must use a different separator.
     if grouped_match := re.fullmatch(r"([1-9][0-9]{0,2}([.,_' ])[0-9]{3}(?:\2[0-9]{3})*)((?!\2)[.,][0-9]+)?", digits):
         digits = grouped_match[1].replace(grouped_match[2], "") + (grouped_match[3] or "")
     if not re.fullmatch(r"[0-9]+([.,][0-9]+)?(e[0-9])?", digits):
@@ -110,8 +119,8 @@ def parse_size_gb(text: str) -> float:
     if not match:
         raise unclear_error(text)
     # A KiB is 1.024 kB, a MiB is 1.024² MB, and so on.
-    binary_factor = 1.024 ** (list(_SIZES_GB).index(match[2]) + 1) if match[3] == "ib" else 1.0
-    return parse_number(match[1]) * _SIZES_GB[match[2]] * binary_factor
+    binary_factor = 1.024 ** (list(_SIZE_UNITS_GB).index(match[2]) + 1) if match[3] == "ib" else 1.0
+    return parse_number(match[1]) * _SIZE_UNITS_GB[match[2]] * binary_factor
 
 
 def split_period(text: str) -> tuple[str, float]:
@@ -124,9 +133,9 @@ def split_period(text: str) -> tuple[str, float]:
 
 
 def parse_factor(text: str) -> float:
-    """Parse a multiplier, such as 3, x10, twice or 20 % more."""
+    """Parse a factor, such as 3, x10, twice or 20 % more."""
     text = re.sub("(?: as (?:many|much)|(?<=times) more)?(?: (?:as|than) (?:usual|normal|now)| all year)?$", "", text)
-    for pattern, value in _FACTORS.items():
+    for pattern, value in _FACTOR_PHRASES.items():
         if re.fullmatch(pattern, text):
             return value
     if match := re.fullmatch(rf"(\+)?({_DIGITS}) ?(?:%|percent)( more)?", text):
@@ -156,8 +165,8 @@ def format_months(length_s: float) -> str:
 
 def format_estimate(value: float) -> str:
     """Format an estimate with two significant figures."""
-    digits = 1 - math.floor(math.log10(value)) if value > 0 else 0
-    return f"{round(value, digits):,.15g}"
+    decimal_places = 1 - math.floor(math.log10(value)) if value > 0 else 0
+    return f"{round(value, decimal_places):,.15g}"
 
 
 def _unit_s(word: str) -> float:

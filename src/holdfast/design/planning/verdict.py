@@ -59,7 +59,7 @@ def _refuse_unsupported_software(answers: Answers) -> Iterator[Refusal]:
 
 
 def mismatches(answers: Answers, spec: Spec) -> Iterator[Refusal]:
-    """Yield a refusal for each requirement in the answers that the cluster file does not meet."""
+    """Yield a refusal for each of the user's requirements that the cluster file does not meet."""
     engines = {layer.engine for layer in spec.of_kind("database")}
     for database in answers.databases:
         if "database" in answers.texts and database.engine not in engines:
@@ -86,7 +86,7 @@ def missed_goals(proposal: Proposal) -> Iterator[Refusal]:
 
 
 def _suggest_changes(key: str, proposal: Proposal) -> Iterator[str]:
-    """Yield a sentence for each other answer that may help to meet the goal of the question ``key``."""
+    """Suggest changes to other answers that may help to meet a goal. ``key`` names the question that set it."""
     answers = proposal.answers
     if answers.servers:
         yield "Or let Holdfast choose the number of servers (`-a servers=any`)."

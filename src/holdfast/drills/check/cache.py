@@ -14,7 +14,7 @@ RULE = "cache lost"
 def check_cache(history: CacheHistory) -> tuple[CheckResult, ...]:
     """Check that every acknowledged key survives, unless it was acknowledged close to the start of a failure.
 
-    "Close" means at most ``history.bound_s`` before or after that start. Writes from just before it may not have been
+    "Close" means at most ``history.bound_s`` before or after that start. Writes just before the start may not be
     replicated yet, and are lost with the primary. Just after that start, a primary that is cut off together with its
     clients still accepts writes, until it notices the partition. The loss of a write that was acknowledged later is a
     violation, even if the failure was still going on. Otherwise a split brain would never be detected.
@@ -40,7 +40,7 @@ def check_cache(history: CacheHistory) -> tuple[CheckResult, ...]:
 def age_at_failure_s(write: Request, failures_s: Iterable[tuple[float, float]]) -> float:
     """Return how long before the start of a failure a write was acknowledged; negative if it was after the start.
 
-    A failure that ended before the write cannot explain its loss. Of the other failures, the one whose start is
+    Failures that ended before the write are ignored. Of the other failures, the one whose start is
     nearest to the write is used. Returns infinity if there is no such failure. ``failures_s`` has the start and the
     end of each failure.
     """

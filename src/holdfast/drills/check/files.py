@@ -9,8 +9,8 @@ from holdfast.drills.record import CheckResult
 RULE = "no stale file"
 # The drill's client creates files with ORIGINAL_TEXT. It then overwrites some with CHANGED_TEXT, which shortens them.
 ORIGINAL_TEXT, CHANGED_TEXT = "the original text, which is the longer one", "changed"
-# The kernel and the program that serves the mount each cache a file's attributes for a second. A listing may
-# therefore miss a change for this long.
+# The kernel and the program that serves the mount each cache a file's attributes for one second. A listing may
+# therefore miss a change for two seconds.
 ATTRIBUTE_CACHE_S = 2.0
 
 

@@ -104,7 +104,7 @@ def _unique_keys(groups: Iterable[Iterable[str]]) -> list[str]:
 
 
 def _check_vanished(index: LedgerIndex) -> CheckResult:
-    """Check that every key that some read returned is still on every member in the end."""
+    """Check that each key returned by any read is still on every member in the end."""
     seen_bits = union(read.bits for read in index.reads)
     if not index.final_keys:
         return unknown_result("vanished", NO_FINAL_READ)

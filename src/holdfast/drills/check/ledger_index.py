@@ -1,6 +1,6 @@
 """Index a ledger history for checking: every set of keys becomes a bitset, an integer with one bit per key.
 
-Bits are ordered by the start time of the writes, so the highest bit of a read is the latest write that it saw. A
+Bits are ordered by the start time of the writes, so a read's highest bit stands for the latest write it saw. A
 subset test takes one processor operation per 64 keys.
 """
 
@@ -94,25 +94,25 @@ def build_index(history: LedgerHistory) -> LedgerIndex:
     writes = tuple(sorted(history.writes, key=lambda write: write.started_s))
     position_by_key = {write.key: position for position, write in enumerate(writes)}
     reads = tuple(IndexedRead(read, encode_keys(read.keys, position_by_key)) for read in history.reads)
-    primary = tuple(indexed_read for indexed_read in reads if indexed_read.read.endpoint == PRIMARY)
+    primary_reads = tuple(indexed_read for indexed_read in reads if indexed_read.read.endpoint == PRIMARY)
     return LedgerIndex(
         writes=writes,
         acked_bits=_outcome_bitset(writes, Outcome.OK),
         refused_bits=_outcome_bitset(writes, Outcome.FAIL),
-        primary_reads=primary,
+        primary_reads=primary_reads,
         replica_reads=tuple(indexed_read for indexed_read in reads if indexed_read.read.endpoint == REPLICA),
         final_keys={member: encode_keys(keys, position_by_key) for member, keys in history.final_keys.items()},
-        known_since_s=visibility_deadlines(writes, primary),
+        known_since_s=visibility_deadlines(writes, primary_reads),
     )
 
 
-def encode_keys(keys: Sequence[str], index: Mapping[str, int]) -> Keys:
-    """Encode a multiset of keys. ``index`` maps each written key to its bit position."""
+def encode_keys(keys: Sequence[str], position_by_key: Mapping[str, int]) -> Keys:
+    """Encode a multiset of keys. ``position_by_key`` has the bit position of each written key."""
     try:
-        bits, unexpected = make_bitset(map(index.__getitem__, keys), len(index)), set()
+        bits, unexpected = make_bitset(map(position_by_key.__getitem__, keys), len(position_by_key)), set()
     except KeyError:
-        bits = make_bitset((index[key] for key in keys if key in index), len(index))
-        unexpected = set(keys) - index.keys()
+        bits = make_bitset((position_by_key[key] for key in keys if key in position_by_key), len(position_by_key))
+        unexpected = set(keys) - position_by_key.keys()
     is_unique = len(keys) == bits.bit_count() + len(unexpected)
     duplicates = () if is_unique else tuple(sorted(key for key, count in Counter(keys).items() if count > 1))
     return Keys(bits, duplicates, tuple(sorted(unexpected)))
@@ -120,12 +120,12 @@ def encode_keys(keys: Sequence[str], index: Mapping[str, int]) -> Keys:
 
 def make_bitset(positions: Iterable[int], size: int) -> int:
     """Return the bitset with the given positions set. All positions must be below ``size``."""
-    flags = bytearray(b"0") * (size + 1)
-    # This sets flags[position] for every position. An empty deque consumes the iterator three times faster than a for
-    # loop, which matters with millions of keys.
-    deque(map(flags.__setitem__, positions, repeat(ASCII_ONE)), maxlen=0)
-    flags.reverse()
-    return int(flags, 2)
+    digits = bytearray(b"0") * (size + 1)
+    # This sets digits[position] for every position. A zero-length deque consumes the iterator three times faster than
+    # a for loop, which matters with millions of keys.
+    deque(map(digits.__setitem__, positions, repeat(ASCII_ONE)), maxlen=0)
+    digits.reverse()
+    return int(digits, 2)
 
 
 def bit_positions(bits: int) -> Iterator[int]:
@@ -137,9 +137,9 @@ def bit_positions(bits: int) -> Iterator[int]:
         position = text.find("1", position + 1)
 
 
-def union(sets: Iterable[int]) -> int:
+def union(bitsets: Iterable[int]) -> int:
     """Return the union of the bitsets."""
-    return reduce(or_, sets, 0)
+    return reduce(or_, bitsets, 0)
 
 
 def visibility_deadlines(writes: Sequence[Request], primary_reads: Iterable[IndexedRead]) -> tuple[float, ...]:
@@ -147,13 +147,13 @@ def visibility_deadlines(writes: Sequence[Request], primary_reads: Iterable[Inde
 
     Reads of replicas do not count: even in a healthy cluster, a replica may show a commit before the leader does.
     """
-    known_s = [write.ended_s if write.outcome is Outcome.OK else math.inf for write in writes]
+    deadlines_s = [write.ended_s if write.outcome is Outcome.OK else math.inf for write in writes]
     seen_bits = 0
     for indexed_read in sorted(primary_reads, key=lambda indexed_read: indexed_read.read.ended_s):
         for position in bit_positions(indexed_read.bits & ~seen_bits):
-            known_s[position] = min(known_s[position], indexed_read.read.ended_s)
+            deadlines_s[position] = min(deadlines_s[position], indexed_read.read.ended_s)
         seen_bits |= indexed_read.bits
-    return tuple(known_s)
+    return tuple(deadlines_s)
 
 
 def _outcome_bitset(writes: Sequence[Request], outcome: Outcome) -> int:

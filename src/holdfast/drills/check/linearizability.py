@@ -26,7 +26,7 @@ RegisterState = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """An operation to linearize.
+    """A read or an acknowledged write to linearize.
 
     ``state_after`` is the register's (value, version) after the operation. ``expected_value`` is the value that a
     compare-and-set must find; it is None for a read.
@@ -44,12 +44,12 @@ class SearchState:
 
     - ``ordered_bits``: a bitset of the calls that are already in the order.
     - ``indeterminate_bits``: a bitset of the indeterminate writes that are assumed to have taken effect.
-    - ``value``: the register's (value, version) after these operations.
+    - ``register``: the register's (value, version) after these operations.
     """
 
     ordered_bits: int
     indeterminate_bits: int
-    value: RegisterState
+    register: RegisterState
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,12 +72,12 @@ class SearchResult:
     """The result of the search.
 
     ``linearizable`` is None if the search gave up. ``ordered_calls`` counts the calls in the longest valid order that
-    was found, and ``value`` is the register's (value, version) at the end of that order.
+    was found, and ``register`` is the register's (value, version) at the end of that order.
     """
 
     linearizable: bool | None
     ordered_calls: int
-    value: RegisterState
+    register: RegisterState
 
 
 def find_linearization(
@@ -94,13 +94,13 @@ def find_linearization(
         state = stack.pop()
         best = max(best, state, key=lambda candidate: candidate.ordered_bits.bit_count())
         if state.ordered_bits.bit_count() == len(problem.calls):
-            return SearchResult(True, len(problem.calls), state.value)
+            return SearchResult(True, len(problem.calls), state.register)
         if len(visited) > MAX_STATES:
-            return SearchResult(None, best.ordered_bits.bit_count(), best.value)
+            return SearchResult(None, best.ordered_bits.bit_count(), best.register)
         successors = {_apply_reads(problem, candidate) for candidate in _write_successors(problem, state)} - visited
         visited |= successors
         stack.extend(sorted(successors, key=lambda candidate: (candidate.ordered_bits, candidate.indeterminate_bits)))
-    return SearchResult(False, best.ordered_bits.bit_count(), best.value)
+    return SearchResult(False, best.ordered_bits.bit_count(), best.register)
 
 
 def _build_problem(
@@ -148,29 +148,29 @@ def _ready_calls(problem: SearchProblem, ordered_bits: int) -> tuple[list[int], 
 
 
 def _apply_reads(problem: SearchProblem, state: SearchState) -> SearchState:
-    """Linearize every read that matches the current value. Reads change nothing, so deferring them never helps."""
+    """Linearize every read that matches the register. Reads change nothing, so deferring them never helps."""
     ordered_bits, has_progressed = state.ordered_bits, True
     while has_progressed:
         ready_positions, _ = _ready_calls(problem, ordered_bits)
         has_progressed = False
         for position in ready_positions:
             call = problem.calls[position]
-            if call.expected_value is None and call.state_after == state.value:
+            if call.expected_value is None and call.state_after == state.register:
                 ordered_bits |= 1 << position
                 has_progressed = True
-    return SearchState(ordered_bits, state.indeterminate_bits, state.value)
+    return SearchState(ordered_bits, state.indeterminate_bits, state.register)
 
 
 def _write_successors(problem: SearchProblem, state: SearchState) -> Iterator[SearchState]:
     """Yield the states that one more write can lead to."""
     ready_positions, deadline_s = _ready_calls(problem, state.ordered_bits)
-    value, version = state.value
+    value, version = state.register
     for position in ready_positions:
         call = problem.calls[position]
         _, new_version = call.state_after
         if call.expected_value == value and new_version == version + 1:
             yield SearchState(state.ordered_bits | 1 << position, state.indeterminate_bits, call.state_after)
-    # An indeterminate write cannot have created a version that was acknowledged to another write.
+    # An indeterminate write cannot have created the same version as an acknowledged write.
     if version + 1 in problem.acked_versions:
         return
     # Indeterminate writes that expect the same value and write the same value are interchangeable. Try only one of
@@ -181,5 +181,5 @@ def _write_successors(problem: SearchProblem, state: SearchState) -> Iterator[Se
         if not state.indeterminate_bits >> position & 1
     ]
     candidates = {write.value: position for position, write in unused_writes if write.started_s <= deadline_s}
-    for after_value, position in candidates.items():
-        yield SearchState(state.ordered_bits, state.indeterminate_bits | 1 << position, (after_value, version + 1))
+    for new_value, position in candidates.items():
+        yield SearchState(state.ordered_bits, state.indeterminate_bits | 1 << position, (new_value, version + 1))

@@ -26,7 +26,7 @@ def lost_tail(history: LedgerHistory, site_lost_s: float) -> History:
 def without_tail(history: LedgerHistory, site_lost_s: float) -> LedgerHistory:
     """Return the history as if the lost tail had never been written. Every ledger rule must hold for the result.
 
-    Reads after ``site_lost_s`` are left unchanged. If such a read contains a key of the tail, the abandoned site
+    Reads after ``site_lost_s`` are left unchanged. If such a read contains a key of the tail, the failed site
     served it, and the checker must report that.
     """
     tail = {write.key for write in lost_tail(history, site_lost_s)}

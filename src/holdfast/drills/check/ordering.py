@@ -1,7 +1,7 @@
 """Ordering rules for the ledger: which keys a read must contain, and whether one order explains all reads.
 
 The ledger is a set to which clients only add keys. A *primary read* reads the whole set at the primary endpoint,
-which is the address that leads to the database's leader. Sets of keys are stored as bitsets; see `ledger_index`.
+which is the address of the database's leader. Sets of keys are stored as bitsets; see `ledger_index`.
 
 docs/explanation/checker.md explains the rules. One operation precedes another only if it ended strictly
 before the other began. Overlapping operations may take effect in either order, so they cause no false alarm.
@@ -60,7 +60,7 @@ def _find_incomplete_reads(
 
 
 def _earliest_effect_s(index: LedgerIndex, indexed_read: IndexedRead) -> float:
-    """Return the earliest time at which a read can take effect: after it and all writes that it saw have begun."""
+    """Return the earliest time at which a read can take effect: when the read and every write it saw have begun."""
     if not indexed_read.bits:
         return indexed_read.read.started_s
     latest_write = index.writes[indexed_read.bits.bit_length() - 1]
@@ -123,7 +123,7 @@ def _bits_from(bits: int, position: int) -> int:
 
 
 def check_dual_primary(index: LedgerIndex) -> CheckResult:
-    """Check that no write succeeds on an old timeline if it began after a newer timeline had acknowledged a write.
+    """Check that once a timeline has acknowledged a write, no later write succeeds on an older timeline.
 
     A timeline is a number that the database reports with each write. It rises when a new leader takes over.
     """

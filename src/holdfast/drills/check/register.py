@@ -38,7 +38,7 @@ class Register:
 
     @property
     def operation_count(self) -> int:
-        """The number of reads and of writes that may have taken effect."""
+        """The number of reads, acknowledged writes and indeterminate writes."""
         return len(self.acked_writes) + len(self.indeterminate_writes) + len(self.reads)
 
 
@@ -64,8 +64,8 @@ class Rule:
     """A rule that checks one register at a time.
 
     - ``count_items``: counts the operations that the rule checks. The sum over all registers replaces ``{total}`` in
-      ``kept_text`` and ``broken_text``, which are the messages if the rule holds and if it does not.
-    - ``find_violations``: describes each violation. Their number replaces ``{count}`` in ``broken_text``.
+      ``kept_text`` and ``broken_text``, the messages for a rule that was kept or broken.
+    - ``find_violations``: describes the violations. Their number replaces ``{count}`` in ``broken_text``.
     - ``unknown_text``: the message if there was nothing to check.
     """
 
@@ -156,10 +156,10 @@ def _find_value_conflicts(register: Register) -> Iterator[str]:
                 f"{write.session} expected {write.expected_value} when it created version {write.version}, "
                 f"but the previous value was {previous_value}"
             )
-    known_values = dict(values)
+    written_or_read_values = dict(values)
     for read in register.reads:
         # If a version has no known writer, its first read determines its value.
-        known_value = known_values.setdefault(read.version, read.value)
+        known_value = written_or_read_values.setdefault(read.version, read.value)
         if known_value != read.value:
             yield f"version {read.version} was read as {read.value} by {read.session}, but it is {known_value}"
         elif read.version not in values and not _may_have_been_written(register, read.value, read.ended_s):
@@ -184,7 +184,7 @@ def _version_events(register: Register) -> tuple[VersionEvent, ...]:
 
 
 def _find_stale_events(register: Register) -> Iterator[tuple[VersionEvent, str]]:
-    """Yield, with a description, each event whose version was already outdated when the event began.
+    """Yield (event, description) for each event whose version was already outdated when the event began.
 
     A write must create a higher version than the newest known one. A read must see at least the newest known one.
     """
@@ -289,7 +289,7 @@ def _check_linearizable(registers: Sequence[Register], max_operations: int) -> C
         if result.linearizable is None:
             unchecked_keys.append(register.key)
         elif not result.linearizable:
-            ending = f"ending at version {result.value[1]} ({result.value[0]})"
+            ending = f"ending at version {result.register[1]} ({result.register[0]})"
             violations.append(
                 f"{register.key}: no order explains more than {result.ordered_calls} operations, {ending}"
             )

@@ -1,4 +1,4 @@
-"""The client histories that the checker reads. Times are seconds of one monotonic clock."""
+"""The client histories that the checker reads. Times are in seconds, on one monotonic clock."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

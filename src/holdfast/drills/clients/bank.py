@@ -1,4 +1,4 @@
-"""The bank workload: transactions transfer money between accounts, so the total must never change."""
+"""The bank workload: clients move money between accounts, so the total must never change."""
 
 import random
 import time
@@ -19,9 +19,9 @@ from holdfast.model.sql import SqlDialect
 from holdfast.wire.base import RefusedError, UnansweredError
 from holdfast.wire.sql import SqlSession
 
-# The paths (types of request) under which this load records its requests.
+# The types of request that this load records in `Request.path`.
 TRANSFER, READ = "transfer", "bank read"
-ACCOUNTS, DEPOSIT = 5, 100
+ACCOUNT_COUNT, INITIAL_BALANCE = 5, 100
 MAX_AMOUNT = 5
 TABLES = (
     "CREATE TABLE account (id int PRIMARY KEY, balance int NOT NULL CHECK (balance >= 0))",
@@ -70,7 +70,9 @@ class Bank(SqlLoad):
     @property
     def history(self) -> BankHistory:
         """The history that the clients recorded."""
-        return BankHistory(ACCOUNTS * DEPOSIT, self._transfers_ok, tuple(self._reads), self._final_balances)
+        return BankHistory(
+            ACCOUNT_COUNT * INITIAL_BALANCE, self._transfers_ok, tuple(self._reads), self._final_balances
+        )
 
     async def start(self, begun_s: float) -> None:
         """See `Load.start`. The sessions and tables must exist already."""
@@ -80,7 +82,7 @@ class Bank(SqlLoad):
     async def _transfer(self, number: int, intended_s: float) -> None:
         if (slot := self.take_slot(number)) is None:
             return
-        source, target = self._random.sample(range(ACCOUNTS), 2)
+        source, target = self._random.sample(range(ACCOUNT_COUNT), 2)
         changes = transfer_changes(source, target, self._random.randint(1, MAX_AMOUNT))
         started_s = self._clock()
         result = await self._pool.use(slot, partial(_run_transfer, changes=changes, timeout_s=self._pace.give_up_s))
@@ -90,13 +92,13 @@ class Bank(SqlLoad):
     async def _read(self, number: int, intended_s: float) -> None:
         if (slot := self.take_slot(number)) is None:
             return
-        session, started_s = slot.session, self._clock()
+        session_name, started_s = slot.session, self._clock()
         result = await self._pool.use(slot, self._query_balances)
         balances, address = result.value or ((), "")
         node = self._connector.endpoints.host_name(address)
         ended_s = self.record_result(RequestKind.READ, READ, intended_s, started_s, result, host=node)
         if result.value is not None:
-            self._reads.append(BankRead(session, started_s, ended_s, balances, node))
+            self._reads.append(BankRead(session_name, started_s, ended_s, balances, node))
 
     async def read_back(self) -> None:
         """Read all balances at the leader. Raises LoadError."""

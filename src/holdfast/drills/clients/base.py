@@ -17,7 +17,7 @@ from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 Clock = Callable[[], float]
 # A function that sends one request. It takes the request's sequence number and its scheduled start time.
 SendRequest = Callable[[int, float], Awaitable[None]]
-# The name of the schema and the key prefix under which loads create their data in the cluster.
+# Loads keep their data under this name: it is their schema, their key prefix and their folder.
 DRILL_NAMESPACE = "holdfast_drill"
 # How long requests may take to end after their connections were aborted. Normally that takes one round trip.
 STOP_GRACE_S = 5.0
@@ -118,7 +118,7 @@ class RequestScheduler:
             raise self._first_error
 
     async def close(self) -> None:
-        """Cancel the schedule and all running requests."""
+        """Cancel all schedules and all running requests."""
         await _cancel_all([*self._schedules, *self._running])
 
 
@@ -143,13 +143,13 @@ class Load:
 
     @property
     def histories(self) -> Mapping[str, History]:
-        """All requests that have ended, by path. A path names a type of request, such as ``sql write``."""
-        # The dictionary is copied first, because lab tests read it from another thread while paths are being added.
-        return {path: tuple(requests) for path, requests in list(self._requests.items())}
+        """All requests that have ended, by request type (`Request.path`), such as ``sql write``."""
+        # The dictionary is copied first, because lab tests read it from another thread while it grows.
+        return {request_type: tuple(requests) for request_type, requests in list(self._requests.items())}
 
     @property
     def final_keys(self) -> Mapping[str, frozenset[str] | None]:
-        """The keys read back in the end, by write path; None if they could not be read."""
+        """The keys read back in the end, for each type of write request; None if they could not be read."""
         return {}
 
     def record(self, request: Request) -> None:

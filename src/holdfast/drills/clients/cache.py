@@ -11,7 +11,7 @@ from holdfast.drills.history import RequestKind
 from holdfast.wire.cache import CacheAddress, CacheSession, open_cache
 
 T = TypeVar("T")
-# The path (type of request) under which this load records its requests.
+# The type of request that this load records in `Request.path`.
 WRITE = "cache write"
 # Keys live longer than any drill. Expiry removes the keys that an aborted drill leaves behind.
 EXPIRE_S = 3600
@@ -63,11 +63,11 @@ class CacheLoad(SessionLoad[CacheSession]):
         if (slot := self.take_slot(number)) is None:
             return
         slot.write_count += 1
-        session, started_s = slot.session, self._clock()
-        key = f"{self._prefix}{session}:{slot.write_count}"
+        session_name, started_s = slot.session, self._clock()
+        key = f"{self._prefix}{session_name}:{slot.write_count}"
         timeout_s = self._pace.give_up_s
         result = await self._pool.use(slot, lambda cache: cache.put(key, "1", EXPIRE_S, timeout_s=timeout_s))
-        self.record_result(RequestKind.WRITE, WRITE, intended_s, started_s, result, key=key, session=session)
+        self.record_result(RequestKind.WRITE, WRITE, intended_s, started_s, result, key=key, session=session_name)
 
     async def read_back(self) -> None:
         """Read the surviving keys. If that fails on every host, store the reason in ``read_errors``."""

@@ -13,9 +13,9 @@ from holdfast.drills.clients.shop import Orders
 from holdfast.drills.history import Outcome, Request, RequestKind
 from holdfast.wire.http import HttpRequester
 
-# The paths (types of request) under which this load records its requests. They are not URL paths.
+# The types of request that this load records in `Request.path`.
 READ, STATIC, WRITE = "read page", "read static", "write order"
-# The final read of the orders is recorded under this name instead of a member's, because it goes through the edge.
+# The final read of the orders is recorded under this name, because it goes through the edge and not to a member.
 EDGE = "edge"
 # The session name of the client that lists the orders; see `CustomerLoad`.
 AUDITOR = "auditor"
@@ -29,7 +29,7 @@ MAX_CONCURRENT_RETRIES = 4
 class CustomerLoad(Load):
     """The customers of the sample shop. For any other application, they only read its start ``page``.
 
-    Customers keep their request rate however the shop responds. Meanwhile one more client, the auditor, repeatedly
+    Customers keep their request rate even if the shop is slow or down. One more client, the auditor, repeatedly
     lists all orders of this run. Its reads are recorded only while the list fits in one response (1,000 orders),
     because several responses are not a consistent snapshot.
     """
@@ -72,12 +72,12 @@ class CustomerLoad(Load):
         page, started_s = self._pages[number % len(self._pages)], self._clock()
         judge = shop.judge_shop_page if self.is_shop else shop.judge_availability
         attempt = await shop.read_page(self._client, page, self._pace.customers.read_timeout_s, judge)
-        path = STATIC if page == STATIC_PAGE else READ
-        request = Request(RequestKind.READ, path, intended_s, started_s, self._clock(), attempt.outcome)
+        request_type = STATIC if page == STATIC_PAGE else READ
+        request = Request(RequestKind.READ, request_type, intended_s, started_s, self._clock(), attempt.outcome)
         self.record(replace(request, host=attempt.host, reason=attempt.reason))
 
     async def _order(self, _number: int, intended_s: float) -> None:
-        """Place an order, and retry it with the same key while it is indeterminate, up to ``give_up_s``."""
+        """Place an order, and retry it with the same key while the outcome is unknown, for up to ``give_up_s``."""
         key, pace, started_s = f"{self._key_prefix}{uuid4().hex}", self._pace.customers, self._clock()
         attempt = first_attempt = await shop.place_order(self._client, key, pace.write_timeout_s)
         tries, in_doubt = 1, attempt.outcome is Outcome.INDETERMINATE
@@ -98,9 +98,9 @@ class CustomerLoad(Load):
 
     async def _audit(self, _number: int, _intended_s: float) -> None:
         started_s = self._clock()
-        page, _ = await shop.read_orders_page(self._client, self._last_preexisting_order)
-        if page is not None and len(page) < shop.PAGE_SIZE:
-            self._reads.append(SetRead(AUDITOR, PRIMARY, started_s, self._clock(), self._own_keys(page)))
+        orders, _ = await shop.read_orders_page(self._client, self._last_preexisting_order)
+        if orders is not None and len(orders) < shop.PAGE_SIZE:
+            self._reads.append(SetRead(AUDITOR, PRIMARY, started_s, self._clock(), self._own_keys(orders)))
 
     def _own_keys(self, orders: list[tuple[str, int]] | Orders) -> tuple[str, ...]:
         """Return the keys of those orders that were placed in this run."""

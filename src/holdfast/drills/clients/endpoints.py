@@ -81,7 +81,7 @@ class Endpoints:
     - ``client_hosts``: the hosts that have a router to the layer.
     - ``port``: the port on which that router listens.
     - ``servers``: the layer's members.
-    - ``secret_name``: the name of the password of ``user`` in the vault.
+    - ``secret_name``: the vault entry that holds the password of ``user``.
     """
 
     client_hosts: tuple[str, ...]
@@ -107,17 +107,17 @@ class SqlEndpoints(Endpoints):
 def sql_endpoints(design: Design) -> SqlEndpoints | None:
     """Return the database's endpoints, or None if the design has no database or no route to it."""
     servers = _server_bindings(design, SqlTerms)
-    routes = _router_bindings(design, LocalSqlTerms, servers)
-    if not routes or not servers:
+    routers = _router_bindings(design, LocalSqlTerms, servers)
+    if not routers or not servers:
         return None
-    route, terms = routes[0].offer, servers[0].offer.terms
+    router_offer, terms = routers[0].offer, servers[0].offer.terms
     return SqlEndpoints(
-        client_hosts=tuple(binding.host.name for binding in routes),
-        port=route.port,
+        client_hosts=tuple(binding.host.name for binding in routers),
+        port=router_offer.port,
         servers=tuple(map(_member_endpoint, servers)),
         user=terms.account,
         secret_name=terms.secret(terms.account),
-        replica_port=route.terms.replica_port,
+        replica_port=router_offer.terms.replica_port,
         database=terms.account,
         dialect=terms.dialect,
     )
@@ -126,34 +126,34 @@ def sql_endpoints(design: Design) -> SqlEndpoints | None:
 def cache_endpoints(design: Design) -> Endpoints | None:
     """Return the cache's endpoints, or None if the design has no cache or no route to it."""
     servers = _server_bindings(design, CacheTerms)
-    routes = _router_bindings(design, LocalCacheTerms, servers)
-    if not routes or not servers:
+    routers = _router_bindings(design, LocalCacheTerms, servers)
+    if not routers or not servers:
         return None
     terms = servers[0].offer.terms
     return Endpoints(
-        client_hosts=tuple(binding.host.name for binding in routes),
-        port=routes[0].offer.port,
+        client_hosts=tuple(binding.host.name for binding in routers),
+        port=routers[0].offer.port,
         servers=tuple(map(_member_endpoint, servers)),
         user=terms.user,
         secret_name=terms.secret,
     )
 
 
-def _server_bindings(design: Design, terms: type[T]) -> list[Binding[T]]:
-    """Return one binding for each server whose offer has terms of the class ``terms``.
+def _server_bindings(design: Design, terms_class: type[T]) -> list[Binding[T]]:
+    """Return one binding for each server whose offer has terms of the given class.
 
     If the design has several databases or caches, only the default one is included; see `is_additional_layer`.
     """
-    bindings = _unique_by_server(bindings_of_kind(design.bindings, terms))
+    bindings = _unique_by_server(bindings_of_kind(design.bindings, terms_class))
     return [binding for binding in bindings if not is_additional_layer(design, binding.server.component)]
 
 
-def _router_bindings(design: Design, terms: type[T], servers: Sequence[Binding[Terms]]) -> list[Binding[T]]:
-    """Return one binding for each router to the layer of ``servers``. ``terms`` selects the kind of router."""
+def _router_bindings(design: Design, terms_class: type[T], servers: Sequence[Binding[Terms]]) -> list[Binding[T]]:
+    """Return one binding for each router to the layer of ``servers``. ``terms_class`` selects the kind of router."""
     # A router's offer matches if it names the servers' layer, or no layer at all.
     layers = ("", *(design.contexts[binding.server].layer.name for binding in servers[:1]))
     return _unique_by_server(
-        binding for binding in bindings_of_kind(design.bindings, terms) if binding.offer.layer in layers
+        binding for binding in bindings_of_kind(design.bindings, terms_class) if binding.offer.layer in layers
     )
 
 

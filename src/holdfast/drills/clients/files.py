@@ -11,17 +11,17 @@ from holdfast.wire.base import WireError
 # Each file is changed only once, so it does not matter if a fault delays some changes and reorders them.
 FILE_COUNT = 45
 CHANGES_PER_S, LISTINGS_PER_S = 0.5, 1.0
-# The arguments are the test folder, the text of the files, and their names. The script fails unless the folder's
+# The arguments are the test folder, the files' text, and the files' names. The script fails unless the folder's
 # parent is mounted.
-_CREATE = """set -e
+_CREATE_SCRIPT = """set -e
 mountpoint -q "${1%/*}"
 rm -rf "$1"
 mkdir "$1"
 for name in $3; do echo "$2" >"$1/$name"; done
 """
-_WRITE = 'echo "$2" | dd of="$1" conv=fsync status=none'
+_WRITE_SCRIPT = 'echo "$2" | dd of="$1" conv=fsync status=none'
 # This script prints the content of all files in the form NAME:TEXT.
-_LIST = 'cd "$1" && grep --recursive --text ""'
+_LIST_SCRIPT = 'cd "$1" && grep --recursive --text ""'
 
 
 class FileLoad(Load):
@@ -43,7 +43,10 @@ class FileLoad(Load):
     async def prepare(self) -> None:
         """Create the files that will be shortened or deleted. Raises LoadError."""
         names = [name for name in map(_file_name, range(FILE_COUNT)) if not name.startswith("added")]
-        if await self._run(self._hosts[0], shell_argv(_CREATE, self._folder, ORIGINAL_TEXT, " ".join(names))) is None:
+        if (
+            await self._run(self._hosts[0], shell_argv(_CREATE_SCRIPT, self._folder, ORIGINAL_TEXT, " ".join(names)))
+            is None
+        ):
             raise LoadError(f"cannot create files in {self._folder} on {self._hosts[0]}")
 
     async def start(self, begun_s: float) -> None:
@@ -70,7 +73,7 @@ class FileLoad(Load):
         content = None if name.startswith("deleted") else CHANGED_TEXT
         # Each host in turn makes three changes: it shortens a file, deletes one, and adds one.
         host = self._hosts[number // 3 % len(self._hosts)]
-        if await self._run(host, shell_argv(_WRITE, path, content) if content else ("rm", path)) is not None:
+        if await self._run(host, shell_argv(_WRITE_SCRIPT, path, content) if content else ("rm", path)) is not None:
             self._changes.append(FileChange(name, content, self._clock()))
 
     async def _list_in_turn(self, number: int, _intended_s: float) -> None:
@@ -79,7 +82,7 @@ class FileLoad(Load):
     async def _list(self, host: str) -> bool:
         """Read all files on a host and record their contents. Return whether they could be read."""
         started_s = self._clock()
-        stdout = await self._run(host, shell_argv(_LIST, self._folder))
+        stdout = await self._run(host, shell_argv(_LIST_SCRIPT, self._folder))
         if stdout is None:
             return False
         contents = dict(line.split(":", 1) for line in stdout.splitlines())

@@ -11,14 +11,14 @@ from holdfast.drills.clients.sql import READ_TIMEOUT_S, SqlConnector, SqlLoad, e
 from holdfast.drills.history import RequestKind
 from holdfast.wire.sql import SqlSession
 
-# The paths (types of request) under which this load records its requests.
+# The types of request that this load records in `Request.path`.
 WRITE, READ, READ_REPLICA = "sql write", "sql read", "sql read replica"
-# The path of reads in a long-lived session that never writes. A session that writes blocks when its leader loses the
-# synchronous standbys. This session does not block, so it keeps reading from a deposed leader until the router
-# disconnects it.
+# Reads in a long-lived session that never writes. A session that writes blocks when its leader loses the
+# synchronous standbys. A read-only session does not block, so it keeps reading from a deposed leader until the
+# router disconnects it.
 READ_LONG_LIVED = "sql read in a kept session"
 # The table has no unique constraint, because a row that is written twice must appear twice. `create_tables` replaces
-# {row_key} with a generated key column if the engine requires a primary key, and otherwise removes it.
+# {row_key} with a generated column if the engine requires a primary key, and with nothing otherwise.
 TABLES = ("CREATE TABLE ledger (run text, session text, seq int{row_key})",)
 
 
@@ -68,11 +68,11 @@ class Ledger(SqlLoad):
         if (slot := self.take_slot(number)) is None:
             return
         slot.write_count += 1
-        session, started_s = slot.session, self._clock()
-        row, statement = (self._run_name, session, slot.write_count), self._connector.dialect.insert
+        session_name, started_s = slot.session, self._clock()
+        row, statement = (self._run_name, session_name, slot.write_count), self._connector.dialect.insert
 
-        async def insert(connection: SqlSession) -> tuple[int | None, str]:
-            timeline, address = (await execute(connection, statement, *row, timeout_s=self._pace.give_up_s)).rows[0]
+        async def insert(session: SqlSession) -> tuple[int | None, str]:
+            timeline, address = (await execute(session, statement, *row, timeout_s=self._pace.give_up_s)).rows[0]
             return None if timeline is None else int(timeline), str(address)
 
         result = await self._pool.use(slot, insert)
@@ -86,25 +86,25 @@ class Ledger(SqlLoad):
             result,
             key=key,
             host=host,
-            session=session,
+            session=session_name,
             timeline=timeline,
         )
 
     async def _read(
-        self, pool: SessionPool[SqlSession], path: str, endpoint: str, number: int, intended_s: float
+        self, pool: SessionPool[SqlSession], request_type: str, endpoint: str, number: int, intended_s: float
     ) -> None:
         if (slot := self.take_slot(number, pool)) is None:
             return
-        session, started_s = slot.session, self._clock()
+        session_name, started_s = slot.session, self._clock()
         result = await pool.use(slot, self._query_keys)
         keys, address = result.value or ((), "")
         node = self._connector.endpoints.host_name(address)
-        ended_s = self.record_result(RequestKind.READ, path, intended_s, started_s, result, host=node)
+        ended_s = self.record_result(RequestKind.READ, request_type, intended_s, started_s, result, host=node)
         if result.value is not None:
-            # Different pools use the same session names. The path is added to the names of the read-only sessions, so
+            # Different pools use the same session names. Read-only sessions get the request type as a suffix, so
             # that the checker does not take them for the writers' sessions, which must see their own writes.
-            name = session if path == READ else f"{session} of {path}"
-            self._reads.append(SetRead(name, endpoint, started_s, ended_s, keys, node))
+            unique_name = session_name if request_type == READ else f"{session_name} of {request_type}"
+            self._reads.append(SetRead(unique_name, endpoint, started_s, ended_s, keys, node))
 
     async def read_back(self) -> None:
         """Read all keys directly from every member, once that member has caught up with the leader."""

@@ -32,7 +32,7 @@ from holdfast.wire.http import FailoverHttpClient, HttpClient
 class Loads:
     """The clients for all layers of a design. They run from `start` to `stop`; histories are readable at any time.
 
-    Requests are recorded by *path*, which is the name of a type of request, such as ``sql write``.
+    Requests are grouped by their type (`Request.path`), such as ``sql write``.
 
     When the cluster has recovered, call `read_back`, read the histories, and call `clear`. Always call `close`. The
     attributes ``ledger``, ``registers``, ``bank``, ``cache`` and ``files`` are None if that load does not run.
@@ -94,7 +94,7 @@ class Loads:
 
     @property
     def active_loads(self) -> tuple[Load, ...]:
-        """All active loads."""
+        """The loads that run in this drill."""
         return tuple(load for _, load in self._named_loads)
 
     @property
@@ -161,29 +161,29 @@ class Loads:
 
     @property
     def histories(self) -> Mapping[str, History]:
-        """All requests that have ended, by the name of their path (``write order``, ``sql write``, …)."""
+        """All requests that have ended, by request type (``write order``, ``sql write``, …)."""
         return {
-            qualify_path(path, application): history
+            qualify_path(request_type, application): history
             for application, load in self._named_loads
-            for path, history in load.histories.items()
+            for request_type, history in load.histories.items()
         }
 
     @property
     def final_keys(self) -> Mapping[str, frozenset[str] | None]:
-        """The keys read back in the end, by write path; None if they could not be read."""
+        """The keys read back in the end, for each type of write request; None if they could not be read."""
         return {
-            qualify_path(path, application): keys
+            qualify_path(request_type, application): keys
             for application, load in self._named_loads
-            for path, keys in load.final_keys.items()
+            for request_type, keys in load.final_keys.items()
         }
 
     def statistics(self, first_fault_s: float | None) -> tuple[PathStatistics, ...]:
-        """Return the statistics of every path, up to the stop, or up to now while the loads are running."""
+        """Return the statistics of each request type, until the loads stopped or, if they still run, until now."""
         end_s = self.ended_s or self._clock()
         final_keys = self.final_keys
         return tuple(
-            path_statistics(path, history, self.begun_s, end_s, first_fault_s, final_keys.get(path))
-            for path, history in self.histories.items()
+            path_statistics(request_type, history, self.begun_s, end_s, first_fault_s, final_keys.get(request_type))
+            for request_type, history in self.histories.items()
         )
 
 

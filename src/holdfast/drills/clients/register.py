@@ -17,7 +17,7 @@ from holdfast.drills.clients.sql import (
 from holdfast.drills.history import Outcome, RequestKind
 from holdfast.wire.sql import SqlSession
 
-# The paths (types of request) under which this load records its requests.
+# The types of request that this load records in `Request.path`.
 READ, SET = "register read", "register set"
 NAMES = ("x", "y", "z")
 INITIAL_STATE = ("0", 0)
@@ -69,24 +69,24 @@ class Registers(SqlLoad):
             await self._set(slot, key, value)
 
     async def _read(self, slot: Slot[SqlSession], key: str, intended_s: float) -> str | None:
-        session, started_s = slot.session, self._clock()
+        session_name, started_s = slot.session, self._clock()
         result = await self._pool.use(slot, partial(_read_register, key=key))
         ended_s = self.record_result(RequestKind.READ, READ, intended_s, started_s, result, key=key)
         if result.value is None:
             return None
         value, version = result.value
-        self._reads.append(RegisterRead(session, key, value, version, started_s, ended_s))
+        self._reads.append(RegisterRead(session_name, key, value, version, started_s, ended_s))
         return value
 
     async def _set(self, slot: Slot[SqlSession], key: str, expected_value: str) -> None:
         slot.write_count += 1
-        session, started_s = slot.session, self._clock()
-        value = f"{session}:{slot.write_count}"
+        session_name, started_s = slot.session, self._clock()
+        value = f"{session_name}:{slot.write_count}"
         statement, timeout_s = self._connector.dialect.compare_and_set, self._pace.give_up_s
 
-        async def compare_and_set(connection: SqlSession) -> int | None:
+        async def compare_and_set(session: SqlSession) -> int | None:
             """Return the register's new version, or None if it did not have the expected value."""
-            rows = (await execute(connection, statement, value, key, expected_value, timeout_s=timeout_s)).rows
+            rows = (await execute(session, statement, value, key, expected_value, timeout_s=timeout_s)).rows
             return int(rows[0][0]) if rows else None
 
         result = await self._pool.use(slot, compare_and_set)
@@ -94,7 +94,7 @@ class Registers(SqlLoad):
             result = Result(Outcome.FAIL, reason="the register had another value")
         ended_s = self.record_result(RequestKind.WRITE, SET, started_s, started_s, result, key=key)
         self._writes.append(
-            RegisterWrite(session, key, value, expected_value, result.value, started_s, ended_s, result.outcome)
+            RegisterWrite(session_name, key, value, expected_value, result.value, started_s, ended_s, result.outcome)
         )
 
     async def read_back(self) -> None:

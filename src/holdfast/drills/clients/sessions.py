@@ -1,4 +1,4 @@
-"""Session pools of clients: the host of each session, its use by requests, and reconnection after a failure."""
+"""Session pools, which lend sessions to the requests of a load and reconnect after a failure."""
 
 import asyncio
 import time
@@ -32,7 +32,7 @@ T = TypeVar("T")
 # The longest time for which one login delays the next; see `LoginQueue`.
 TURN_S = 1.0
 # The pause before `run_from_any_host` tries all hosts again.
-PAUSE_S = 0.5
+RETRY_PAUSE_S = 0.5
 
 
 async def run_from_any_host(
@@ -44,7 +44,7 @@ async def run_from_any_host(
 ) -> T:
     """Run ``work`` in a session from any host, retrying for ``timeout_s``. Raises LoadError.
 
-    ``opener`` opens a session from a host. ``work`` may raise LoadError to ask for another try. ``service_name`` is
+    ``opener`` connects from a given host. ``work`` may raise LoadError to ask for another try. ``service_name`` is
     used in the error message.
     """
     deadline_s = time.monotonic() + timeout_s
@@ -52,22 +52,22 @@ async def run_from_any_host(
         reason = ""
         for host in hosts:
             try:
-                session = await opener(host)
+                connection = await opener(host)
                 try:
-                    return await work(session)
+                    return await work(connection)
                 finally:
-                    await session.close()
+                    await connection.close()
             except (*REQUEST_ERRORS, WireError, LoadError, TimeoutError) as error:
                 reason = f"{host}: {str(error) or type(error).__name__}"
         if time.monotonic() > deadline_s:
             raise LoadError(f"{service_name} could not be queried within {timeout_s:g} s: {reason}")
-        await asyncio.sleep(PAUSE_S)
+        await asyncio.sleep(RETRY_PAUSE_S)
 
 
 class LoginQueue:
     """Serializes logins on the same route, because after an outage all loads reconnect at once.
 
-    A route is any value that identifies the way to a server, such as the local port of an SSH tunnel.
+    A route is any value that identifies how a server is reached, such as the local port of an SSH tunnel.
 
     A login costs the client and the server about 10 ms of processor time, and in a lab the cluster under test shares
     those processors. A login that hangs delays the next one by at most ``turn_s`` seconds.
@@ -273,13 +273,21 @@ class SessionLoad(Load, Generic[ConnectionT]):
         return (pool or self._pool).take(self._hosts[number % len(self._hosts)])
 
     def record_result(
-        self, kind: RequestKind, path: str, intended_s: float, started_s: float, result: Result[T], **fields: Any
+        self,
+        kind: RequestKind,
+        request_type: str,
+        intended_s: float,
+        started_s: float,
+        result: Result[T],
+        **fields: Any,
     ) -> float:
         """Record a request that ends now, and return its end time. ``fields`` are optional fields of `Request`."""
         ended_s = self._clock()
         # A read has no effect, so an unanswered one has simply failed.
         outcome = Outcome.FAIL if kind is RequestKind.READ and result.outcome is not Outcome.OK else result.outcome
-        self.record(Request(kind, path, intended_s, started_s, ended_s, outcome, reason=result.reason, **fields))
+        self.record(
+            Request(kind, request_type, intended_s, started_s, ended_s, outcome, reason=result.reason, **fields)
+        )
         return ended_s
 
     async def prepare(self) -> None:

@@ -49,7 +49,7 @@ async def read_page(
 
 
 async def place_order(client: HttpRequester, key: str, timeout_s: float, product: int = 1) -> Attempt:
-    """Order one unit of a product. ``key`` is the idempotency key: repeating it repeats the same order."""
+    """Order one unit of a product. ``key`` is the idempotency key: a retry with it creates no second order."""
     headers, data = {"Idempotency-Key": key}, {"items": [{"product_id": product, "quantity": 1}]}
     try:
         return judge_order(await client.ask("POST", ORDERS_PATH, timeout_s=timeout_s, data=data, headers=headers))
@@ -59,47 +59,47 @@ async def place_order(client: HttpRequester, key: str, timeout_s: float, product
         return Attempt(Outcome.INDETERMINATE, reason=str(error))
 
 
-def judge_shop_page(path: str, answer: HttpResponse) -> Attempt:
+def judge_shop_page(path: str, response: HttpResponse) -> Attempt:
     """Classify the response to a read of the shop. Success requires content, not only status 200."""
-    host = answer.headers.get("x-served-by", "")
-    if answer.status != 200:
-        return Attempt(Outcome.FAIL, host, reason=f"HTTP {answer.status}")
-    content = parse_json_object(answer.body).get("products") if path.startswith("/api/") else answer.body
+    host = response.headers.get("x-served-by", "")
+    if response.status != 200:
+        return Attempt(Outcome.FAIL, host, reason=f"HTTP {response.status}")
+    content = parse_json_object(response.body).get("products") if path.startswith("/api/") else response.body
     return Attempt(Outcome.OK, host) if content else Attempt(Outcome.FAIL, host, reason="an empty answer")
 
 
-def judge_availability(_path: str, answer: HttpResponse) -> Attempt:
+def judge_availability(_path: str, response: HttpResponse) -> Attempt:
     """Classify the response of an application other than the shop, during a drill.
 
     Only 5xx is a failure. A redirect to a login page, or a refusal, still shows that the application answers.
     """
-    is_served = answer.status < 500
-    reason = "" if is_served else f"HTTP {answer.status}"
-    return Attempt(Outcome.OK if is_served else Outcome.FAIL, answer.headers.get("x-served-by", ""), reason=reason)
+    is_served = response.status < 500
+    reason = "" if is_served else f"HTTP {response.status}"
+    return Attempt(Outcome.OK if is_served else Outcome.FAIL, response.headers.get("x-served-by", ""), reason=reason)
 
 
-def judge_capacity_page(path: str, answer: HttpResponse) -> Attempt:
+def judge_capacity_page(path: str, response: HttpResponse) -> Attempt:
     """Classify a response in a capacity test, which measures how many visitors a cluster can serve.
 
     Only 2xx is a success. Errors and redirects are answered faster than real pages, so counting them would overstate
     the capacity.
     """
-    host = answer.headers.get("x-served-by", "")
-    if 200 <= answer.status < 300:
+    host = response.headers.get("x-served-by", "")
+    if 200 <= response.status < 300:
         return Attempt(Outcome.OK, host)
-    target = answer.headers.get("location", "")
-    reason = f"{path} redirects to {target}" if target else f"HTTP {answer.status}"
+    redirect_url = response.headers.get("location", "")
+    reason = f"{path} redirects to {redirect_url}" if redirect_url else f"HTTP {response.status}"
     return Attempt(Outcome.FAIL, host, reason=reason)
 
 
-def judge_order(answer: HttpResponse) -> Attempt:
+def judge_order(response: HttpResponse) -> Attempt:
     """Classify the response to an order. Only 4xx proves that nothing was ordered."""
-    host = answer.headers.get("x-served-by", "")
-    number = parse_json_object(answer.body).get("id")
-    if answer.status in (200, 201) and isinstance(number, int) and number > 0:
+    host = response.headers.get("x-served-by", "")
+    number = parse_json_object(response.body).get("id")
+    if response.status in (200, 201) and isinstance(number, int) and number > 0:
         return Attempt(Outcome.OK, host, number)
-    refused = 400 <= answer.status < 500
-    return Attempt(Outcome.FAIL if refused else Outcome.INDETERMINATE, host, reason=f"HTTP {answer.status}")
+    refused = 400 <= response.status < 500
+    return Attempt(Outcome.FAIL if refused else Outcome.INDETERMINATE, host, reason=f"HTTP {response.status}")
 
 
 async def is_sample_shop(client: HttpRequester) -> bool:
@@ -119,17 +119,17 @@ async def read_all_orders(
     deadline_s = time.monotonic() + timeout_s
     while True:
         last_number = orders[-1][1] if orders else after_number
-        page, reason = await read_orders_page(client, last_number)
-        if page == []:
+        batch, reason = await read_orders_page(client, last_number)
+        if batch == []:
             return tuple(orders)
-        if page is None:
+        if batch is None:
             if time.monotonic() > deadline_s:
                 raise LoadError(f"orders after {last_number} could not be read within {timeout_s:g} s: {reason}")
             await asyncio.sleep(pause_s)
             continue
-        if any(later <= earlier for earlier, later in pairwise([last_number, *(number for _, number in page)])):
+        if any(later <= earlier for earlier, later in pairwise([last_number, *(number for _, number in batch)])):
             raise LoadError(f"the shop lists orders after {last_number} that are not sorted by number")
-        orders += page
+        orders += batch
 
 
 async def read_orders_page(
@@ -140,10 +140,10 @@ async def read_orders_page(
     Returns the pairs and "" on success, or None and the reason on failure.
     """
     try:
-        answer = await client.ask("GET", f"{ORDERS_PATH}?after={after_number}&limit={limit}", timeout_s=10.0)
-        orders = parse_json_object(answer.body)["orders"]
+        response = await client.ask("GET", f"{ORDERS_PATH}?after={after_number}&limit={limit}", timeout_s=10.0)
+        orders = parse_json_object(response.body)["orders"]
         return [(str(entry["idempotency_key"]), int(entry["id"])) for entry in orders], ""
     except (NotSentError, UnansweredError) as error:
         return None, str(error)
     except (KeyError, TypeError, ValueError):
-        return None, f"HTTP {answer.status} with a body that is not a list of orders"
+        return None, f"HTTP {response.status} with a body that is not a list of orders"

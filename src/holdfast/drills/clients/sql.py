@@ -46,7 +46,7 @@ class SqlConnector(Connector):
         return await self._open(host, self.endpoints.replica_port)
 
     async def open_member(self, server: MemberEndpoint) -> SqlSession:
-        """Open a session to one member, from its own host. Raises NotSentError, WireError."""
+        """Open a session to one member, from that member's host. Raises NotSentError, WireError."""
         return await self._open(server.host, server.port, server.address)
 
     async def _open(self, host: str, port: int, address: str = "127.0.0.1") -> SqlSession:
@@ -59,7 +59,7 @@ class SqlConnector(Connector):
 
 
 async def execute(session: SqlSession, statement: LiteralString, *values: Any, timeout_s: float) -> Rows:
-    """Run a statement that writes. Raises `InDoubtError` on a warning, and the errors of `SqlSession.ask`."""
+    """Run a statement that writes. Raises the errors of `SqlSession.ask`, or `InDoubtError` on a warning."""
     answer = await session.ask(statement, values, timeout_s=timeout_s)
     if answer.warnings:
         raise InDoubtError(answer.warnings[0])

@@ -1,4 +1,4 @@
-"""The catalogue: every fault of a design, and the drills that use them to simulate known disasters.
+"""The catalogue: the faults of a design, and the drills that use them to simulate known disasters.
 
 Each known disaster has a code, such as ``A1``. Faults and scenarios list the codes that they cover.
 """
@@ -53,9 +53,9 @@ def _adapt_to_layer(fault: Fault, engine: str, component: str, design: Design) -
 
 
 def scenarios(design: Design) -> tuple[Scenario, ...]:
-    """Return the drills that a design supports, sorted by name: the predefined ones, and those of single faults.
+    """Return the predefined and the single-fault drills that a design supports, sorted by name.
 
-    A drill whose faults need a layer that the design does not have is left out.
+    A drill is left out if its faults need a layer that the design lacks.
     """
     faults = {fault.name: fault for fault in faults_of(design)}
     predefined_drills = tuple(
@@ -103,8 +103,8 @@ def _default_component(design: Design, kind: str) -> str:
 def _find_vip_component(design: Design) -> str:
     """Return the component that moves the floating address.
 
-    Two components need an ``entry`` (the edge's listener) on their own host: this one, and the one that orders
-    certificates. Only this one is ``vital``, which means that customers depend on it.
+    Two components need an ``entry`` (the edge's listener) on their own host. One moves the address, and the other
+    orders certificates. Only the first is ``vital``, which means that customers depend on it.
     """
     bindings = (
         binding for binding in design.bindings if binding.offer.kind == "entry" and binding.need.scope == "here"

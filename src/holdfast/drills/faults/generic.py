@@ -11,8 +11,8 @@ from holdfast.model.fault import Fault, Injection
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
 
-# The default target of a member's faults, by the kind of service that the member offers. If it offers none of these
-# kinds, the kind of service that it uses on its own host is looked up instead. `targets` defines the targets.
+# The default target of a member's faults, by the kind of service that the member offers. If it offers none of these,
+# the key is the kind of service that it uses on its own host. The module `targets` explains the values.
 _TARGET_OF_KIND = {
     "sql": "leader",
     "dcs": "dcs_leader",
@@ -40,14 +40,14 @@ def _member_faults(design: Design) -> Iterable[Fault]:
 
 
 def member_fault_name(design: Design, component: str, action: str) -> str:
-    """Return the name of the fault that does an action (``kill``, ``hang``, …) to the main unit of a component."""
+    """Return the name of the fault that applies an action (``kill``, ``hang``, …) to the main unit of a component."""
     units = _service_units(design, component)
     main_unit = next(iter(units), "")
     return f"{_fault_prefix(component, main_unit, units)}-{action}"
 
 
 def _service_units(design: Design, component: str) -> dict[str, frozenset[str]]:
-    """Return the long-running systemd services of a component, the main one first, with the hosts of each."""
+    """Return the long-running systemd units of a component, the main one first, with the hosts of each."""
     hosts_by_unit: dict[str, frozenset[str]] = {}
     # Start with the member that has the most parts, so that the main unit comes first. An arbitrator, which only
     # votes in elections, may lack that unit.
@@ -67,15 +67,15 @@ def _has_processes(design: Design, member: Member, unit: str) -> bool:
 
 
 def _fault_prefix(component: str, unit: str, units: Iterable[str]) -> str:
-    """Return the prefix for the names of a unit's faults. ``units`` are all services of the component.
+    """Return the prefix for the names of a unit's faults. ``units`` are all units of the component.
 
-    The prefix is the component's name. If the component has several services, the unit's name is appended.
+    The prefix is the component's name. If the component has several units, the unit's name is appended.
     """
     stem = unit.removesuffix(".service")
-    # The -site and -guard services exist only with a second site or host. They are not counted, so that adding a site
+    # The -site and -guard units exist only with a second site or host. They are not counted, so that adding a site
     # or a host does not rename the existing faults.
-    main_units = [name for name in units if not name.endswith(("-site.service", "-guard.service"))]
-    if not main_units or main_units == [unit] or stem == component:
+    counted_units = [name for name in units if not name.endswith(("-site.service", "-guard.service"))]
+    if not counted_units or counted_units == [unit] or stem == component:
         return component
     return stem if stem.startswith(f"{component}-") else f"{component}-{stem}"
 

@@ -1,4 +1,4 @@
-"""Inject faults, collect evidence that they took effect, and undo ("heal") them, on hosts and a lab's hypervisor."""
+"""Inject faults on hosts or a lab's hypervisor, collect evidence that they took effect, and undo ("heal") them."""
 
 import asyncio
 import time
@@ -44,7 +44,7 @@ class Injector:
         await asyncio.gather(*map(self._connections.open, machines))
 
     async def inject(self, injection: Injection, injection_id: str, undo_after_s: float) -> float:
-        """Start the undo timer, then inject a fault; return how many seconds its commands took on the machine.
+        """Start the undo timer, then inject a fault; return how many seconds the injection took on the machine.
 
         ``injection_id`` identifies the injection on that machine. The timer undoes the fault after ``undo_after_s``,
         even if the drill was killed. Raises InjectionError; the fault may be active even then, so the caller must
@@ -56,7 +56,7 @@ class Injector:
             "do": "inject",
             "id": injection_id,
             "undo_after_s": undo_after_s,
-            # The source of the program that the undo timer runs, a dead man's switch.
+            # The undo timer is a dead man's switch. This is the source code of the program that it runs.
             "switch": agent.read_helper_source("switch"),
             "inject": injection.inject,
             "heal": injection.heal,
@@ -81,7 +81,7 @@ class Injector:
     async def wait_for_evidence(
         self, injections: Iterable[Injection], until_s: float, stop: asyncio.Event
     ) -> tuple[str, ...]:
-        """Poll until every injection has evidence and return it; empty if ``until_s`` or ``stop`` comes first."""
+        """Wait for the evidence of all injections and return it; empty if ``until_s`` or ``stop`` comes first."""
         while True:
             results = await asyncio.gather(*(self.evidence(injection) for injection in injections))
             if all(results):

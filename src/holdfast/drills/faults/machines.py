@@ -1,4 +1,4 @@
-"""Faults that apply to any machine: those of its power, links, packets, processors, disks and memory."""
+"""Faults of a machine's power, links, packets, processors, disks and memory."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -16,7 +16,7 @@ _SLOWDOWN_PROMISE = "clients notice nothing but slowness, and no role changes"
 # times a second at rest, and 70 to 80 times in a drill.
 HARD_DISK_WRITES_PER_S, FAILING_DISK_WRITES_PER_S = 100, 20
 _BUSY_LOOP_UNIT = "holdfast-drill-cpu.service"
-_BUSY_LOOP = """
+_BUSY_LOOP_PROGRAM = """
 import os
 for _ in range(2 * os.cpu_count() - 1):
     if os.fork() == 0:
@@ -27,7 +27,7 @@ while True:
 _LEAK_UNIT, _LEAK_PATH = "holdfast-drill-leak.service", "/dev/shm/holdfast-drill.leak"  # noqa: S108
 # This program leaks memory into a tmpfs file. The OOM killer cannot free that memory, so it must kill services. The
 # first sleep gives the hypervisor time to set the memory limit.
-_LEAK = """
+_LEAK_PROGRAM = """
 import sys, time
 with open(sys.argv[1], "wb", buffering=0) as file:
     time.sleep(2)
@@ -38,9 +38,9 @@ with open(sys.argv[1], "wb", buffering=0) as file:
 _FILL_PATH = "/var/lib/holdfast-drill.fill"
 # A disk counts as full with up to this much free space. No database can start with so little. The limit is not zero,
 # because a service that crashes on a full disk deletes its temporary files.
-_FULL_BYTES = START_FREE_MIB * MIB
+_FULL_DISK_FREE_BYTES = START_FREE_MIB * MIB
 # This program allocates space in ever smaller steps, up to the last block available to root.
-_FILL = """
+_FILL_PROGRAM = """
 import os, sys
 with open(sys.argv[1], "wb") as file:
     size, step = 0, 2**40
@@ -66,7 +66,7 @@ def machine_faults() -> tuple[Fault, ...]:
     return tuple(replace(fault, codes=_CODES.get(fault.name, ())) for fault in faults)
 
 
-# For each fault, the codes of the known disasters (see `catalogue`) that it covers, alone or in a scenario.
+# The codes of the known disasters that each fault covers, alone or in a scenario. See `catalogue`.
 _CODES = {
     "machine-power-off": ("B1", "B4", "C16", "I1"),
     "machine-freeze": ("B2",),
@@ -293,7 +293,8 @@ def _resource_faults() -> tuple[Fault, ...]:
 def _leak_memory(hypervisor: Hypervisor, targets: Targets) -> tuple[Injection, ...]:
     evidence = Evidence(("stat", "--format=%s", _LEAK_PATH), read_leak, timeout_s=15.0)
     leaks = (
-        run_transient_unit(host, _LEAK_UNIT, (), python_argv(_LEAK, _LEAK_PATH), evidence) for host in targets.hosts
+        run_transient_unit(host, _LEAK_UNIT, (), python_argv(_LEAK_PROGRAM, _LEAK_PATH), evidence)
+        for host in targets.hosts
     )
     return (
         *map(hypervisor.limit_memory, targets.hosts),
@@ -323,7 +324,9 @@ def _starve_cpu(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injec
     argv = ("systemctl", "show", "--property=CPUUsageNSec", "--value", _BUSY_LOOP_UNIT)
     options = ("--property=Nice=-10",)
     return tuple(
-        run_transient_unit(host, _BUSY_LOOP_UNIT, options, python_argv(_BUSY_LOOP), Evidence(argv, read_cpu_time))
+        run_transient_unit(
+            host, _BUSY_LOOP_UNIT, options, python_argv(_BUSY_LOOP_PROGRAM), Evidence(argv, read_cpu_time)
+        )
         for host in targets.hosts
     )
 
@@ -337,7 +340,7 @@ def read_cpu_time(output: Output) -> str:
 
 
 def _fill_disk(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-    inject = python_argv(_FILL, _FILL_PATH)
+    inject = python_argv(_FILL_PROGRAM, _FILL_PATH)
     evidence = Evidence(("df", "--block-size=1", "--output=avail", _FILL_PATH), read_free_space)
     return tuple(Injection(host, (inject,), (("rm", "--force", _FILL_PATH),), (evidence,)) for host in targets.hosts)
 
@@ -347,4 +350,4 @@ def read_free_space(output: Output) -> str:
     if output.exit_code:
         return ""
     free_bytes = int(output.stdout.split()[-1])
-    return f"{free_bytes // 1024} KiB of the disk are left" if free_bytes <= _FULL_BYTES else ""
+    return f"{free_bytes // 1024} KiB of the disk are left" if free_bytes <= _FULL_DISK_FREE_BYTES else ""

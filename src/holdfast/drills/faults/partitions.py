@@ -1,4 +1,4 @@
-"""Partial partitions: a host reaches some services of the other hosts, but not their other services.
+"""Partial partitions: a host reaches only some of the services on the other hosts.
 
 These faults are nftables rules inside the host itself, so they need only SSH and no hypervisor. The rules drop only
 packets to and from the cluster's other hosts. SSH and clients pass, and so does VRRP, since the floating address is
@@ -14,7 +14,7 @@ from holdfast.drills.faults.targets import members_offering
 from holdfast.model.fault import Fault, Hypervisor, Injection, Targets
 
 _DROP = "counter drop"
-_VRRP = "ip protocol 112 accept"
+_ACCEPT_VRRP = "ip protocol 112 accept"
 # The rules of the input chain, and those of the output chain.
 _Rules = tuple[tuple[str, ...], tuple[str, ...]]
 
@@ -26,7 +26,7 @@ def partial_partition_faults(design: Design) -> tuple[Fault, ...]:
     if not dcs_ports or not sql_ports:
         return ()
     return (
-        _partial_fault(
+        _partial_partition_fault(
             design,
             "inside-no-dcs",
             "cut {hosts} off from the other members of the dcs, and from nothing else",
@@ -34,7 +34,7 @@ def partial_partition_faults(design: Design) -> tuple[Fault, ...]:
             target="leader",
             rules=lambda peer_set, _second_address: _port_rules(peer_set, dcs_ports, _DROP),
         ),
-        _partial_fault(
+        _partial_partition_fault(
             design,
             "inside-only-dcs",
             "cut {hosts} off from the other hosts, except for their members of the dcs",
@@ -42,7 +42,7 @@ def partial_partition_faults(design: Design) -> tuple[Fault, ...]:
             target="leader",
             rules=lambda peer_set, _second_address: _drop_all_except(ssh_port, peer_set, *_port_rules("", dcs_ports)),
         ),
-        _partial_fault(
+        _partial_partition_fault(
             design,
             "inside-only-sql",
             "cut the first of {hosts} off from the other hosts, except for its database's link to the second",
@@ -66,7 +66,7 @@ def _client_ports(design: Design, kind: str) -> tuple[int, ...]:
     return tuple(sorted({offer.port for offer in offers if offer.kind == kind}))
 
 
-def _partial_fault(
+def _partial_partition_fault(
     design: Design, name: str, title: str, diagnosis: str, target: str, rules: Callable[[str, str], _Rules]
 ) -> Fault:
     """Return a fault that isolates the first host of its target.
@@ -98,13 +98,13 @@ def _port_rules(address: str, ports: tuple[int, ...], action: str = "accept") ->
 
     ``address`` is the remote address, an nftables set of addresses, or "" for any address.
     """
-    source, target = (f"ip {field} {address} " if address else "" for field in ("saddr", "daddr"))
+    source, destination = (f"ip {field} {address} " if address else "" for field in ("saddr", "daddr"))
     rules = [f"tcp {field} {_nft_set(ports)} {action}" for field in ("dport", "sport")]
-    return tuple(source + rule for rule in rules), tuple(target + rule for rule in rules)
+    return tuple(source + rule for rule in rules), tuple(destination + rule for rule in rules)
 
 
 def _drop_all_except(ssh_port: int, peer_set: str, incoming: tuple[str, ...], outgoing: tuple[str, ...]) -> _Rules:
     return (
-        (f"tcp dport {ssh_port} accept", _VRRP, *incoming, f"ip saddr {peer_set} {_DROP}"),
-        (f"tcp sport {ssh_port} accept", _VRRP, *outgoing, f"ip daddr {peer_set} {_DROP}"),
+        (f"tcp dport {ssh_port} accept", _ACCEPT_VRRP, *incoming, f"ip saddr {peer_set} {_DROP}"),
+        (f"tcp sport {ssh_port} accept", _ACCEPT_VRRP, *outgoing, f"ip daddr {peer_set} {_DROP}"),
     )

@@ -12,9 +12,9 @@ from holdfast.drills.scenario import (
 )
 
 _SERVICE_PROMISE = "clients are served within the promised time"
-# The delay from the first change of a release or an apply to the fault. By then, the operation is restarting its
-# first host or is between two hosts.
-_UNDER_WAY_S = 2.0
+# The fault starts this long after `release` or `apply` makes its first change. By then, the command is restarting
+# its first host or is between two hosts.
+_FAULT_DELAY_S = 2.0
 
 # A planned fault refers to a fault by its name (``machine-cut``), by a kind and an action (``sql:kill``), or by the
 # code of a known disaster (``#A1``; see `catalogue`). Its second argument selects the hosts to hit; see `targets`.
@@ -354,13 +354,13 @@ SCENARIOS = (
     Scenario(
         "leader-crash-during-release",
         "kill the leader's database while a release of the application goes from host to host",
-        (PlannedFault("#A1", "leader", at_s=_UNDER_WAY_S),),
+        (PlannedFault("#A1", "leader", at_s=_FAULT_DELAY_S),),
         maintenance=RELEASE,
     ),
     Scenario(
         "leader-crash-during-apply",
         "kill the leader's database while apply repairs a changed file of the application on every host",
-        (PlannedFault("#A1", "leader", at_s=_UNDER_WAY_S),),
+        (PlannedFault("#A1", "leader", at_s=_FAULT_DELAY_S),),
         maintenance=APPLY,
     ),
     Scenario(

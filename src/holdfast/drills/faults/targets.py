@@ -1,7 +1,8 @@
-"""Resolve the target of a fault, such as ``leader``, to hosts, from the design and a status.
+"""Find the hosts that match a fault's target, such as ``leader``.
 
-This module does no input or output. A design may have several databases or caches. The *default* one is the one whose
-component is named after its engine, or else the first by name. A prefix selects another one, as in ``newsdb:leader``.
+This module does no input or output. A design may have several components (layers) of one kind, such as two databases.
+The *default* component is the one named after its engine, or else the first by name. A prefix selects a different
+component, as in ``newsdb:leader``.
 """
 
 from collections import Counter
@@ -80,7 +81,7 @@ def target_descriptions() -> dict[str, str]:
 
 
 def is_target_possible(target: str, design: Design) -> bool:
-    """Return whether a design has the layers that a target refers to. It may still match no host at times."""
+    """Return whether a design has the layers that a target refers to. Even then, the target may match no host."""
     return all(_has_layer_for(part.strip(), design) for part in target.split("+"))
 
 
@@ -88,7 +89,7 @@ def _has_layer_for(target: str, design: Design) -> bool:
     if target.startswith("vip_"):
         return bool(design.spec.edge.vip)
     component, _, role = target.rpartition(":")
-    kind = _KINDS.get(role, "")
+    kind = _KIND_BY_TARGET.get(role, "")
     return not kind or bool(_members(design, kind, component))
 
 
@@ -98,7 +99,7 @@ def qualify_target(target: str, design: Design, component: str) -> str:
     The target is unchanged if ``component`` is the default database, dcs or cache.
     """
     return "+".join(
-        f"{component}:{part}" if is_additional_layer(design, component, _KINDS.get(part, "")) else part
+        f"{component}:{part}" if is_additional_layer(design, component, _KIND_BY_TARGET.get(part, "")) else part
         for part in target.split("+")
     )
 
@@ -115,7 +116,6 @@ def is_additional_layer(design: Design, component: str, *kinds: str) -> bool:
     )
 
 
-# Kinds whose members have roles.
 _KINDS_WITH_LEADER = ("sql", "dcs", "cache")
 # Targets that match a leader: the kind, and a description for messages.
 _LEADER_TARGETS = {
@@ -131,7 +131,7 @@ _FOLLOWER_TARGETS = {
     "cache_replica": ("cache", "replica of the cache", False),
 }
 # For each target, the kind of service that its hosts must offer.
-_KINDS = {
+_KIND_BY_TARGET = {
     **{target: kind for target, (kind, *_) in (*_LEADER_TARGETS.items(), *_FOLLOWER_TARGETS.items())},
     **dict.fromkeys(("leader_side", "leader_zone"), "sql"),
     **dict.fromkeys(("minority", "majority"), "dcs"),
@@ -149,14 +149,14 @@ def _resolve_single(target: str, context: _TargetContext) -> tuple[str, ...]:
     if resolver := _RESOLVERS.get(target):
         return resolver(context)
     prefix, colon, name = target.partition(":")
-    if prefix in context.design.components and name in _KINDS:
+    if prefix in context.design.components and name in _KIND_BY_TARGET:
         return _resolve_single(name, context._replace(component=prefix))
     if prefix == "zone" and colon:
         return _zone_hosts(name, context)
     if (host_name := target.removeprefix("host:")) in host_names:
         return (host_name,)
-    known = ", ".join([*_LEADER_TARGETS, *_FOLLOWER_TARGETS, *_RESOLVERS, "zone:NAME", *sorted(host_names)])
-    raise UnknownTargetError(f"{target!r} is neither a host nor a target name; known: {known}")
+    known_targets = ", ".join([*_LEADER_TARGETS, *_FOLLOWER_TARGETS, *_RESOLVERS, "zone:NAME", *sorted(host_names)])
+    raise UnknownTargetError(f"{target!r} is neither a host nor a target name; known: {known_targets}")
 
 
 def _zone_hosts(name: str, context: _TargetContext) -> tuple[str, ...]:
@@ -177,7 +177,7 @@ def members_offering(design: Design, kind: str) -> tuple[Member, ...]:
 
 
 def _members(design: Design, kind: str, component: str = "") -> tuple[Member, ...]:
-    """Return the members of ``component`` that offer a kind.
+    """Return the members of ``component`` that offer the service ``kind``.
 
     Without ``component``, use the default one: the component that is named after its engine, or else the first
     by name.
@@ -191,7 +191,7 @@ def _members(design: Design, kind: str, component: str = "") -> tuple[Member, ..
 
 
 def _roles(context: _TargetContext, kind: str) -> dict[str, str]:
-    """Return, by host, the role of each member that offers a kind. Members without a role are left out."""
+    """Return, by host, the role of each member that offers the service ``kind``. Skip members without a role."""
     members = set(_members(context.design, kind, context.component))
     return {
         member.host: reading.role for member, reading in context.status.members if member in members and reading.role
@@ -199,7 +199,7 @@ def _roles(context: _TargetContext, kind: str) -> dict[str, str]:
 
 
 def _role_definitions(context: _TargetContext, kind: str) -> Leading:
-    """Return the role definitions of the engine that offers a kind."""
+    """Return the role definitions of the engine that offers the service ``kind``."""
     members = _members(context.design, kind, context.component)
     return context.design.components[members[0].component].leading if members else Leading()
 
@@ -234,8 +234,8 @@ def _resolve_leader(context: _TargetContext) -> tuple[str, ...]:
 def _pick_host(context: _TargetContext, hosts: Iterable[str], description: str) -> tuple[str, ...]:
     candidates = sorted(set(hosts) - set(context.excluded_hosts))
     if not candidates:
-        exception = f" besides {', '.join(context.excluded_hosts)}" if context.excluded_hosts else ""
-        raise TargetError(f"no host is {description} now{exception}")
+        exclusion_note = f" besides {', '.join(context.excluded_hosts)}" if context.excluded_hosts else ""
+        raise TargetError(f"no host is {description} now{exclusion_note}")
     return (context.draw(candidates),)
 
 

@@ -1,4 +1,4 @@
-"""The alarms that ``status`` would have shown an operator during a drill, with their times. Pure."""
+"""The alarms that ``holdfast status`` would have shown an operator during a drill, with their times. Pure."""
 
 import re
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ _NUMBER = re.compile(r"\d+(\.\d+)?")
 
 @dataclass(frozen=True, slots=True)
 class StatusSample:
-    """All alarms at one moment of the drill's clock."""
+    """All alarms that are active at ``at_s`` on the drill's clock."""
 
     at_s: float
     alarms: tuple[Moment, ...]
@@ -36,11 +36,11 @@ def _describe_problem(member: Member, reading: Reading) -> str:
     return f"{member.name}: {reading.reason or reading.state.value}"
 
 
-def alarm_moments(history: Sequence[StatusSample]) -> tuple[Moment, ...]:
+def alarm_moments(samples: Sequence[StatusSample]) -> tuple[Moment, ...]:
     """Return each alarm with its start and end. An alarm that is still active in the last sample has no end."""
     active_alarms: dict[tuple[str, str], Moment] = {}
     ended_alarms: list[Moment] = []
-    for sample in history:
+    for sample in samples:
         current_alarms = {(alarm.host, _NUMBER.sub("#", alarm.text)): alarm for alarm in sample.alarms}
         for key in active_alarms.keys() - current_alarms.keys():
             ended_alarms.append(replace(active_alarms.pop(key), until_s=sample.at_s))

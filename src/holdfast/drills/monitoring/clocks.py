@@ -56,7 +56,7 @@ class MachineClock:
 
     @property
     def drift_s(self) -> float:
-        """The most that the machine's monotonic clock drifted against the drill's from one reading to the next."""
+        """The largest drift of the machine's monotonic clock from the drill's clock between consecutive readings."""
         offsets = [reading.drill_s - reading.mono_s for reading in self.readings]
         return max((abs(after - before) for before, after in pairwise(offsets)), default=0.0)
 

@@ -15,8 +15,8 @@ from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.fleet import Connect
 from holdfast.wire.base import Wire, WireError
 
-# The machine's clocks are read several times at the start and at the end of a stream. In between they are read at an
-# interval, because the helper exits when it receives no requests.
+# The machine's clocks are read several times at the start and at the end of a stream. In between they are read
+# periodically, because the helper exits if it receives no requests.
 CLOCK_BURST_REQUESTS = 8
 CLOCK_INTERVAL_S = 5.0
 CLOCK_TIMEOUT_S = 0.5
@@ -31,10 +31,10 @@ RETRY_S = 0.5
 
 @dataclass(slots=True)
 class StreamLog:
-    """The data that one event stream of a machine delivered.
+    """The data received from one event stream of a machine.
 
     ``watch_events`` has the answers of the watches, the commands that poll for roles. Their timestamps are on the
-    machine's clock. ``ended_s`` is when the stream ended on the drill's clock, or 0 while it is open.
+    machine's clock. ``ended_s`` is the end of the stream (drill's clock), or 0 while the stream is open.
     """
 
     mac: str = ""
@@ -72,20 +72,20 @@ class HostMonitor:
         self.error = ""
         self.ready = asyncio.Event()
         self._connect = connect
-        self._request = request
-        self._clock = clock
+        self._watch_request = request
+        self._drill_clock = clock
         self._on_event = on_event
         self._stopping = asyncio.Event()
         self._last_event_s = clock()
         self._input_lines: asyncio.Queue[bytes | None] = asyncio.Queue()
         self._stream_ready = asyncio.Event()
-        self._clock_requests: dict[str, float] = {}
+        self._clock_request_times: dict[str, float] = {}
         self._clock_answered = asyncio.Event()
 
     @property
     def silent_s(self) -> float:
         """The time since the machine's last event."""
-        return self._clock() - self._last_event_s
+        return self._drill_clock() - self._last_event_s
 
     def probe(self, number: int) -> None:
         """Request a run of the health probes. Their outputs arrive in an event that carries the same ``number``."""
@@ -96,18 +96,18 @@ class HostMonitor:
         """Monitor until `end` is called. A broken stream is reopened as soon as the machine answers again."""
         wire: Wire | None = None
         while not self._stopping.is_set():
-            wire = wire or await self._open()
+            wire = wire or await self._try_connect()
             if wire is None:
                 await self._pause(RETRY_S)
                 continue
             self.wire = wire
-            wire = await self._follow(wire)
+            wire = await self._supervise_stream(wire)
 
     async def end(self, timeout_s: float = 5.0) -> None:
         """Read the clocks a last time, and wait up to ``timeout_s`` for the stream to end."""
         self._stopping.set()
-        begun_s = self._clock()
-        while self.logs and not self.logs[-1].ended_s and self._clock() - begun_s < timeout_s:
+        begun_s = self._drill_clock()
+        while self.logs and not self.logs[-1].ended_s and self._drill_clock() - begun_s < timeout_s:
             if self.silent_s > SILENT_S:
                 return
             await asyncio.sleep(0.02)
@@ -118,16 +118,16 @@ class HostMonitor:
         if self.wire is not None:
             await close_wire(self.wire)
 
-    async def _open(self) -> Wire | None:
+    async def _try_connect(self) -> Wire | None:
         try:
             return await self._connect(self.machine)
         except WireError as error:
             self.error = str(error)
             return None
 
-    async def _follow(self, wire: Wire) -> Wire | None:
+    async def _supervise_stream(self, wire: Wire) -> Wire | None:
         """Read a stream until it ends. If the connection turns out to be dead, return its replacement."""
-        stream = asyncio.create_task(self._listen(wire))
+        stream = asyncio.create_task(self._read_stream(wire))
         try:
             while True:
                 await asyncio.wait({stream}, timeout=SILENT_S)
@@ -142,7 +142,7 @@ class HostMonitor:
         """Return a new connection if the machine accepts one while the old stream stays silent."""
         if self.silent_s < SILENT_S or self._stopping.is_set():
             return None
-        connect_task = asyncio.create_task(self._open())
+        connect_task = asyncio.create_task(self._try_connect())
         while not connect_task.done():
             await asyncio.wait({connect_task, stream}, timeout=0.2, return_when=asyncio.FIRST_COMPLETED)
             if self.silent_s < SILENT_S or self._stopping.is_set():
@@ -156,41 +156,44 @@ class HostMonitor:
             return new_wire
         return None
 
-    async def _listen(self, wire: Wire) -> None:
+    async def _read_stream(self, wire: Wire) -> None:
         log = StreamLog()
-        self._clock_requests, self._input_lines = {}, asyncio.Queue()
+        self._clock_request_times, self._input_lines = {}, asyncio.Queue()
         self._stream_ready.clear()
         clock_task = asyncio.create_task(self._poll_clock())
         try:
-            async for event in agent.events(wire, "watch", self._request, _iter_lines(self._input_lines)):
+            async for event in agent.events(wire, "watch", self._watch_request, _iter_lines(self._input_lines)):
                 self._handle_event(log, event)
         except (WireError, HelperError) as error:
             self.error = str(error)
         finally:
             clock_task.cancel()
             self._stream_ready.clear()
-            log.ended_s = log.ended_s or self._clock()
+            log.ended_s = log.ended_s or self._drill_clock()
 
     def _handle_event(self, log: StreamLog, event: Data) -> None:
-        now_s = self._last_event_s = self._clock()
+        now_s = self._last_event_s = self._drill_clock()
         kind = event["event"]
         if kind == "hello":
             log.mac = event["mac"]
             self.logs.append(log)
             self.error = ""
             self._stream_ready.set()
-        elif kind == "clock" and event["n"] in self._clock_requests:
+        elif kind == "clock" and event["n"] in self._clock_request_times:
             log.clock_readings.append(
-                make_clock_reading(self._clock_requests.pop(event["n"]), now_s, event["mono_s"], event["wall_s"])
+                make_clock_reading(self._clock_request_times.pop(event["n"]), now_s, event["mono_s"], event["wall_s"])
             )
             self._clock_answered.set()
         elif kind == "seen":
             log.watch_events.append(event)
-            if len(event["answers"]) == len(self._request["watches"]) or len(log.watch_events) > READY_AFTER_POLLS:
+            if (
+                len(event["answers"]) == len(self._watch_request["watches"])
+                or len(log.watch_events) > READY_AFTER_POLLS
+            ):
                 self.ready.set()
         elif kind == "answer":
-            # This is the helper's last event, so the stream counts as ended. The helper's process may exit later,
-            # because it may be waiting for a running probe, whose result is no longer needed.
+            # This is the helper's last event, so the stream counts as ended. The helper's process may still be
+            # waiting for a probe, but that probe's result is no longer needed.
             log.ended_s = now_s
         self._on_event(self.machine, event)
 
@@ -205,7 +208,7 @@ class HostMonitor:
             for _ in range(request_count):
                 number += 1
                 self._clock_answered.clear()
-                self._clock_requests[str(number)] = self._clock()
+                self._clock_request_times[str(number)] = self._drill_clock()
                 self._input_lines.put_nowait(f"clock {number}\n".encode())
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._clock_answered.wait(), CLOCK_TIMEOUT_S)

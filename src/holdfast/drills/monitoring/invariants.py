@@ -54,7 +54,7 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class RolePeriod:
-    """A period during which ``observer`` saw a host in a role without interruption."""
+    """A period during which ``observer`` saw a host hold a role without interruption."""
 
     role: str
     observer: str
@@ -86,10 +86,10 @@ def role_periods(samples: Iterable[Sample]) -> tuple[RolePeriod, ...]:
 
 
 def _split_into_periods(samples: list[Sample]) -> Iterable[RolePeriod]:
-    """Yield the periods in the samples that one observer took of one role."""
+    """Split samples into periods. All ``samples`` must have the same observer and the same role."""
     open_periods: dict[tuple[str, str], RolePeriod] = {}
     previous_asked_s = -inf
-    for sample in sorted(samples, key=lambda entry: entry.asked_s):
+    for sample in sorted(samples, key=lambda sample: sample.asked_s):
         # Measure the longest possible distance between the two samples, from the previous question to this answer.
         # A machine may have been frozen between a question and its answer.
         is_continuous = sample.answered_s - previous_asked_s <= MAX_SAMPLE_GAP_S
@@ -106,14 +106,16 @@ def _split_into_periods(samples: list[Sample]) -> Iterable[RolePeriod]:
     yield from open_periods.values()
 
 
-def _find_overlaps(role: Role, periods: Iterable[RolePeriod], errors_s: Mapping[str, float]) -> Iterable[Overlap]:
+def _find_overlaps(
+    role: Role, periods: Iterable[RolePeriod], clock_errors_s: Mapping[str, float]
+) -> Iterable[Overlap]:
     """Yield an overlap for each pair of ``periods`` in which two hosts certainly held ``role`` at the same time."""
     for first, second in combinations(periods, 2):
         observers = frozenset({first.observer, second.observer})
         if first.host == second.host or (len(observers) > 1 and not role.self_reported):
             continue
         # Clock errors cancel out if the observer is the same.
-        error_s = sum(errors_s.get(observer, 0.0) for observer in observers) if len(observers) > 1 else 0.0
+        error_s = sum(clock_errors_s.get(observer, 0.0) for observer in observers) if len(observers) > 1 else 0.0
         from_s, to_s = max(first.from_s, second.from_s), min(first.to_s, second.to_s)
         if to_s - from_s > error_s:
             holders = frozenset({(first.host, first.tenure), (second.host, second.tenure)})
@@ -121,7 +123,7 @@ def _find_overlaps(role: Role, periods: Iterable[RolePeriod], errors_s: Mapping[
 
 
 def _merge_overlaps(overlaps: Iterable[Overlap]) -> tuple[Overlap, ...]:
-    """Merge the overlaps of a role that touch or intersect, regardless of the observer."""
+    """Merge overlaps that touch or intersect, regardless of the observer."""
     merged_overlaps: list[Overlap] = []
     for current in sorted(overlaps, key=lambda overlap: overlap.from_s):
         last = merged_overlaps[-1] if merged_overlaps else None
@@ -136,30 +138,30 @@ def _merge_overlaps(overlaps: Iterable[Overlap]) -> tuple[Overlap, ...]:
 
 
 def find_violations(
-    roles: Sequence[Role], samples: Iterable[Sample], errors_s: Mapping[str, float], period_s: float
+    roles: Sequence[Role], samples: Iterable[Sample], clock_errors_s: Mapping[str, float], poll_interval_s: float
 ) -> tuple[Moment, ...]:
-    """Return a moment for each period in which a role had two holders. ``period_s`` is the polling interval.
+    """Return a moment for each period in which a role had two holders.
 
-    The moment has the kind ``violation``, or the kind ``role`` if the overlap stayed within the role's grace period.
-    ``errors_s`` has the clock error of each observer.
+    The moment has the kind ``violation``, or the kind ``role`` if the overlap stayed within ``Role.grace_s``.
+    ``clock_errors_s`` has the clock error of each observer.
     """
     all_periods, moments = role_periods(samples), []
     for role in roles:
         periods = [period for period in all_periods if period.role == role.name]
-        for overlap in _merge_overlaps(_find_overlaps(role, periods, errors_s)):
+        for overlap in _merge_overlaps(_find_overlaps(role, periods, clock_errors_s)):
             kind = "violation" if overlap.to_s - overlap.from_s > role.grace_s else "role"
-            text = _describe_overlap(role, overlap, period_s)
+            text = _describe_overlap(role, overlap, poll_interval_s)
             moments.append(Moment(overlap.from_s, kind, text, until_s=overlap.to_s))
     return tuple(sorted(moments, key=lambda moment: moment.at_s))
 
 
-def _describe_overlap(role: Role, overlap: Overlap, period_s: float) -> str:
+def _describe_overlap(role: Role, overlap: Overlap, poll_interval_s: float) -> str:
     holders = " and ".join(_with_tenure(host, tenure) for host, tenure in sorted(overlap.holders))
     length_s = overlap.to_s - overlap.from_s
     observers = "" if role.self_reported else f", observed by {' and '.join(sorted(overlap.observers))}"
     return (
         f"{role.name}: {holders} at once for {length_s:.2f} s{observers} "
-        f"(polled every {period_s:g} s, so it may have lasted up to {2 * period_s:g} s longer)"
+        f"(polled every {poll_interval_s:g} s, so it may have lasted up to {2 * poll_interval_s:g} s longer)"
     )
 
 
@@ -176,7 +178,10 @@ def role_moments(
         role_samples = [sample for sample in samples if sample.role == role.name]
         periods = _merge_by_host(role_periods(role_samples))
         moments += [_holder_moment(role, period, end_s) for period in periods]
-        moments += [_vacancy_moment(role, role_samples, gap, end_s) for gap in _find_gaps(periods, begin_s, end_s)]
+        moments += [
+            _vacancy_moment(role, role_samples, vacancy, end_s)
+            for vacancy in _find_vacancies(periods, begin_s, end_s)
+        ]
     return tuple(sorted(moments, key=lambda moment: (moment.at_s, moment.text)))
 
 
@@ -202,17 +207,17 @@ def _holder_moment(role: Role, period: RolePeriod, end_s: float) -> Moment:
     return Moment(period.from_s, "role", _with_tenure(text, period.tenure), period.host, until_s)
 
 
-def _find_gaps(periods: Iterable[RolePeriod], begin_s: float, end_s: float) -> list[tuple[float, float]]:
-    gaps, covered_until_s = [], begin_s
+def _find_vacancies(periods: Iterable[RolePeriod], begin_s: float, end_s: float) -> list[tuple[float, float]]:
+    vacancies, covered_until_s = [], begin_s
     for current in sorted(periods, key=lambda period: period.from_s):
         if current.from_s - covered_until_s > MIN_VACANCY_S:
-            gaps.append((covered_until_s, current.from_s))
+            vacancies.append((covered_until_s, current.from_s))
         covered_until_s = max(covered_until_s, current.to_s)
-    return [*gaps, (covered_until_s, end_s)] if end_s - covered_until_s > MAX_SAMPLE_GAP_S else gaps
+    return [*vacancies, (covered_until_s, end_s)] if end_s - covered_until_s > MAX_SAMPLE_GAP_S else vacancies
 
 
-def _was_silent(observer: str, samples: Iterable[Sample], gap: tuple[float, float]) -> bool:
-    begin_s, until_s = gap
+def _was_silent(observer: str, samples: Iterable[Sample], vacancy: tuple[float, float]) -> bool:
+    begin_s, until_s = vacancy
     answer_times_s = sorted(
         sample.answered_s
         for sample in samples
@@ -221,12 +226,12 @@ def _was_silent(observer: str, samples: Iterable[Sample], gap: tuple[float, floa
     return any(after - before > MAX_SAMPLE_GAP_S for before, after in pairwise([begin_s, *answer_times_s, until_s]))
 
 
-def _vacancy_moment(role: Role, samples: Sequence[Sample], gap: tuple[float, float], end_s: float) -> Moment:
-    begin_s, until_s = gap
+def _vacancy_moment(role: Role, samples: Sequence[Sample], vacancy: tuple[float, float], end_s: float) -> Moment:
+    begin_s, until_s = vacancy
     silent_observers = [
         observer
         for observer in sorted(role.observers.union(sample.observer for sample in samples))
-        if _was_silent(observer, samples, gap)
+        if _was_silent(observer, samples, vacancy)
     ]
     caveat = (
         f", as far as could be seen ({', '.join(silent_observers)} did not always answer)" if silent_observers else ""

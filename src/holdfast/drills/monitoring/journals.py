@@ -22,8 +22,8 @@ FIELDS = "MESSAGE,_SYSTEMD_UNIT,UNIT,SYSLOG_IDENTIFIER"
 TIMEOUT_S = 30.0
 # The phases of a failover, each with the phases that precede it.
 PHASES = {"detect": (), "elect": ("detect",), "promote": ("detect", "elect"), "route": ("detect",)}
-# Secrets are masked line by line, because a key has many lines. Lines shorter than this are not masked: they would
-# also match ordinary text.
+# Secrets are masked line by line, because a private key has many lines. Lines shorter than this are not masked:
+# they would also match ordinary text.
 MIN_SECRET_LINE_LENGTH = 12
 
 
@@ -117,7 +117,7 @@ def milestone_moments(matches: Iterable[tuple[Milestone, JournalEntry]]) -> tupl
 def measure_phases(matches: Iterable[tuple[Milestone, JournalEntry]], fault_s: float) -> dict[str, float]:
     """Return the seconds from the fault to each phase of the failover.
 
-    The time of a phase is that of its first milestone since the preceding phases. A router may find the new leader
+    Each phase is dated by its first milestone after the preceding phases. A router may find the new leader
     before that leader accepts writes. In that case, ``route`` gets the time of ``promote``.
     """
     milestone_times = sorted((entry.at_s, milestone.phase) for milestone, entry in matches)
@@ -133,15 +133,15 @@ def measure_phases(matches: Iterable[tuple[Milestone, JournalEntry]], fault_s: f
 
 def failover_milestones(design: Design) -> tuple[Milestone, ...]:
     """Return the milestones of the first database, and of the components that route clients to it."""
-    engine = design.member_name_for("database")
-    engine_milestones = component_milestones(design, engine) if engine else ()
+    database = design.member_name_for("database")
+    database_milestones = component_milestones(design, database) if database else ()
     helper_components = [name for name, component in design.components.items() if not component.kind]
     helper_milestones = (milestone for name in helper_components for milestone in component_milestones(design, name))
-    return (*engine_milestones, *(milestone for milestone in helper_milestones if milestone.phase == "route"))
+    return (*database_milestones, *(milestone for milestone in helper_milestones if milestone.phase == "route"))
 
 
 def format_journal(journal: Iterable[JournalEntry], units: Sequence[str]) -> str:
-    """Format the entries of ``units`` as lines of the machine's time (UTC), drill seconds, unit and message."""
+    """Format the entries of ``units`` in four columns: machine time (UTC), drill time, unit and message."""
     unit_entries = sorted((entry for entry in journal if entry.unit in units), key=lambda entry: entry.at_s)
     return "".join(
         f"{_format_utc(entry.wall_s)}  {entry.at_s:10.3f}  {entry.unit}  {entry.text}\n" for entry in unit_entries

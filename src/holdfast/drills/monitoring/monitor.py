@@ -31,7 +31,7 @@ from holdfast.wire.base import WireError
 PERIOD_S = 0.25
 # How often health is probed. One round costs a machine about 0.2 s of processor time, at the lowest priority.
 STATUS_PERIOD_S = 3.0
-# How long health probes pause around a fault. They would slow the failover, and they are not needed then: the polled
+# How long to suspend health probes around a fault. They would slow the failover, and are not needed then: the polled
 # roles and the journals show which host takes over and when.
 PAUSE_S = 4.0
 # How long to wait for a machine's first answers.
@@ -39,8 +39,8 @@ READY_TIMEOUT_S = 20.0
 # The time limit for one round of probes. The slowest probe may take 3 s, and longer on an overloaded machine.
 ROUND_TIMEOUT_S = 8.0
 # How long two hosts may hold the floating address. A holder that is cut off from the other edge hosts needs time to
-# notice that. The limit applies only if there are three or more edge hosts: of two hosts, neither can tell which one
-# is isolated.
+# notice its isolation. The limit applies only with three or more edge hosts. With two, neither host can tell which
+# one is isolated.
 ISOLATION_GRACE_S = 4.0
 # The name of the hypervisor in reports.
 HYPERVISOR_LABEL = "this computer"
@@ -89,8 +89,8 @@ class Monitor:
         self._design = design
         self._secret_names = secret_names or {}
         self._clock = clock
-        self._period_s = period_s
-        self._status_period_s = status_period_s
+        self._poll_interval_s = period_s
+        self._probe_interval_s = status_period_s
         self._round_number = 0
         # The readings of each host that has answered the current round of health probes.
         self._readings: dict[str, Mapping[Member, Reading]] = {}
@@ -101,7 +101,7 @@ class Monitor:
         self.status: Status | None = None
         self._watches = {host.name: _watches_on(design, host.name) for host in design.spec.hosts}
         machine_names = [*self._watches, *([HYPERVISOR] if hypervisor else [])]
-        self._machines = {
+        self._host_monitors = {
             machine_name: HostMonitor(
                 machine_name, connect, self._watch_request(machine_name), clock, self._handle_event
             )
@@ -110,8 +110,8 @@ class Monitor:
 
     async def __aenter__(self) -> Self:
         """Open every stream, and wait for the first answers of all reachable hosts."""
-        self._tasks = [asyncio.create_task(machine.run()) for machine in self._machines.values()]
-        await asyncio.gather(*(self._wait_until_ready(machine) for machine in self._machines.values()))
+        self._tasks = [asyncio.create_task(host_monitor.run()) for host_monitor in self._host_monitors.values()]
+        await asyncio.gather(*(self._wait_until_ready(host_monitor) for host_monitor in self._host_monitors.values()))
         self._begun_s = self._clock()
         await self._run_round()
         self._tasks.append(asyncio.create_task(self._run_rounds()))
@@ -122,7 +122,9 @@ class Monitor:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        await asyncio.gather(*(machine.close() for machine in self._machines.values()), return_exceptions=True)
+        await asyncio.gather(
+            *(host_monitor.close() for host_monitor in self._host_monitors.values()), return_exceptions=True
+        )
 
     async def pause(self) -> None:
         """Wait for the current round of health probes to finish, then suspend the probes for `PAUSE_S`."""
@@ -142,7 +144,7 @@ class Monitor:
         """
         design, begun_s, end_s = self._design, self._begun_s, self._clock()
         entries_by_host = await self._read_journals()
-        await asyncio.gather(*(machine.end() for machine in self._machines.values()))
+        await asyncio.gather(*(host_monitor.end() for host_monitor in self._host_monitors.values()))
 
         entries = [entry for host_entries in entries_by_host.values() for entry in host_entries]
         milestones = [
@@ -152,8 +154,8 @@ class Monitor:
         failover_matches = journals.find_milestones(entries, journals.failover_milestones(design), failover_window)
 
         roles, samples = self._roles(), self._samples()
-        errors_s = {machine_name: max_clock_error_s(logs) for machine_name, logs in self._logs().items()}
-        overlap_moments = find_violations(roles, samples, errors_s, self._period_s)
+        clock_errors_s = {machine_name: max_clock_error_s(logs) for machine_name, logs in self._stream_logs().items()}
+        overlap_moments = find_violations(roles, samples, clock_errors_s, self._poll_interval_s)
         overlaps = tuple(moment for moment in overlap_moments if moment.kind != "violation")
         moments = (
             *role_moments(roles, samples, begun_s, end_s),
@@ -174,7 +176,7 @@ class Monitor:
         spec = self._design.spec
         site_spec = spec if machine_name == HYPERVISOR else spec.at(spec.host(machine_name).site)
         return {
-            "period_s": self._period_s,
+            "period_s": self._poll_interval_s,
             "address": site_spec.edge.vip or "",
             # If a provider routes the address, its holders are not looked up with ARP. The provider's router may
             # answer ARP for the address, and would count as a second holder.
@@ -189,9 +191,11 @@ class Monitor:
         if event["event"] == "probed" and int(event["n"]) == self._round_number:
             self._readings[host] = readings_of(self._design, self._design.members_on(host), event["outputs"])
 
-    async def _wait_until_ready(self, machine: HostMonitor) -> None:
+    async def _wait_until_ready(self, host_monitor: HostMonitor) -> None:
         begun_s = self._clock()
-        while self._clock() - begun_s < READY_TIMEOUT_S and not machine.ready.is_set() and not machine.error:
+        while (
+            self._clock() - begun_s < READY_TIMEOUT_S and not host_monitor.ready.is_set() and not host_monitor.error
+        ):
             await asyncio.sleep(0.02)
 
     async def _run_rounds(self) -> None:
@@ -201,17 +205,17 @@ class Monitor:
             begun_s = self._clock()
             async with self._round_lock:
                 await self._run_round()
-            # Pause for at least a quarter of the period, even after a slow round.
-            await asyncio.sleep(max(begun_s + self._status_period_s - self._clock(), self._status_period_s / 4))
+            # Sleep for at least a quarter of the interval, even after a slow round.
+            await asyncio.sleep(max(begun_s + self._probe_interval_s - self._clock(), self._probe_interval_s / 4))
 
     async def _run_round(self) -> None:
-        """Probe all hosts at once, as ``status`` does, and record the resulting cluster status."""
+        """Probe all hosts at once, as ``holdfast status`` does, and record the resulting cluster status."""
         self._round_number += 1
         self._readings.clear()
         begun_s = self._clock()
         hosts = list(self._watches)
         for host in hosts:
-            self._machines[host].probe(self._round_number)
+            self._host_monitors[host].probe(self._round_number)
         while any(self._is_pending(host) for host in hosts) and self._clock() - begun_s < ROUND_TIMEOUT_S:
             await asyncio.sleep(0.05)
         readings: dict[Member, Reading] = {}
@@ -221,14 +225,14 @@ class Monitor:
         self._status_samples.append(sample_status(self.status, self._clock()))
 
     def _is_pending(self, host: str) -> bool:
-        return host not in self._readings and self._machines[host].silent_s < SILENT_S
+        return host not in self._readings and self._host_monitors[host].silent_s < SILENT_S
 
     def _missing_readings(self, host: str) -> Mapping[Member, Reading]:
         if self._is_pending(host):
             # The host still sends events, so it is not down.
             timed_out = Reading(State.UNKNOWN, reason="its probes timed out", timed_out=True)
             return dict.fromkeys(self._design.members_on(host), timed_out)
-        return unreachable_readings(self._design.members_on(host), self._machines[host].error or "no answer")
+        return unreachable_readings(self._design.members_on(host), self._host_monitors[host].error or "no answer")
 
     async def _read_journals(self) -> dict[str, tuple[JournalEntry, ...]]:
         """Return the journals of all hosts that answer."""
@@ -236,18 +240,21 @@ class Monitor:
         return {host: entries for host, entries in zip(self._watches, results, strict=True) if entries is not None}
 
     async def _read_journal(self, host: str) -> tuple[JournalEntry, ...] | None:
-        machine, design = self._machines[host], self._design
-        clock = machine.logs[-1].clock if machine.logs else None
-        if machine.wire is None or clock is None or machine.silent_s > SILENT_S:
+        host_monitor, design = self._host_monitors[host], self._design
+        clock = host_monitor.logs[-1].clock if host_monitor.logs else None
+        if host_monitor.wire is None or clock is None or host_monitor.silent_s > SILENT_S:
             return None
         units = {unit for member in design.members_on(host) for unit in journals.journal_units(design, member)}
         with suppress(WireError, TimeoutError):
             async with asyncio.timeout(journals.TIMEOUT_S):
-                return await journals.read_journal(machine.wire, host, sorted(units), clock, self._begun_s)
+                return await journals.read_journal(host_monitor.wire, host, sorted(units), clock, self._begun_s)
         return None
 
-    def _logs(self) -> dict[str, list[StreamLog]]:
-        return {machine_name or HYPERVISOR_LABEL: machine.logs for machine_name, machine in self._machines.items()}
+    def _stream_logs(self) -> dict[str, list[StreamLog]]:
+        return {
+            machine_name or HYPERVISOR_LABEL: host_monitor.logs
+            for machine_name, host_monitor in self._host_monitors.items()
+        }
 
     def _roles(self) -> tuple[Role, ...]:
         hosts_by_role = group_by_key(
@@ -262,7 +269,7 @@ class Monitor:
         return (*roles.values(), *address_roles(self._design.spec))
 
     def _samples(self) -> tuple[Sample, ...]:
-        logs = self._logs()
+        logs = self._stream_logs()
         machines_by_mac = {
             log.mac: machine_name for machine_name, machine_logs in logs.items() for log in machine_logs if log.mac
         }
@@ -285,16 +292,16 @@ class Monitor:
 
 
 def address_roles(spec: Spec) -> tuple[Role, ...]:
-    """Return the role of holding the floating address, if there is one."""
-    edge_counts = [len(site_spec.hosts_of("edge")) for site_spec in spec.by_site if site_spec.edge.vip]
-    if not edge_counts:
+    """Return the role of the floating address's holder, or no role if the cluster has no floating address."""
+    edge_host_counts = [len(site_spec.hosts_of("edge")) for site_spec in spec.by_site if site_spec.edge.vip]
+    if not edge_host_counts:
         return ()
     activity = f"holds the {ADDRESS_ROLE}"
     if spec.edge.moved_by_provider:
         # Each host reports only on itself. With two sites these reports are not compared, because each site has its
         # own holder. Two holders are never a violation, because the provider routes the address to only one host.
         return (Role(ADDRESS_ROLE, activity, self_reported=not spec.sites, grace_s=inf),)
-    grace_s = ISOLATION_GRACE_S if min(edge_counts) > 2 else inf
+    grace_s = ISOLATION_GRACE_S if min(edge_host_counts) > 2 else inf
     return (Role(ADDRESS_ROLE, activity, self_reported=False, grace_s=grace_s),)
 
 

@@ -6,7 +6,7 @@ from holdfast.drills.monitoring.host_monitor import StreamLog
 from holdfast.drills.monitoring.invariants import Sample
 from holdfast.model.probes import Watch
 
-# The name of the role of holding the floating address.
+# The role of the host that holds the floating address.
 ADDRESS_ROLE = "floating address"
 
 
@@ -15,7 +15,7 @@ def extract_samples(
 ) -> tuple[Sample, ...]:
     """Return the answers in a machine's stream as samples, or no samples if its clocks were never read.
 
-    ``watches`` has the commands that poll for roles, under the keys that the answers refer to.
+    ``watches`` maps the key of each answer to its watch (a command that polls for a role).
     """
     clock = log.clock
     if clock is None:

@@ -13,7 +13,7 @@ from holdfast.lab.topology import addresses_of
 # These values are assumptions; they were not measured at any provider.
 LATENCY_S = 0.2
 MOVE_DURATION_S = 3.0
-# One in this many attempts to move an address is refused.
+# Every Nth attempt to move an address is refused.
 REFUSE_EVERY = 3
 # The number of requests that a client may send in a burst. It is far below a real hourly quota, as if other programs
 # had used the rest. The quota refills by one request every second, as at Hetzner.
@@ -86,7 +86,7 @@ class Cloud:
         self._reroute = reroute
         self._moves: list[Move] = []
         self._pending_moves: list[Move] = []
-        self._move_requests = 0
+        self._move_attempts = 0
         self._quota_left, self._refilled_s = float(REQUEST_QUOTA), clock()
 
     @property
@@ -95,7 +95,7 @@ class Cloud:
         return int(self._quota_left)
 
     def admit(self, request: Request) -> Refusal | None:
-        """Count a request against the quota, and return its refusal or None. Any non-empty token is valid."""
+        """Count a request against the quota, and return a `Refusal` or None. Any non-empty token is valid."""
         if not request.token:
             return Refusal.UNAUTHORIZED
         now_s = self.clock()
@@ -112,8 +112,8 @@ class Cloud:
             return Refusal.INVALID
         if self.is_locked(address):
             return Refusal.LOCKED
-        self._move_requests += 1
-        if self._move_requests % REFUSE_EVERY == 2:
+        self._move_attempts += 1
+        if self._move_attempts % REFUSE_EVERY == 2:
             return Refusal.UNAVAILABLE
         move = Move(len(self._moves) + 1, address, machine, self.clock())
         self._moves.append(move)
@@ -158,6 +158,6 @@ def resource_id(name: str) -> int:
     return int(short_hash(name), 16) % 10**8
 
 
-def format_timestamp(moment_s: float) -> str:
+def format_timestamp(timestamp_s: float) -> str:
     """Format a Unix timestamp as the APIs of Hetzner and DigitalOcean do."""
-    return f"{datetime.fromtimestamp(moment_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
+    return f"{datetime.fromtimestamp(timestamp_s, UTC):%Y-%m-%dT%H:%M:%SZ}"

@@ -60,10 +60,10 @@ def _handle_api(cloud: Cloud, request: Request) -> Response | Refusal:
         case ("GET", "v2", "reserved_ips", address) if address in addresses:
             return Response(200, {"reserved_ip": _reserved_ip_json(cloud, address)})
         case ("POST", "v2", "reserved_ips", address, "actions") if address in addresses:
-            droplet = request.body.get("droplet_id") if request.body.get("type") == "assign" else None
-            result = cloud.start_move(address, cloud.find_machine(droplet))
+            droplet_id = request.body.get("droplet_id") if request.body.get("type") == "assign" else None
+            result = cloud.start_move(address, cloud.find_machine(droplet_id))
             return result if isinstance(result, Refusal) else Response(201, {"action": _action_json(cloud, result)})
-        case ("GET", "v2", *_, "actions", number) if move := cloud.find_move(number):
+        case ("GET", "v2", *_, "actions", action_id) if move := cloud.find_move(action_id):
             return Response(200, {"action": _action_json(cloud, move)})
         case _:
             return Refusal.NOT_FOUND

@@ -24,7 +24,7 @@ def handle_request(cloud: Cloud, request: Request) -> Response:
     if isinstance(response, Refusal):
         status, code, message = ERRORS[response]
         response = Response(status, {"error": {"code": code, "message": message, "details": None}})
-    # Hetzner's "Reset" header is the time at which the whole quota is restored, not just the next request.
+    # Hetzner's "Reset" header is the time at which the whole quota is restored.
     rate_limit = {
         "Limit": REQUESTS_PER_HOUR,
         "Remaining": cloud.remaining_requests,
@@ -50,21 +50,21 @@ def _handle_metadata(cloud: Cloud, request: Request) -> Response:
 
 
 def _handle_api(cloud: Cloud, request: Request) -> Response | Refusal:
-    addresses = {str(resource_id(address)): address for address in cloud.plan.reserved}
+    addresses_by_id = {str(resource_id(address)): address for address in cloud.plan.reserved}
     match request.route:
         case ("GET", "v1", "floating_ips"):
             return _paginated_response(
-                "floating_ips", [_floating_ip_json(cloud, address) for address in addresses.values()]
+                "floating_ips", [_floating_ip_json(cloud, address) for address in addresses_by_id.values()]
             )
-        case ("GET", "v1", "floating_ips", number) if number in addresses:
-            return Response(200, {"floating_ip": _floating_ip_json(cloud, addresses[number])})
-        case ("POST", "v1", "floating_ips", number, "actions", "assign") if number in addresses:
-            result = cloud.start_move(addresses[number], cloud.find_machine(request.body.get("server")))
+        case ("GET", "v1", "floating_ips", ip_id) if ip_id in addresses_by_id:
+            return Response(200, {"floating_ip": _floating_ip_json(cloud, addresses_by_id[ip_id])})
+        case ("POST", "v1", "floating_ips", ip_id, "actions", "assign") if ip_id in addresses_by_id:
+            result = cloud.start_move(addresses_by_id[ip_id], cloud.find_machine(request.body.get("server")))
             return result if isinstance(result, Refusal) else Response(201, {"action": _action_json(cloud, result)})
         case ("GET", "v1", "actions"):
             moves = filter(None, map(cloud.find_move, request.query.get("id", ())))
             return _paginated_response("actions", [_action_json(cloud, move) for move in moves])
-        case ("GET", "v1", *_, "actions", number) if move := cloud.find_move(number):
+        case ("GET", "v1", *_, "actions", action_id) if move := cloud.find_move(action_id):
             return Response(200, {"action": _action_json(cloud, move)})
         case _:
             return Refusal.NOT_FOUND

@@ -1,4 +1,4 @@
-"""The simulated API's server, run in the provider's namespace: `python -m holdfast.lab.api.server LAB`.
+"""The simulated API's server, run in the provider's network namespace: `python -m holdfast.lab.api.server LAB`.
 
 The server stops with the lab. It logs each request and each move of a floating address to the lab's
 `api.log`. API tokens are not logged.
@@ -83,10 +83,10 @@ class ApiServer(ThreadingMixIn, TCPServer):
             # Read the plan again, because machines may have been added.
             plan = self._cloud.plan = self._read_plan()
             api_handler, sender = API_HANDLERS.get(plan.topology), self._cloud.find_sender(request)
-            answer = api_handler(self._cloud, request) if api_handler else Response(404, "this network has no API")
+            response = api_handler(self._cloud, request) if api_handler else Response(404, "this network has no API")
             sender_name = sender.name if sender else request.sender
-            self._log_event(Event(received_s, sender_name, f"{request.method} {request.path}", str(answer.status)))
-        return answer
+            self._log_event(Event(received_s, sender_name, f"{request.method} {request.path}", str(response.status)))
+        return response
 
     def service_actions(self) -> None:
         """Complete the moves that are due. Called between requests, and every `POLL_S`."""
@@ -111,17 +111,17 @@ class Handler(BaseHTTPRequestHandler):
     server: ApiServer
 
     def respond(self) -> None:
-        """Read the request, and send its answer."""
+        """Read the request, and send its response."""
         url = urlsplit(self.path)
         scheme, _, token = self.headers.get("Authorization", "").partition(" ")
         body = parse_json_object(self.rfile.read(int(self.headers.get("Content-Length", 0))))
         token = token if scheme == "Bearer" else ""
         request = Request(self.command, url.path, self.client_address[0], token, parse_qs(url.query), body)
-        answer = self.server.answer(request)
-        text = answer.body if isinstance(answer.body, str) else json.dumps(answer.body)
-        content_type = "text/plain" if isinstance(answer.body, str) else "application/json"
-        self.send_response(answer.status)
-        headers = answer.headers | {"Content-Type": content_type, "Content-Length": str(len(text))}
+        response = self.server.answer(request)
+        text = response.body if isinstance(response.body, str) else json.dumps(response.body)
+        content_type = "text/plain" if isinstance(response.body, str) else "application/json"
+        self.send_response(response.status)
+        headers = response.headers | {"Content-Type": content_type, "Content-Length": str(len(text))}
         for name, value in headers.items():
             self.send_header(name, value)
         self.end_headers()

@@ -1,7 +1,7 @@
 """publish INCOMING: the last step of a file import. It runs in the application's folder, and moves files into it.
 
 Standard input is JSON: ``sent`` maps the path of each file in the folder INCOMING to its destination in the current
-folder, and ``unwanted`` lists the entries of the current folder that are deleted afterwards.
+folder, and ``unwanted`` request the entries of the current folder that are deleted afterwards.
 """
 
 import json
@@ -35,15 +35,15 @@ def prune(root: Path, names: Collection[str]) -> None:
     """Remove everything below ``root`` that is neither a file in ``names`` nor a directory above such a file."""
     folders = {name.rpartition("/")[0] for name in names}
     retained = {*names, *folders, *(str(parent) for folder in folders for parent in Path(folder).parents)}
-    pending = [""]
-    while pending:
-        prefix = pending.pop()
+    pending_prefixes = [""]
+    while pending_prefixes:
+        prefix = pending_prefixes.pop()
         for entry in list(os.scandir(root / prefix)):
             name = prefix + entry.name
             if name not in retained:
                 remove(root / name)
             elif entry.is_dir(follow_symlinks=False):
-                pending.append(f"{name}/")
+                pending_prefixes.append(f"{name}/")
 
 
 def find_moves(source: Path, target: Path) -> Iterator[tuple[Path, Path]]:
@@ -72,23 +72,23 @@ def flush() -> None:
 
 def main(incoming: Path) -> None:
     """Publish the incoming files, then delete the unwanted ones. Nothing changes before all input has arrived."""
-    lists = json.load(sys.stdin)
+    request = json.load(sys.stdin)
     # From here on, finish even if the operator's connection breaks.
     for signal_number in (signal.SIGHUP, signal.SIGTERM):
         signal.signal(signal_number, signal.SIG_IGN)
     incoming.mkdir(exist_ok=True)
-    # Remove files that are not part of this import. An interrupted import of other files may have left them here.
-    prune(incoming, lists["sent"])
+    # An earlier, interrupted import may have left other files here.
+    prune(incoming, request["sent"])
     flush()
     with ThreadPoolExecutor(THREADS) as pool:
         moves = [
-            pool.submit(move, source, Path(lists["sent"].get(str(path), path)))
+            pool.submit(move, source, Path(request["sent"].get(str(path), path)))
             for source, path in find_moves(incoming, Path())
         ]
         for future in moves:
             future.result()
         flush()
-        list(pool.map(remove, [*incoming.iterdir(), *map(Path, lists["unwanted"])]))
+        list(pool.map(remove, [*incoming.iterdir(), *map(Path, request["unwanted"])]))
     incoming.rmdir()
 
 

@@ -62,7 +62,7 @@ def answer(request: Data) -> Data:
 
 
 def group_by_kind(parts: list[Data]) -> dict[str, list[Data]]:
-    """Return parts grouped by kind, in their order."""
+    """Return parts grouped by kind, keeping their order."""
     return {kind: [part for part in parts if part["kind"] == kind] for kind in KINDS}
 
 
@@ -81,8 +81,8 @@ def install_program(ledger: Ledger, member: str, part: Data) -> None:
 def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data]]) -> None:
     """Apply the parts of one member in the fixed order of kinds. Raises HostError."""
     original_ledger = copy.deepcopy(ledger)
-    changed_settings = [part for part in parts_by_kind["file"] if not differs_only_in_comments(part, ledger)]
-    record_pending_restarts(ledger, changed_settings + parts_by_kind["link"])
+    files_with_new_settings = [part for part in parts_by_kind["file"] if not differs_only_in_comments(part, ledger)]
+    record_pending_restarts(ledger, files_with_new_settings + parts_by_kind["link"])
     for part in parts_by_kind["user"]:
         add_user(part)
     for part in parts_by_kind["directory"]:
@@ -128,7 +128,7 @@ def record_pending_restarts(ledger: Ledger, parts: list[Data]) -> None:
 
 
 def write_files(ledger: Ledger, member: str, parts: list[Data]) -> None:
-    """Write files, recording them in the ledger first, in case apply is interrupted in between."""
+    """Write files, recording them in the ledger first, in case the apply is interrupted."""
     contents = {part["path"]: fill_server_values(part) for part in parts}
     for part in parts:
         if part["path"] not in ledger["files"]:
@@ -298,7 +298,7 @@ def run_step(part: Data) -> bool:
 
 
 def mark_once_part_done(part: Data) -> None:
-    """Record on this host that another host has run a Once part, a command that runs only once for all hosts.
+    """Record on this host that a `Once` part has already run. Such a command runs on only one host.
 
     Raises HostError.
     """

@@ -12,10 +12,10 @@ from holdfast.model.preflight import Alterations, Inspection
 from holdfast.runner.onhost.identity import read_text_or_empty
 from holdfast.runner.onhost.processes import ask
 
-# The lowest default limits of systemd under which a database works. Debian's defaults are many times higher.
+# A database needs at least these values for systemd's limits. Debian's defaults are many times higher.
 MIN_LIMITS = {"DefaultLimitNOFILE": 65536, "DefaultLimitNPROC": 1024, "DefaultTasksMax": 512}
 # Files in these folders may be missing, because small images leave out manuals and translations on purpose.
-_OPTIONAL = re.compile(r"/usr/share/(doc|info|lintian|locale|man)\b")
+_OPTIONAL_FOLDERS = re.compile(r"/usr/share/(doc|info|lintian|locale|man)\b")
 
 
 def find_alterations(inspection: Inspection, installed: set[str]) -> Alterations:
@@ -38,14 +38,14 @@ def find_alterations(inspection: Inspection, installed: set[str]) -> Alterations
     )
 
 
-def find_overrides(units: Collection[str], systemd: Path) -> Iterator[str]:
+def find_overrides(units: Collection[str], systemd_dir: Path) -> Iterator[str]:
     """Yield the administrator's unit files and drop-ins for the given units.
 
     Symbolic links are skipped, because they only enable or mask a unit.
     """
     # Drop-ins for "service" and "system.slice" affect all services.
     for unit in (*units, "service", "system.slice"):
-        paths = (*systemd.glob(f"system*/{unit}"), *systemd.glob(f"system*/{unit}.d/*.conf"))
+        paths = (*systemd_dir.glob(f"system*/{unit}"), *systemd_dir.glob(f"system*/{unit}.d/*.conf"))
         yield from sorted(str(path) for path in paths if not path.is_symlink())
 
 
@@ -69,7 +69,7 @@ def find_damaged_files(dpkg_output: str) -> tuple[str, ...]:
     """Return the paths that ``dpkg --verify`` finds missing or changed, except edited configuration files."""
     entries = re.findall(r"^(\S+) +(c )?(/\S+)", dpkg_output, re.MULTILINE)
     damaged_paths = (path for state, conffile, path in entries if state == "missing" or not conffile)
-    return tuple(path for path in damaged_paths if not _OPTIONAL.match(path))
+    return tuple(path for path in damaged_paths if not _OPTIONAL_FOLDERS.match(path))
 
 
 def find_shadowing_files(usr: Path) -> Iterator[str]:

@@ -15,8 +15,8 @@ from typing import IO
 from holdfast.host.errors import HostError
 from holdfast.host.files import open_path
 
-# The UID of the user nobody. Untrusted files and links are given to this user, because Holdfast follows only links
-# that belong to root.
+# The UID of the user nobody. Untrusted files and links are given to this user, so that Holdfast never follows
+# those links: it follows only links that belong to root.
 NOBODY = 65534
 
 
@@ -43,11 +43,11 @@ def extract_here(
     """Unpack files, directories and links into a new or empty directory that no other user can change.
 
     The archives are untrusted. No path or link may leave the directory, except for links into ``/usr`` like those of
-    a Python environment. Of the permissions only the execute bit is kept.
+    a Python environment. The execute bit is the only permission that is kept.
 
-    ``unpacked_dirs`` maps archives to directories where they are already unpacked. Their files are hard-linked.
+    ``unpacked_dirs`` maps an archive to an existing unpacked copy, whose files are hard-linked instead of extracted.
 
-    Raises HostError for any other kind of entry, and if the contents exceed the free space.
+    Raises HostError for an entry that breaks these rules, and if the contents exceed the free space.
     """
     folder.mkdir(parents=True, exist_ok=True)
     if any(folder.iterdir()):

@@ -1,4 +1,4 @@
-"""Collect a server's facts for a security audit. Read-only, and reveals no secret."""
+"""Collect a server's facts for a security audit. This module changes nothing and reveals no secret."""
 
 import base64
 import hashlib
@@ -18,10 +18,10 @@ from holdfast.runner.onhost.processes import run
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.users import user_name
 
-# The folders that are searched for private keys. Services' folders are left out because they are private, and
-# applications' sources because they contain test keys.
+# The folders that are searched for private keys. Services' folders are left out because other users cannot read
+# them. Applications' sources are left out because they contain test keys.
 KEY_FOLDERS = ("/etc", "/home", "/root", "/srv", "/usr/local/etc", "/var/backups", "/var/lib/holdfast")
-KEY_NAME = re.compile(r"(^id_\w+|\.key|\.pem|_key)$")
+KEY_FILE_NAME = re.compile(r"(^id_\w+|\.key|\.pem|_key)$")
 PRIVATE_KEY_HEADER = re.compile(rb"^-----BEGIN [A-Z ]*PRIVATE KEY-----", re.MULTILINE)
 KEY_MAX_BYTES, SEARCH_TIMEOUT_S = 100_000, 5.0
 SHADOW, APT_LISTS = Path("/etc/shadow"), Path("/var/lib/apt/lists")
@@ -45,7 +45,7 @@ TIMEOUT_S = 200.0
 def answer(request: Data) -> Data:
     """Return the listening ports, login accounts, world-readable secrets and installed packages.
 
-    The request's ``secrets`` lists the paths of files that hold secrets. Of the answer's keys, these need explaining:
+    The request's ``secrets`` lists the paths of files that hold secrets. The answer includes:
     - ``failed``: the error message of each command that failed.
     - ``open_keys``: the paths of world-readable private keys.
     - ``searched``: whether the search for those keys finished in time.
@@ -75,7 +75,7 @@ def answer(request: Data) -> Data:
 
 
 def parse_listeners(sockets: list[str]) -> list[Data]:
-    """Return the protocol, port and program of each socket in the output of `ss` that is not on loopback."""
+    """Return the protocol, port and program of each non-loopback socket in the output of `ss`."""
     listeners = []
     for line in sockets:
         kind, _, _, _, local, _, *users = line.split(maxsplit=6)
@@ -103,7 +103,7 @@ def find_readable_keys() -> tuple[list[str], bool]:
     """Return the world-readable private keys, and whether the search finished in time."""
     deadline_s, keys = time.monotonic() + SEARCH_TIMEOUT_S, []
     for path in find_readable_files():
-        if KEY_NAME.search(path.name) and is_private_key(path):
+        if KEY_FILE_NAME.search(path.name) and is_private_key(path):
             keys.append(str(path))
         if time.monotonic() > deadline_s:
             return keys, False
@@ -133,7 +133,7 @@ def is_private_key(path: Path) -> bool:
 
 
 def list_login_accounts(key_files: list[str]) -> list[Data]:
-    """Return the login accounts: each user with a shell and a password or keys, and each user with UID 0."""
+    """Return the login accounts: users with UID 0, and users who can open a shell with a password or key."""
     passwords = dict(line.split(":")[:2] for line in SHADOW.read_text().splitlines() if ":" in line)
     logins = []
     for user in pwd.getpwall():
@@ -156,7 +156,7 @@ def authorized_keys_path(name: str, user: pwd.struct_passwd) -> Path:
 
 
 def read_authorized_keys(path: Path) -> list[Data]:
-    """Return the keys of a file: kind, length, fingerprint and comment."""
+    """Return the kind, length, fingerprint and comment of each key in an authorized_keys file."""
     with suppress(OSError, HostError), open_for_reading(path) as file:
         lines = file.read(2**20).decode(errors="replace").splitlines()
         return [key for line in lines if (key := parse_authorized_key(line))]

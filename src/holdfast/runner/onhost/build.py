@@ -1,4 +1,4 @@
-"""Build a release in a clean Debian root, isolated from the services on this server.
+"""Build a release in a clean Debian root directory (the build root), isolated from the services on this server.
 
 Most of a large source or release is transferred in pieces, so that unchanged data is not sent again. A piece is
 either a large file or a bundle, which is a tar archive of small files (`pieces.py`).
@@ -34,7 +34,7 @@ from holdfast.runner.onhost.unpack import extract_with_bundles
 
 FOLDER = LEDGER.with_name("build")
 UNIT = "holdfast-build"
-HOME = "/var/cache/holdfast"
+BUILD_HOME = "/var/cache/holdfast"
 # A build root is recreated at this age, because it lacks too many package updates by then.
 MAX_ROOT_AGE_S = 14 * 86400.0
 # How many sets of installed dependencies are kept for later builds.
@@ -47,7 +47,7 @@ CHUNK_BYTES = 3 * 2**20
 # The shortest and longest pause between progress events. Sending an event fails if the operator has disconnected, so
 # the longest pause also limits how long a build continues after that.
 MIN_REPORT_INTERVAL_S, MAX_REPORT_INTERVAL_S = 0.5, 5.0
-LAST_LINES = 15
+ERROR_LINE_COUNT = 15
 SANDBOX_PROPERTIES = (
     *("MountAPIVFS=yes", "PrivateTmp=yes", "PrivateDevices=yes", "NoNewPrivileges=yes", "CapabilityBoundingSet="),
     *("ProtectProc=invisible", "ProtectControlGroups=yes", "ProtectKernelTunables=yes", "RestrictSUIDSGID=yes"),
@@ -66,7 +66,7 @@ def answer(request: Data) -> Data:
     - ``release_dir``, ``dependencies_dir``: the directories in which servers keep the release and its dependencies.
     - ``known_pieces``: the pieces of the release that need not be sent back.
     - ``pieces``: the names of the source's pieces, by path. The rest of the source arrives on standard input.
-    - ``source``: a path on this server. The source's pieces are already stored in the folder `PIECES` beside it.
+    - ``source``: a path on this server. The folder `PIECES` beside that path already holds the source's pieces.
     """
     files.make_folder(FOLDER, 0o700, 0, 0)
     with receive_stdin(FOLDER, request["size_bytes"]) as source, ExitStack() as stack:
@@ -87,7 +87,7 @@ def answer(request: Data) -> Data:
 
 
 def run_recipe(request: Data, source: IO[bytes]) -> None:
-    """Run the commands of a recipe that the wanted outputs need, and send the results. Raises HostError."""
+    """Build the requested ``outputs``, and send them to the operator. Raises HostError."""
     if request["on_server"]:
         ensure_packages(request["packages"])
     root = FOLDER / "server" if request["on_server"] else ensure_build_root(request["packages"], request["home"])
@@ -108,7 +108,7 @@ def ensure_packages(packages: list[str]) -> None:
 def ensure_build_root(packages: list[str], releases_dir: str) -> Path:
     """Return a Debian root directory with the given packages; it is recreated every two weeks. Raises HostError.
 
-    Each application has its own root, so that files left by its packages cannot get into another one's release. The
+    Each application has its own root, so that its files cannot get into the release of another application. The
     application is identified by ``releases_dir``, the directory in which servers keep its releases.
     """
     root = FOLDER / hashlib.sha256(" ".join((releases_dir, *packages)).encode()).hexdigest()[:12]
@@ -131,13 +131,13 @@ def ensure_build_root(packages: list[str], releases_dir: str) -> Path:
         codename = platform.freedesktop_os_release()["VERSION_CODENAME"]
         folder = Path("/etc/apt")
         # The pattern matches *.list and *.sources.
-        sources = [folder / "sources.list", *sorted((folder / "sources.list.d").glob("*.[ls]*"))]
+        apt_sources = [folder / "sources.list", *sorted((folder / "sources.list.d").glob("*.[ls]*"))]
         proxies = [line for line in run_checked(["apt-config", "dump"]).splitlines() if "::Proxy" in line]
         options = ["--variant=minbase", f"--include={','.join(['ca-certificates', *packages])}"]
         options += [f"--aptopt={proxy}" for proxy in proxies]
-        mirrors = [str(path) for path in sources if path.is_file() and path.read_text().strip()]
+        mirrors = [str(path) for path in apt_sources if path.is_file() and path.read_text().strip()]
         run_with_progress(["mmdebstrap", *options, codename, str(new_root), *mirrors], "creating the build root")
-        files.make_folder(path_in_root(new_root, HOME), 0o755, NOBODY, NOBODY)
+        files.make_folder(path_in_root(new_root, BUILD_HOME), 0o755, NOBODY, NOBODY)
         files.move(new_root, root)
     # Use the server's settings for name resolution, trusted CAs and package sources.
     for path in ("/etc/resolv.conf", "/etc/ssl/certs/ca-certificates.crt", "/etc/pip.conf", "/etc/npmrc"):
@@ -195,8 +195,8 @@ def build_release(root: Path, dependencies_dir: Path | None, request: Data, sour
             files.link(release_dir / name, f"{request['dependencies_dir']}/{name}")
         if not request["on_server"]:
             chown_tree(release_dir, NOBODY)
-        programs = [f"{request['release_dir']}/{folder}" for folder in (".venv/bin", "node_modules/.bin")]
-        search_path = ":".join((*programs, SYSTEM_PATH))
+        bin_dirs = [f"{request['release_dir']}/{folder}" for folder in (".venv/bin", "node_modules/.bin")]
+        search_path = ":".join((*bin_dirs, SYSTEM_PATH))
         run_build_commands(
             root, request["release_dir"], request["finish"], request["environment"], search_path, request["on_server"]
         )
@@ -237,9 +237,9 @@ def send_release(release_dir: Path, excluded: Iterable[str], known_pieces: Itera
 
 
 def split_into_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
-    """Move a release's small files into bundles in ``folder``, and return where its pieces are. Raises HostError.
+    """Move a release's small files into bundles in ``folder``, and locate all the pieces. Raises HostError.
 
-    The result maps the path within the release of each bundle and large file to its present location on this server.
+    For each bundle and large file, the result maps its path in the release to its current path on this server.
     """
     sizes = {str(path.relative_to(release_dir)): status.st_size for path, status in check_build_output(release_dir)}
     piece_paths = {name: release_dir / name for name, size in sizes.items() if size >= LARGE_BYTES}
@@ -255,7 +255,7 @@ def split_into_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
 
 
 def check_build_output(folder: Path) -> list[tuple[Path, os.stat_result]]:
-    """Return the files that untrusted commands left in a directory.
+    """Check the files that the build commands left in a directory; return the path and status of each.
 
     Raises HostError if they cannot form a release.
     """
@@ -287,7 +287,7 @@ def run_build_commands(
     if not on_server:
         properties += [f"RootDirectory={root}", f"User={NOBODY}", f"Group={NOBODY}", *SANDBOX_PROPERTIES]
     properties += [*RESOURCE_PROPERTIES, f"EnvironmentFile={SECRETS_FILE}"]
-    variables = {"LANG": "C.UTF-8", **environment, "HOME": HOME, "PATH": search_path}
+    variables = {"LANG": "C.UTF-8", **environment, "HOME": BUILD_HOME, "PATH": search_path}
     argv = ["systemd-run", f"--unit={UNIT}", "--quiet", "--collect", "--wait", "--pipe", "--expand-environment=no"]
     argv += [f"--property={setting}" for setting in properties]
     argv += [f"--setenv={name}={text}" for name, text in variables.items()]
@@ -297,7 +297,7 @@ def run_build_commands(
 
 
 def run_with_progress(argv: list[str], label: str) -> None:
-    """Run a command, reporting its latest output as progress. Raises HostError with its last lines.
+    """Run a command, reporting the lines that it prints as progress. Raises HostError if it fails.
 
     If the operator disconnects, the command is stopped, and the next build starts over.
     """
@@ -315,7 +315,7 @@ def run_with_progress(argv: list[str], label: str) -> None:
 
 def report_progress(process: "subprocess.Popen[bytes]") -> deque[str]:
     """Report a command's latest line periodically until its output ends, and return the last lines."""
-    last_lines: deque[str] = deque(maxlen=LAST_LINES)
+    last_lines: deque[str] = deque(maxlen=ERROR_LINE_COUNT)
     reported_s, started_s = 0.0, time.monotonic()
     for line in commands.follow_output(process, MAX_REPORT_INTERVAL_S):
         if line:

@@ -33,7 +33,7 @@ CANARY_SURVIVED = (Verdict.PROTECTED, "the canary could be neither deleted nor o
 def answer(request: Data) -> Data:
     """Return the ``verdict`` on whether backups can be destroyed, and the ``reason`` for it. Raises HostError.
 
-    The request has these keys:
+    The request has these fields:
     - ``storage``: the options of the off-site storage.
     - ``folder``: the folder in that storage that holds the backups.
     - ``keys``: the path prefix of the storage's key files on this server.
@@ -78,7 +78,7 @@ class S3Object:
             # Buckets with Object Lock require this header.
             headers["content-md5"] = b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
         tls = ssl.create_default_context(cafile=f"{self.key_prefix}ca" if self.storage["ca"] else None)
-        # Like the backup engines, accept a private CA that lacks the extensions that Python requires by default.
+        # A private CA may lack extensions that Python requires by default. Accept it, as the backup engines do.
         tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
         with closing(HTTPSConnection(host, timeout=TIMEOUT_S, context=tls)) as connection:
             signed = self._sign_headers((method, path, query), headers, body)

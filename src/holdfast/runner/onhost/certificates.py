@@ -1,4 +1,4 @@
-"""Check and install a server's certificates, and fill them into the files of engines."""
+"""Check and install a server's certificates, and insert them into the engines' files."""
 
 import re
 import time
@@ -11,8 +11,8 @@ from holdfast.runner.onhost.names import local_host_lines
 from holdfast.runner.onhost.processes import ask
 from holdfast.runner.onhost.protocol import Data
 
-# The placeholder for the server's own lines in /etc/hosts (`holdfast.model.parts.OWN_NAMES`). The server fills it in
-# itself, as it does the placeholders of certificates.
+# The placeholder for the server's own lines in /etc/hosts (`holdfast.model.parts.OWN_NAMES`). Like the
+# placeholders for certificates, it is filled in on the server.
 OWN_NAMES = "host/names"
 
 
@@ -74,7 +74,7 @@ def install_certificate(ledger: Ledger, member: str, part: Data) -> None:
 def fill_server_values(part: Data) -> str:
     """Return a file's content with the server's own values filled in. Raises HostError if a value is missing.
 
-    The part's ``certificates`` lists the names of those values. Despite its name, it may also contain `OWN_NAMES`.
+    The part's ``certificates`` lists the placeholders to fill in: those for certificates, and possibly `OWN_NAMES`.
     """
     text: str = part["content"]
     for name in part.get("certificates", []):
@@ -85,5 +85,5 @@ def fill_server_values(part: Data) -> str:
 
 
 def has_certificate(part: Data) -> bool:
-    """Return whether a file changes when a certificate is renewed."""
+    """Return whether a file embeds a certificate, and so changes when the certificate is renewed."""
     return any(name != OWN_NAMES for name in part.get("certificates", []))

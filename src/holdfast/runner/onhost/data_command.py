@@ -1,4 +1,4 @@
-"""Run a command whose duration grows with the data, and return its output to the operator."""
+"""Run a command whose duration depends on the amount of data, and return its output to the operator."""
 
 from holdfast.host import commands
 from holdfast.host.activity import DATA_STALL

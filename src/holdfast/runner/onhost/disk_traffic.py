@@ -1,4 +1,4 @@
-"""Measure the disk traffic of units, as a sign of progress for engines that do not report their own."""
+"""Measure the disk traffic of systemd units. It shows progress where an engine reports none."""
 
 from holdfast.host.activity import measure_disk_bytes
 from holdfast.runner.onhost.protocol import Data

@@ -73,7 +73,7 @@ def _serve(selector: selectors.BaseSelector, token: bytes, host: str) -> set[str
     while (remaining_s := deadline_s - time.monotonic()) > 0:
         for key, _ in selector.select(remaining_s):
             if not isinstance(sock := key.fileobj, socket.socket):
-                # This is standard input, whose end stops the listener.
+                # This is standard input. The listener stops at end of file.
                 if not os.read(key.fd, 64):
                     return senders
                 continue

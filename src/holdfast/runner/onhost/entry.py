@@ -20,8 +20,8 @@ LOW_PRIORITY_REQUESTS = ("look", "observe", "survey", "evidence", "audit")
 def main(request: Data, keep_running: bool) -> None:
     """Answer a request and exit. With ``keep_running``, end the answer with an empty line and return instead.
 
-    The same process can then take the next request. That saves time, because starting Python takes longer than most
-    answers, and an apply sends dozens of requests.
+    The same process can then take the next request. That saves time, because Python takes longer to start than to
+    answer most requests, and `holdfast apply` sends dozens of requests.
     """
     # A child process answers, so that no request inherits the priority, the user or the caches of another.
     if not keep_running or not (child := os.fork()):

@@ -1,4 +1,4 @@
-"""Collect evidence on a server for the root cause of a problem. Read-only."""
+"""Collect evidence from a server, to help find the root cause of a problem. Read-only."""
 
 import json
 import os
@@ -64,7 +64,7 @@ def data_folders_of(properties: Data) -> list[str]:
 
 
 def read_unit_journal(unit: str) -> list[Data]:
-    """Return the last journal lines from a unit, and from systemd about it, oldest first."""
+    """Return a unit's last journal lines, including systemd's messages about the unit, oldest first."""
     argv = ["journalctl", "-q", "-u", unit, "-n", str(JOURNAL_LINES), "-o", "json"]
     fields = "--output-fields=MESSAGE,SYSLOG_IDENTIFIER,PRIORITY"
     lines = run([*argv, fields], 5.0).stdout.splitlines()
@@ -103,8 +103,8 @@ def find_wrong_owner(folder: Path, owner: str) -> list[str]:
         expected_uid = pwd.getpwnam(owner).pw_uid
     except KeyError:
         return []
-    for root, _, files in os.walk(folder):
-        for path in (Path(root), *(Path(root, name) for name in files)):
+    for parent, _, files in os.walk(folder):
+        for path in (Path(parent), *(Path(parent, name) for name in files)):
             with suppress(OSError):
                 if (uid := path.lstat().st_uid) != expected_uid:
                     return [str(path), user_name(uid), owner]

@@ -27,7 +27,7 @@ from holdfast.runner.onhost.processes import ask
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.units import find_foreign_services, unit_of
 
-# The capabilities that root needs, by their bit in capabilities(7): for the firewall, VRRP and the units' sandboxes.
+# The capabilities needed for the firewall, VRRP and the units' sandboxes. The keys are their bit numbers.
 CAPABILITIES = {12: "CAP_NET_ADMIN", 13: "CAP_NET_RAW", 21: "CAP_SYS_ADMIN"}
 UNITS = "/etc/systemd/system"
 MAX_FLUSHES, FLUSH_BUDGET_S = 15, 1.0
@@ -38,7 +38,7 @@ _NTP_REQUEST = b"\x23" + bytes(39) + b"holdfast"
 # The default of Debian's chrony.
 DEFAULT_TIME_SERVER = "2.debian.pool.ntp.org"
 # A name that is looked up to test the name servers. Any answer shows that they work, even "no such name".
-ANY_NAME = "debian.org"
+DNS_TEST_NAME = "debian.org"
 # The free space and inodes that a temporary copy of apt's package lists needs.
 APT_LISTS_BYTES, APT_LISTS_INODES = 200 * 10**6, 100
 
@@ -50,7 +50,7 @@ def answer(request: Data) -> Data:
     is_container = ask(["systemd-detect-virt", "--container", "--quiet"]).ok
     sshd_settings = ask(["sshd", "-T"]).stdout
     path_statuses = inspect_paths((*inspection.paths, *inspection.data_folders))
-    # Measure first, before apt and the other checks load the disk and the memory.
+    # Measure first, before apt and the other checks keep the disk busy and use up memory.
     flush_s, (memory_bytes, available_bytes) = measure_flush_s("/var/lib"), read_memory()
     installed = installed_packages()
     missing_packages = tuple(sorted(set(inspection.packages) - installed))
@@ -109,25 +109,25 @@ def read_memory() -> tuple[int, int]:
 
 def inspect_paths(paths: Iterable[str]) -> tuple[PathStatus, ...]:
     """Return file system facts for the given paths, and for the disks that are mounted directly in /var/lib."""
-    kinds = {Path(mount): kind for mount, kind in parse_mount_points(read_text_or_empty("/proc/self/mounts")).items()}
+    types = {Path(mount): kind for mount, kind in parse_mount_points(read_text_or_empty("/proc/self/mounts")).items()}
     data_mounts = (
-        str(mount) for mount in kinds if mount.parent == Path("/var/lib") and kinds[mount] in DISK_FILE_SYSTEMS
+        str(mount) for mount in types if mount.parent == Path("/var/lib") and types[mount] in DISK_FILE_SYSTEMS
     )
-    return tuple(_inspect_path(path, kinds) for path in dict.fromkeys((*paths, *data_mounts)))
+    return tuple(_inspect_path(path, types) for path in dict.fromkeys((*paths, *data_mounts)))
 
 
-def _inspect_path(path: str, kinds: dict[Path, str]) -> PathStatus:
+def _inspect_path(path: str, types: dict[Path, str]) -> PathStatus:
     real_path = Path(path).resolve()
     existing_path = next(candidate for candidate in (real_path, *real_path.parents) if candidate.exists())
     mount = next(
-        (candidate for candidate in (existing_path, *existing_path.parents) if candidate in kinds), Path("/")
+        (candidate for candidate in (existing_path, *existing_path.parents) if candidate in types), Path("/")
     )
     disk = os.statvfs(existing_path)
     read_only = bool(disk.f_flag & os.ST_RDONLY)
     return PathStatus(
         path=path,
         mount=str(mount),
-        kind=kinds.get(mount, ""),
+        kind=types.get(mount, ""),
         size_bytes=disk.f_blocks * disk.f_frsize,
         free_bytes=disk.f_bavail * disk.f_frsize,
         free_inodes=disk.f_favail if disk.f_files else None,
@@ -206,11 +206,11 @@ def serves_time(server: str) -> bool:
 def resolve_names(names: Iterable[str]) -> dict[str, tuple[str, ...]] | None:
     """Return the IPv4 addresses of names; None if no name server answers."""
     addresses: dict[str, tuple[str, ...]] = {}
-    for name in (ANY_NAME, *names):
+    for name in (DNS_TEST_NAME, *names):
         try:
             addresses[name] = tuple(sorted({str(info[4][0]) for info in socket.getaddrinfo(name, 0, socket.AF_INET)}))
         except socket.gaierror as error:
-            if name == ANY_NAME and error.errno == socket.EAI_AGAIN:
+            if name == DNS_TEST_NAME and error.errno == socket.EAI_AGAIN:
                 return None
             addresses[name] = ()
     return addresses
@@ -235,7 +235,7 @@ def parse_listening_ports(sockets: str) -> Iterator[Listener]:
     """Yield the ports in use, from the output of ``ss``."""
     matches = re.findall(r'^(tcp|udp) .*?:(\d+)\s+\S+\s+users:\(\("(.*?)",pid=(\d+)', sockets, re.MULTILINE)
     for protocol, port, program, pid in dict.fromkeys(matches):
-        # The process may have exited since.
+        # The process may have exited in the meantime.
         with suppress(OSError):
             yield Listener(protocol, int(port), program, unit_of(pid) or f"process {pid}")
 
@@ -257,7 +257,7 @@ def list_running_services() -> tuple[str, ...]:
 
 
 def find_filtering_tables(ruleset: str) -> tuple[str, ...]:
-    """Return the tables of an nftables ruleset in JSON that drop or reject something."""
+    """Return the nftables tables that drop or reject packets. ``ruleset`` is the output of ``nft --json``."""
     entries = (item for entry in json.loads(ruleset or "{}").get("nftables", ()) for item in entry.values())
     filters = (item for item in entries if "table" in item and re.search('"(drop|reject)"', json.dumps(item)))
     return tuple(dict.fromkeys(f"{item['family']} {item['table']}" for item in filters))

@@ -1,11 +1,11 @@
-"""Inject a fault on one machine, after arming a dead man's switch for it, and undo the fault.
+"""Inject or undo a fault on one machine. A dead man's switch undoes the fault if the operator does not.
 
 The request's ``id`` names the fault, and its ``do`` selects one of two actions:
 - "inject" starts the switch, and then runs the commands in the request's ``inject``. The switch is a program that
   runs the commands in the request's ``heal`` after ``undo_after_s`` seconds. Its source code is in the request's
   ``switch``. If ``heal`` is empty, no switch is started.
-- "heal" runs the commands in the request's ``heal``. If there are none, it runs those that were stored when the fault
-  was injected. The answer's ``by_switch`` tells whether the switch had already fired.
+- "heal" undoes the fault with the commands in the request's ``heal``, or, if there are none, with those that "inject"
+  stored. The answer's ``by_switch`` tells whether the switch had already fired.
 
 Both answers give their duration in ``took_s``. `FAULTS_DIR` has one folder for each fault. Neither the folders nor
 the switches survive a reboot.
@@ -35,16 +35,16 @@ from holdfast.runner.onhost.switch import (
 )
 
 FAULTS_DIR = Path("/run/holdfast-drill")
-ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
+FAULT_ID_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 START_TIMEOUT_S = READY_TIMEOUT_S = 10.0
 POLL_S = 0.005
-# How long the record that a switch has fired is kept. Only the drill that armed the switch reads it.
+# How long a fault's folder is kept after its switch has fired. Only the drill that armed the switch reads the folder.
 FIRED_RETENTION_S = 3600.0
 SYSTEMD = Path("/run/systemd/system")
 
 
 def answer(request: Data) -> Data:
-    """Inject or heal a fault, as ``do`` selects. Raises HostError."""
+    """Inject or undo a fault, as ``do`` selects. Raises HostError."""
     return {"inject": inject, "heal": heal}[request["do"]](request)
 
 
@@ -63,7 +63,7 @@ def inject(request: Data) -> Data:
 
 def folder_of(fault: str) -> Path:
     """Return the folder of a fault. Raises HostError for an invalid name."""
-    if not ID.fullmatch(fault):
+    if not FAULT_ID_PATTERN.fullmatch(fault):
         raise HostError(f"{fault!r} is not a valid fault name: use up to 100 letters, digits, '.', '_' and '-'")
     return FAULTS_DIR / fault
 
@@ -88,7 +88,7 @@ def arm(folder: Path, request: Data) -> None:
 
 
 def start_switch(folder: Path) -> None:
-    """Start the switch so that it survives the end of the SSH connection and a lack of memory."""
+    """Start the switch so that it survives the end of the SSH connection and the OOM killer."""
     command = ["python3", "-I", "-S", str(folder / "switch.py"), str(folder)]
     if SYSTEMD.is_dir():
         unit = f"--unit=holdfast-undo-{folder.name}"
@@ -139,7 +139,7 @@ def is_switch_running(folder: Path) -> bool:
 
 
 def is_abandoned(folder: Path) -> bool:
-    """Return whether a fault is left over from an earlier drill: its switch was ready once, but has exited.
+    """Return whether a fault is left over from an earlier drill: its switch was started, but has since exited.
 
     The switch has fired or was killed, so nothing will undo the fault any more.
     """
@@ -147,7 +147,7 @@ def is_abandoned(folder: Path) -> bool:
 
 
 def remove_old_faults() -> None:
-    """Remove the folders of faults that their switches undid long ago."""
+    """Remove the folders of faults that were undone by their switches long ago."""
     for folder in FAULTS_DIR.glob("*"):
         fired = read_optional_json(folder / FIRED_FILE)
         if fired and not fired["complaints"] and time.time() - fired["at"] > FIRED_RETENTION_S:

@@ -24,7 +24,7 @@ def answer(request: Data) -> Data:
     As soon as the lock is held, an answer is sent in which ``held`` is true. If the lock is not available, ``held``
     is false and ``holder`` describes, as JSON, who is using the server.
 
-    An interrupted command may have left a task running, which is a step that continues without the operator. Until
+    A task is a step that continues without the operator, so an interrupted command may have left one running. Until
     that task ends, only the same command may take the lock. The answer then describes the task in ``running_task``.
     """
     try:

@@ -28,7 +28,7 @@ def answer(_request: Data) -> Data:
         interfaces=list_interfaces(),
         vault=read_ledger()["vault"],
         slowness=commands.measure_slowness(),
-        fenced_endpoints=find_fenced_ports(ask(["nft", "--terse", "list", "ruleset"]).stdout),
+        fenced_endpoints=find_fenced_endpoints(ask(["nft", "--terse", "list", "ruleset"]).stdout),
     )
     return {"identity": records.dump(identity)}
 
@@ -44,7 +44,7 @@ def list_interfaces() -> tuple[InterfaceInfo, ...]:
     return tuple(interfaces)
 
 
-def find_fenced_ports(ruleset: str) -> tuple[str, ...]:
+def find_fenced_endpoints(ruleset: str) -> tuple[str, ...]:
     """Return each ``address:port`` that Holdfast's own rules reject, from the text of an nftables ruleset."""
     return tuple(
         f"{address}:{port}" for address, ports in _FENCING_RULE.findall(ruleset) for port in ports.split(", ")

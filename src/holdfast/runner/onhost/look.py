@@ -88,8 +88,8 @@ def answer(request: Data) -> Data:
 def inspect_part(part: Data, facts: Data) -> Data:
     """Return the state of a part, as found by the function that `INSPECTORS_BY_KIND` lists for its kind.
 
-    Each of those functions leaves out the key ``state`` if the part is up to date. ``facts`` has what `answer` has
-    looked up once for all parts, such as the installed packages.
+    Each of those functions leaves out the key ``state`` if the part is up to date. ``facts`` holds the data that
+    all parts share, such as the installed packages.
 
     A path that leads through an untrusted link counts as differing. `act.py` will refuse to change it.
     """
@@ -101,7 +101,7 @@ def inspect_part(part: Data, facts: Data) -> Data:
 
 
 def inspect_systemd(parts_by_kind: dict[str, list[Data]]) -> Data:
-    """Return the properties of all units, and which are outdated. Uses one query, as systemd is slow per unit."""
+    """Return the units' properties and the outdated units. All units share one query, because each query is slow."""
     names = [part["name"] for part in parts_by_kind.get("unit", [])]
     units = read_unit_properties(names, "Id,ActiveState,UnitFileState,LoadState,ExecMainStartTimestamp")
     running = packages_by_running_unit(parts_by_kind)
@@ -134,10 +134,10 @@ def inspect_package(part: Data, facts: Data) -> Data:
 
 
 def group_autostart_units(packages: list[Data], autostart_units: dict[str, list[str]]) -> dict[str, list[str]]:
-    """Group the units that would start automatically by the package of the design that installed them.
+    """Map each package in the design to those of its units that would start automatically.
 
     Only packages that are marked ``masked`` are considered. Units that came with a dependency are assigned to the
-    first of these packages.
+    first masked package.
     """
     masked_packages = [part["name"] for part in packages if part["masked"] and not part.get("physical_only")]
     by_package: dict[str, list[str]] = {}
@@ -186,10 +186,10 @@ def inspect_file(part: Data, facts: Data) -> Data:
         actual_digest = hashlib.file_digest(file, "sha256").hexdigest()
         file.seek(0)
         data = file.read(MAX_DIFF_BYTES + 1)
-    certificate_names = part.get("certificates", [])
-    if any(name.rpartition(".")[0] in facts["reissued_certificates"] for name in certificate_names):
+    placeholders = part.get("certificates", [])
+    if any(name.rpartition(".")[0] in facts["reissued_certificates"] for name in placeholders):
         return {"state": "differs", "reason": "its certificate is reissued", "sha256": actual_digest}
-    if actual_digest == (text_digest(fill_server_values(part)) if certificate_names else part["sha256"]):
+    if actual_digest == (text_digest(fill_server_values(part)) if placeholders else part["sha256"]):
         return inspect_ownership(part, status) | {"sha256": actual_digest}
     can_show = not part["sensitive"] and len(data) <= MAX_DIFF_BYTES
     text = {"text": data.decode(errors="replace")} if can_show else {}

@@ -1,8 +1,8 @@
 """Check that an unpacked archive still has its original files.
 
 A manifest beside the archive's directory has the mode and SHA-256 of every file. The result of a check is cached
-until stat(2) shows a change. A boot also invalidates the cache, because a file that a power cut has damaged
-keeps its timestamps.
+until stat(2) shows a change. A reboot also invalidates the cache, because a power cut can damage a file
+without changing its timestamps.
 
 Files that were added after unpacking are ignored, because systemd creates mount points in a release.
 """
@@ -21,7 +21,7 @@ from holdfast.runner.onhost.protocol import Data
 
 MANIFESTS = ".manifests"
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-NAMES_SHOWN = 3
+MAX_NAMES_SHOWN = 3
 
 
 def make_manifest(folder: Path) -> dict[str, str]:
@@ -44,8 +44,8 @@ def write_manifest(folder: Path, manifest: Mapping[str, str]) -> None:
 
 def remove_manifest(folder: Path) -> None:
     """Remove the manifest of a directory, and the cached result of its check."""
-    for kind in ("json", "checked"):
-        files.remove(_metadata_path(folder, kind))
+    for suffix in ("json", "checked"):
+        files.remove(_metadata_path(folder, suffix))
 
 
 def find_damaged_files(folder: Path) -> list[str] | None:
@@ -97,9 +97,9 @@ def find_missing_links(folder: Path, dependencies_dir: str) -> list[Path]:
 def state_of(folder: Path, dependencies_dir: str) -> Data:
     """Return an archive's state for a ``look`` request.
 
-    ``dependencies_dir`` is another archive, to whose subdirectories this one must have links; "" if there is none.
+    ``dependencies_dir`` holds the unpacked dependencies, or is "". ``folder`` must link to all their subdirectories.
 
-    ``live`` is true in the result if a service runs from the archive, so that a repair will restart that service.
+    ``live`` is true in the result if a service runs from the archive. A repair then restarts that service.
     """
     if not files.is_folder(folder):
         return {"state": "absent"} | ({"reason": "it is gone", "live": True} if is_live(folder) else {})
@@ -114,8 +114,8 @@ def state_of(folder: Path, dependencies_dir: str) -> Data:
 
 def describe_damage(names: list[str]) -> str:
     """Return a short text that names the first few damaged files."""
-    name_list = ", ".join(ascii(name[-80:]) for name in names[:NAMES_SHOWN])
-    rest_note = f" and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else ""
+    name_list = ", ".join(ascii(name[-80:]) for name in names[:MAX_NAMES_SHOWN])
+    rest_note = f" and {len(names) - MAX_NAMES_SHOWN} more" if len(names) > MAX_NAMES_SHOWN else ""
     return f"damaged or missing: {name_list}{rest_note}"
 
 
@@ -123,8 +123,8 @@ def _link_targets(folder: Path) -> list[Path]:
     return [entry.readlink() for entry in folder.glob("*") if entry.is_symlink()]
 
 
-def _metadata_path(folder: Path, kind: str) -> Path:
-    return folder.parent / MANIFESTS / f"{folder.name}.{kind}"
+def _metadata_path(folder: Path, suffix: str) -> Path:
+    return folder.parent / MANIFESTS / f"{folder.name}.{suffix}"
 
 
 def _read_json(path: Path) -> Data | None:
@@ -149,7 +149,7 @@ def _describe_entry(path: Path) -> str:
 
 
 def _signature(folder: Path, names: Iterable[str]) -> str:
-    """Return a hash that changes whenever the files ``names`` or their manifest change, or the machine reboots.
+    """Return a hash that changes whenever the named files or their manifest change, or the machine reboots.
 
     It uses ctime, which no program can set back.
     """

@@ -7,7 +7,7 @@ from holdfast.host.ledger import read_ledger
 
 HOSTS, FORMER_HOSTS = Path("/etc/hosts"), Path("/var/lib/holdfast/former/etc/hosts")
 # The loopback address that Debian gives to the hostname, so that the name resolves even without a network.
-OWN_ADDRESS = "127.0.1.1"
+HOSTNAME_ADDRESS = "127.0.1.1"
 
 
 def local_host_lines(cluster_hosts: str) -> str:
@@ -20,7 +20,7 @@ def local_host_lines(cluster_hosts: str) -> str:
 def merge_host_lines(cluster_hosts: str, former_hosts: str, hostname: str) -> list[str]:
     """Return the former lines without the cluster's names, plus a line for the hostname if no line has it.
 
-    Names in the cluster are removed because each must resolve to its real address only: engines look up their own
+    The cluster's names are removed because each must resolve to its real address only: engines look up their own
     name and announce the result to other hosts.
     """
     cluster_names = {name for _, names in parse_hosts(cluster_hosts) for name in names}
@@ -29,10 +29,14 @@ def merge_host_lines(cluster_hosts: str, former_hosts: str, hostname: str) -> li
         for address, names in parse_hosts(former_hosts)
     ]
     known_names = cluster_names.union(*(names for _, names in retained_entries))
-    names = [
+    missing_names = [
         name for name in dict.fromkeys((hostname, hostname.partition(".")[0])) if name and name not in known_names
     ]
-    return [" ".join((address, *names)) for address, names in (*retained_entries, (OWN_ADDRESS, names)) if names]
+    return [
+        " ".join((address, *names))
+        for address, names in (*retained_entries, (HOSTNAME_ADDRESS, missing_names))
+        if names
+    ]
 
 
 def parse_hosts(text: str) -> list[tuple[str, list[str]]]:

@@ -23,7 +23,7 @@ LOCAL_ADDRESSES = Path("/proc/net/fib_trie")
 class ArpProber:
     """Sends ARP probes for an address, one at a time.
 
-    A machine gets no reply from itself, so whether this machine has the address is looked up locally.
+    A machine gets no reply from itself, so the prober also checks this machine's own IP addresses.
     """
 
     def __init__(self, address: str) -> None:
@@ -33,12 +33,12 @@ class ArpProber:
         self._mac = b""
         self._asked_s = self._answered_s = 0.0
         self._macs: set[str] = set()
-        self._retry_s = 0.0
+        self._next_retry_s = 0.0
         self._open()
 
     @property
     def mac(self) -> str:
-        """This machine's hardware address on the address's network; "" if it has no interface there."""
+        """This machine's MAC address on the probed network; "" if it has no interface there."""
         return self._mac.hex(":")
 
     @property
@@ -50,9 +50,9 @@ class ArpProber:
         """Send one probe."""
         self._asked_s = self._answered_s = now_s
         self._macs = {self.mac} if is_local_address(self._address) else set()
-        if self._socket is None and now_s >= self._retry_s:
+        if self._socket is None and now_s >= self._next_retry_s:
             # Retry only occasionally, because looking for the interface starts a process.
-            self._retry_s = now_s + RETRY_S
+            self._next_retry_s = now_s + RETRY_S
             self._open()
         try:
             if self._socket:
@@ -105,7 +105,7 @@ def build_probe_frame(mac: bytes, address: bytes) -> bytes:
 
 
 def parse_reply_sender(frame: bytes, mac: bytes, address: bytes) -> bytes:
-    """Return the sender's hardware address if a frame replies to our probe for an address; otherwise b""."""
+    """Return the sender's MAC address if a frame replies to our probe for an address; otherwise b""."""
     if len(frame) < _ARP_FRAME.size:
         return b""
     fields = _ARP_FRAME.unpack(frame[: _ARP_FRAME.size])
@@ -115,7 +115,7 @@ def parse_reply_sender(frame: bytes, mac: bytes, address: bytes) -> bytes:
 
 
 def interface_to(address: str) -> tuple[str, bytes] | None:
-    """Return the interface whose network an address belongs to, and its hardware address."""
+    """Return the name and MAC address of the interface on the same network as ``address``."""
     target = ipaddress.IPv4Address(address)
     for interface in json.loads(run(["ip", "-json", "-4", "address"], 5.0).stdout or "[]"):
         for address_info in interface.get("addr_info", []):
@@ -127,7 +127,7 @@ def interface_to(address: str) -> tuple[str, bytes] | None:
 
 
 def is_local_address(address: str) -> bool:
-    """Return whether this machine has an address.
+    """Return whether ``address`` is assigned to this machine.
 
     Binding a socket to it would prove nothing, because the kernel may allow binds to non-local addresses.
     """

@@ -1,4 +1,4 @@
-"""Install packages, waiting for apt's locks and preventing their services from starting automatically."""
+"""Install packages without letting their services start. Waits for apt's locks if necessary."""
 
 import fcntl
 import os
@@ -17,7 +17,7 @@ from holdfast.runner.onhost.processes import run, run_checked
 from holdfast.runner.onhost.protocol import Data, emit_event
 from holdfast.runner.onhost.units import find_autostart_units
 
-# A process that updates package lists, downloads or installs holds one of these locks.
+# apt and dpkg hold one of these locks while they update the package lists, download or install.
 LOCKS = (
     "/var/lib/dpkg/lock-frontend",
     "/var/lib/dpkg/lock",
@@ -64,7 +64,7 @@ def install_missing(ledger: Ledger, parts: list[Data]) -> None:
         record_installing(ledger, names | simulate_install(unmasked_names))
         install_with_apt(unmasked_names)
     if masked_names := names - unmasked_names:
-        # Record the packages to mask first: the apply may be interrupted between installing and masking them.
+        # Update the ledger first: the apply may be interrupted between installing packages and masking their units.
         new_packages = simulate_install(masked_names)
         ledger["masked"] = sorted({*ledger["masked"], *new_packages})
         record_installing(ledger, {*ledger["installing"], *new_packages})
@@ -75,7 +75,7 @@ def repair_installation(ledger: Ledger) -> None:
     """Repair an installation that a power cut may have damaged. Raises HostError.
 
     dpkg flushes its own database, but nothing flushes apt's lists and downloads or the files that package scripts
-    write. A package may therefore count as installed and have empty files.
+    write. A package may therefore count as installed but have empty files.
     """
     emit_event(event="note", text="a package installation was interrupted: repeating it")
     run_apt([*_APT, "clean"], 60)
@@ -140,7 +140,7 @@ def mask_package_units(ledger: Ledger) -> None:
 def run_apt(argv: list[str], timeout_s: float) -> str:
     """Run apt or dpkg once their locks are free, and return stdout. Raises HostError.
 
-    Reports which process holds a lock while waiting.
+    While it waits, this function reports which process holds the lock.
     """
     reported_holder = "another process"
     for _ in polls(LOCK_TIMEOUT_S, LOCK_POLL_S):

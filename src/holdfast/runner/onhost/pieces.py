@@ -25,7 +25,7 @@ def piece_name(digest: str, mode: int) -> str:
 
 
 def group_into_bundles(sizes_bytes: Mapping[str, int]) -> dict[str, list[str]]:
-    """Group the small files into bundles, and return the files of each bundle by its name.
+    """Group the small files into bundles, and map each bundle's name to its files.
 
     The result is empty if all small files together are smaller than one bundle.
 

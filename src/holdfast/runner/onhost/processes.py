@@ -11,7 +11,7 @@ from holdfast.host.commands import Argv, Result
 READ_ONLY_NICE = 5
 # A query that timed out is retried once, with this multiple of its timeout.
 RETRY_FACTOR = 3
-# Our own exit code for a timeout, and curl's.
+# The exit codes that mean a timeout: Holdfast's and curl's.
 TIMED_OUT = (commands.TIMED_OUT, 28)
 
 
@@ -50,7 +50,7 @@ def run_checked(argv: Argv, timeout_s: float = 60.0) -> str:
 
 
 def ask(argv: Argv, timeout_s: float = 20.0) -> Result:
-    """Run a read-only command whose result will be taken as fact. Raises NoAnswerError if it times out twice."""
+    """Run a read-only command that queries the server's state. Raises NoAnswerError if it times out twice."""
     for attempt_timeout_s in (timeout_s, timeout_s * RETRY_FACTOR):
         if (result := run(argv, attempt_timeout_s)).exit_code not in TIMED_OUT:
             return result

@@ -37,7 +37,7 @@ def inspect_program(part: Data, facts: Data) -> Data:
     state = {"sha256": files.digest_of(link)}
     if folder.name.partition("-")[0] != part["digest"]:
         return state | {"state": "differs", "reason": "content"}
-    # Another Python ignores the bytecode and compiles the sources at every start, which is correct but slow.
+    # Another Python version ignores the bytecode and compiles the sources at every start, which is slow.
     if not _bytecode_path(folder / "holdfast/__init__.py").exists():
         return state | {"state": "differs", "reason": "compiled for another Python"}
     return state
@@ -49,16 +49,16 @@ def write_version(part: Data) -> Path:
     files.make_folder(versions_dir.parent)
     files.make_folder(versions_dir)
     folder = versions_dir / f"{part['digest']}-{os.urandom(4).hex()}"
-    with files.temporary_folder(versions_dir) as draft:
+    with files.temporary_folder(versions_dir) as temp_dir:
         for name, source in part["sources"].items():
-            path = draft / name
+            path = temp_dir / name
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(source.encode())
             py_compile.compile(str(path), str(_bytecode_path(path)), str(folder / name), doraise=True)
         # Every service's user must be able to read the program, whatever root's umask is.
-        for path in (*draft.rglob("*"), draft):
+        for path in (*temp_dir.rglob("*"), temp_dir):
             path.chmod(0o755 if path.is_dir() else 0o644)
-        files.move(draft, folder)
+        files.move(temp_dir, folder)
     manifests.write_manifest(folder, manifests.make_manifest(folder))
     return folder
 
@@ -68,7 +68,7 @@ def _bytecode_path(source_path: Path) -> Path:
 
 
 def prune_versions(current_folder: Path, previous_name: str) -> None:
-    """Remove the other versions and the drafts of interrupted installations, unless a process still runs them.
+    """Remove the other versions and the leftovers of interrupted installations, unless a process still runs them.
 
     The previous version stays, because a process may have just resolved the link and not yet locked the folder.
     """

@@ -21,7 +21,7 @@ from holdfast.runner.onhost.protocol import Data
 NO_ANSWER = "no answer"
 # Only a blocked path uses up all tries. Slow hosts get a longer timeout.
 TRY_TIMEOUT_S, TRIES = 1.0, 6
-# The number is limited because every target needs a file descriptor.
+# Every target under test needs a file descriptor.
 MAX_PARALLEL_TARGETS = 300
 # The MTUs of providers and tunnels, and the minimum that every network supports.
 USUAL_MTUS = (8950, 1500, 1480, 1460, 1450, 1420, 1400, 1380, 1350, 1300, 1280, 1200, 1000, 576)
@@ -130,7 +130,7 @@ class Prober:
             return Echo(error=os.strerror(error.errno or 0).lower()), None
 
     def send_from_address(self, address: str, targets: Sequence[Target]) -> None:
-        """Send queries from a source address that this host does not have. `echo` reports later if they arrived."""
+        """Send queries from an address that this host does not have. `echo` later reports whether they arrived."""
         with suppress(OSError), open_socket("udp") as sock:
             sock.setsockopt(socket.IPPROTO_IP, _IP_TRANSPARENT, 1)
             sock.bind((address, 0))

@@ -10,7 +10,7 @@ MIN_FREE_BYTES = 32 * 2**20
 
 
 def release_reserve_if_full() -> None:
-    """Release the reserve when the disk is too full for our own files."""
+    """Delete the reserve if the disk is too full for our own files."""
     reserve = ledger.LEDGER.with_name("reserve")
     if reserve.exists() and shutil.disk_usage(reserve.parent).free < MIN_FREE_BYTES:
         files.remove(reserve)

@@ -1,4 +1,4 @@
-"""Stop a member permanently, or clear a server of everything listed in its ledger."""
+"""Stop a member permanently, or remove everything that a server's ledger lists."""
 
 from pathlib import Path
 
@@ -40,7 +40,7 @@ def answer(request: Data) -> Data:
 
 
 def members_by_unit(ledger: Ledger) -> dict[str, str]:
-    """Map Holdfast's units to their members, including the units that its timers and sockets start."""
+    """Map Holdfast's units to their members, including the units started by timers and sockets."""
     # A template such as NAME@.service becomes a pattern that matches all of its instances.
     unit_files = {
         Path(path).name.replace("@.", "@*."): entry["member"]
@@ -108,11 +108,11 @@ def restore_original_file(path: Path, written_sha256: str) -> bool:
 
     If somebody has modified the file since Holdfast wrote it, change nothing and return False.
     """
-    former = FORMER_FILES_DIR / path.relative_to("/")
-    if files.digest_of(path) not in ("", written_sha256, files.digest_of(former)):
+    original = FORMER_FILES_DIR / path.relative_to("/")
+    if files.digest_of(path) not in ("", written_sha256, files.digest_of(original)):
         return False
-    if files.is_file(former):
-        files.copy(former, path)
+    if files.is_file(original):
+        files.copy(original, path)
     else:
         files.remove(path)
     return True

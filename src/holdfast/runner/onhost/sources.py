@@ -35,54 +35,54 @@ def examine_packages(missing_packages: tuple[str, ...], folder: str) -> PackageS
 
     ``folder`` must have space for temporary package lists. If it is "", apt's sources are not queried.
     """
-    report = PackageState(
+    state = PackageState(
         missing_packages,
         unfinished=find_unfinished_packages(),
         locked_by=next(filter(None, map(find_lock_holder, LOCKS)), ""),
     )
     if not folder:
-        return report
+        return state
     with tempfile.TemporaryDirectory(prefix="holdfast-preflight-", dir=folder) as temp_dir:
-        return _query_apt(replace(report, queried_sources=True), Path(temp_dir))
+        return _query_apt(replace(state, queried_sources=True), Path(temp_dir))
 
 
-def _query_apt(report: PackageState, folder: Path) -> PackageState:
+def _query_apt(state: PackageState, folder: Path) -> PackageState:
     # apt downloads as a separate user.
     folder.chmod(0o755)
     (folder / "lists/partial").mkdir(parents=True)
     (folder / "lists").chmod(0o755)
     # If no package is missing, the package lists are not needed. Only each source's Release file is fetched then,
     # with a short timeout.
-    fetch_lists, timeout_s = ("true", 20) if report.missing else ("false", 3)
+    fetch_lists, timeout_s = ("true", 20) if state.missing else ("false", 3)
     (folder / "apt.conf").write_text(_APT_CONF.format(folder=folder, lists=fetch_lists, timeout_s=timeout_s))
 
     def apt(*args: str) -> Result:
         return run(["env", "LC_ALL=C.UTF-8", "apt-get", "-q", "-c", folder / "apt.conf", *args], APT_TIMEOUT_S)
 
     if (update := apt("update")).timed_out:
-        return replace(report, timed_out=True)
-    indexes = [path.read_text(errors="replace") for path in folder.glob("lists/*Release")]
-    report = replace(
-        report,
-        releases=parse_debian_codenames(indexes),
+        return replace(state, timed_out=True)
+    release_files = [path.read_text(errors="replace") for path in folder.glob("lists/*Release")]
+    state = replace(
+        state,
+        releases=parse_debian_codenames(release_files),
         source_errors=parse_source_errors(update.stderr),
         update_fails=not update.ok,
     )
     # Skip the simulation if dpkg has unfinished work: the simulation would fail for that reason alone, whereas an
     # apply finishes that work before it installs anything.
-    if not report.missing or report.update_fails or report.unfinished or report.locked_by:
-        return report
-    if (install := apt("install", "--simulate", "--no-install-recommends", "--", *report.missing)).timed_out:
-        return replace(report, timed_out=True)
+    if not state.missing or state.update_fails or state.unfinished or state.locked_by:
+        return state
+    if (install := apt("install", "--simulate", "--no-install-recommends", "--", *state.missing)).timed_out:
+        return replace(state, timed_out=True)
     removed = tuple(re.findall(r"^Remv (\S+)", install.stdout, re.MULTILINE))
-    return replace(report, to_remove=removed, install_error="" if install.ok else explain_install_failure(install))
+    return replace(state, to_remove=removed, install_error="" if install.ok else explain_install_failure(install))
 
 
-def parse_debian_codenames(indexes: Iterable[str]) -> tuple[str, ...]:
+def parse_debian_codenames(release_files: Iterable[str]) -> tuple[str, ...]:
     """Return the code names from those Release files whose origin is Debian."""
-    debian_indexes = (text for text in indexes if re.search(r"^Origin: Debian$", text, re.MULTILINE))
+    debian_releases = (text for text in release_files if re.search(r"^Origin: Debian$", text, re.MULTILINE))
     return tuple(
-        sorted({name for text in debian_indexes for name in re.findall(r"^Codename: (\S+)", text, re.MULTILINE)})
+        sorted({name for text in debian_releases for name in re.findall(r"^Codename: (\S+)", text, re.MULTILINE)})
     )
 
 

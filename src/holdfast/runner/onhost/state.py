@@ -1,4 +1,4 @@
-"""A server's copy of the cluster's state, kept for operators in files encrypted with the recovery key."""
+"""A server's copy of the cluster's state, kept for operators. Its files are encrypted with the recovery key."""
 
 import base64
 import os
@@ -21,7 +21,7 @@ def answer(request: Data) -> Data:
     - ``file_to_store``: store standard input under that name.
     - ``files``: see `store_files`.
 
-    With ``private``, the folder is first closed to other users.
+    With ``private``, the folder is first made inaccessible to other users.
     """
     # Leave the folder alone if only its owner and group have access. This host's backup service still needs the
     # group's access while an apply moves the backups to another host.
@@ -41,12 +41,12 @@ def answer(request: Data) -> Data:
 
 
 def store_files(files: Data, names: list[str], stamp: Data) -> Data:
-    """Switch to a new state, unless some of its files are still to be uploaded; return their names as ``missing``.
+    """Switch to a new state if all of its files are here; otherwise return the names of the ``missing`` ones.
 
     ``names`` lists all files of the new state. ``files`` has those that came with this request, in base64. The others
     are uploaded beforehand, with ``file_to_store``.
 
-    The ``files`` refer to the uploaded ones, so they are written last: an interrupted update leaves the previous
+    ``files`` is written last, because it refers to the uploaded files. So an interrupted update leaves the previous
     state intact. Then ``stamp`` is recorded in the ledger, and the files of older states are removed.
     """
     stored = {path.name: path for path in FOLDER.glob("*")}

@@ -1,4 +1,4 @@
-"""Fetch files from an off-site storage. This works even on a server that Holdfast has not set up."""
+"""Fetch files from off-site storage. This works even on a server that Holdfast has not set up."""
 
 import base64
 import os

@@ -34,16 +34,16 @@ PROGRESS_INTERVAL_S = 5.0
 # The time that systemd needs to notice that a process has started or exited.
 SETTLE_S = 0.02
 # The number of output lines that the summary of a task quotes.
-LAST_LINES = 12
+SUMMARY_LINE_COUNT = 12
 # Streamed output reaches the operator within this time.
 STREAM_INTERVAL_S = 1.0
 
 
 def answer(request: Data) -> Data:
-    """Start ``argv`` as a task unless it is empty, and follow the running task to its end.
+    """Start ``argv`` as a task, and follow the task to its end. If ``argv`` is empty, follow the running task.
 
     With ``stream_output``, every line of output is sent to the operator. The answer has the ``exit_code`` (124 after
-    a timeout), the ``last_lines`` of output (at most one), and a ``summary`` for error messages.
+    a timeout), ``last_lines`` (a list with only the last line of output), and a ``summary`` for error messages.
     """
     if request["argv"]:
         start_task(request)
@@ -139,7 +139,7 @@ def task_result(unit_state: Data) -> Data:
     """Return the task's result, given the final state of its unit."""
     exit_code = TIMED_OUT if unit_state["Result"] == "timeout" else int(unit_state["ExecMainStatus"])
     lines = read_output_lines()
-    summary = f"exit code {exit_code}: {' / '.join(lines[-LAST_LINES:]) or 'no output'}"
+    summary = f"exit code {exit_code}: {' / '.join(lines[-SUMMARY_LINE_COUNT:]) or 'no output'}"
     return {"exit_code": exit_code, "last_lines": lines[-1:], "summary": summary}
 
 

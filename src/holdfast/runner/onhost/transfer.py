@@ -16,8 +16,8 @@ from holdfast.host.errors import HostError
 from holdfast.runner.onhost.processes import lower_own_priority
 from holdfast.runner.onhost.protocol import Data, emit_event
 
-# Seeding gives a new host its first full copy of a folder. While this marker is in the folder, the files there are
-# only such a copy, and may be overwritten.
+# Seeding gives a new host its first full copy of a folder. While this marker is in the folder, the copy is
+# unfinished, and its files may be overwritten.
 SEEDING_MARKER = ".seeding"
 CHUNK_BYTES = 192 * 1024
 
@@ -56,9 +56,9 @@ def answer(request: Data) -> Data:
 
 
 def list_entries(folder: Path, patterns: list[str]) -> dict[str, tuple[int, int]]:
-    """Return size and modification time (ns) by name, in the order of ``patterns``; zeros for a directory."""
-    # Files of later patterns refer to files of earlier ones, as an index refers to data. List the referring files
-    # first. Then the listing includes everything that they refer to, even if a backup is being written meanwhile.
+    """Map each entry's name to its size and mtime in ns, in the order of ``patterns``. A directory has (0, 0)."""
+    # Later patterns match files, such as indexes, that refer to the files matched by earlier patterns. Search in
+    # reverse order, so that every referenced file is listed even if a backup is being written meanwhile.
     matches = [sorted(folder.glob(pattern)) for pattern in reversed(patterns)]
     entries = {}
     for path in (path for paths in reversed(matches) for path in paths):

@@ -1,7 +1,7 @@
 """Allow only one request at a time to change a server.
 
-A killed command loses the cluster lock at once, but its request keeps running on the server until it next writes an
-event. Without the lock in this module, the next command would repeat the same step or installation at the same time,
+A killed `holdfast` command loses the cluster lock at once, but its request keeps running on the server until the
+request tries to send an event. Without the lock in this module, the next command would run the same step in parallel,
 and the two requests would overwrite each other's changes to the ledger.
 """
 

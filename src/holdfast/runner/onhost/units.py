@@ -69,7 +69,7 @@ def dpkg_file_lists(package: str) -> list[Path]:
 def find_outdated_units(
     packages: Mapping[str, Iterable[str]], properties_by_unit: Mapping[str, Data]
 ) -> dict[str, str]:
-    """Return the units that still run code replaced by an update, each with the package or file that was replaced.
+    """Map each unit that still runs old code to the package or file that has been updated.
 
     ``packages`` maps each unit to the packages whose files it reads only at startup, as a Python program does.
     ``properties_by_unit`` has the systemd properties of those units.
@@ -104,7 +104,7 @@ def parse_start_times(properties_by_unit: Mapping[str, Data]) -> dict[str, float
 
 
 def list_pids() -> list[str]:
-    """Return all PIDs in ascending order, which is most likely the order in which they started."""
+    """Return all PIDs in ascending order, which is usually the order in which the processes started."""
     return sorted((path.name for path in PROC.iterdir() if path.name.isdigit()), key=int)
 
 
@@ -131,14 +131,14 @@ def find_foreign_services(units: Mapping[str, str], ports: Mapping[str, str], le
     """
     # Some managed units are started by other units, so the ledger lists only their files.
     managed_units = {*ledger["units"], *(Path(path).name for path in ledger["files"])}
-    # A unit may only group other units, which systemd lists under ConsistsOf. Those units are checked too.
+    # Some units merely group other units, which systemd lists under ConsistsOf. Those units are checked too.
     groups = read_unit_properties([name for name in units if name not in managed_units], "Id,ConsistsOf")
     units_by_group = {name: (name, *properties.get("ConsistsOf", "").split()) for name, properties in groups.items()}
     member_by_unit = {unit: units[name] for name, group_units in units_by_group.items() for unit in group_units}
     conflicts: dict[str, Data] = {
-        name: {"member": member_by_unit[name], "pid": facts["MainPID"], "ports": []}
-        for name, facts in read_unit_properties(sorted(member_by_unit), "Id,MainPID").items()
-        if facts.get("MainPID", "0") != "0"
+        name: {"member": member_by_unit[name], "pid": properties["MainPID"], "ports": []}
+        for name, properties in read_unit_properties(sorted(member_by_unit), "Id,MainPID").items()
+        if properties.get("MainPID", "0") != "0"
     }
     used_ports = [(port, pid) for port, pid in list_tcp_listeners() if port in ports]
     sockets = socket_units() if any(pid == "1" for _, pid in used_ports) else {}
@@ -146,7 +146,7 @@ def find_foreign_services(units: Mapping[str, str], ports: Mapping[str, str], le
         try:
             unit = unit_of(pid) or f"process {pid}"
         except OSError:
-            # The process has exited since, so the port is free.
+            # The process has exited in the meantime, so the port is free.
             continue
         # systemd itself listens for socket-activated services.
         unit = sockets.get(port, unit) if pid == "1" else unit
@@ -165,7 +165,7 @@ def list_tcp_listeners() -> list[tuple[str, str]]:
 def socket_units() -> dict[str, str]:
     """Return systemd's socket units by port.
 
-    Raises HostError if the query fails. With an empty result, systemd itself would be reported as a foreign service.
+    Raises HostError if the query fails. Returning {} instead would make systemd look like a foreign service.
     """
     sockets = json.loads(run_checked(["systemctl", "list-sockets", "--output=json"]) or "[]")
     return {entry["listen"].rpartition(":")[2]: entry["unit"] for entry in sockets}

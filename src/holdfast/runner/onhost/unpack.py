@@ -38,8 +38,8 @@ def answer(request: Data) -> Data:
     if "pieces" in request:
         return {"missing": [name for name in request["pieces"] if not is_intact_piece(pieces_dir / name)]}
     release_reserve_if_full()
-    # This folder holds all archives of the application. It is created for root only, because the application's user
-    # may not exist yet. A later step of the apply sets the permissions that the design specifies.
+    # This folder holds all archives of the application. At first only root has access, because the application's
+    # user may not exist yet. A later step of the apply sets the permissions that the design specifies.
     if not files.is_folder(path.parent.parent):
         files.make_folder(path.parent.parent, 0o700, os.geteuid(), os.getegid())
     with receive_stdin(path.parent, request["size_bytes"]) as file:
@@ -106,7 +106,7 @@ def unpack(ledger: Ledger, archive_part: Data, file: IO[bytes]) -> None:
     ledger["archives"] = [*other_archives, archive_part["path"]]
     prune_archives(ledger, path.parent.parent, archive_part["keep"])
     if must_install:
-        # Mark the archive as intact last. Adding or removing a hard link changes a file's ctime, and the next check
+        # This must come last. Adding or removing a hard link changes a file's ctime, and the next check
         # would then read all files again.
         manifests.mark_intact(path)
 
@@ -144,11 +144,13 @@ def extract_with_bundles(
 ) -> None:
     """Unpack an archive and its bundles into ``folder``. Raises HostError.
 
-    ``piece_by_path`` is the release's index of pieces. Its paths below `BUNDLES` are the bundles, which are read from
+    ``piece_by_path`` is the release's index of pieces. Those in the folder `BUNDLES` are bundles, stored in
     ``pieces_dir``. If ``previous_release`` has the same bundle, the files of that bundle are hard-linked from there
     instead of being written again.
     """
-    former_pieces = set(json.loads((previous_release / PIECES).read_bytes()).values()) if previous_release else set()
+    previous_pieces = (
+        set(json.loads((previous_release / PIECES).read_bytes()).values()) if previous_release else set()
+    )
     with ExitStack() as stack:
         bundles, unpacked_dirs = [], {}
         for name, piece in piece_by_path.items():
@@ -156,7 +158,7 @@ def extract_with_bundles(
                 file = stack.enter_context(files.open_for_reading(pieces_dir / piece))
                 bundle = stack.enter_context(tarfile.open(fileobj=file))
                 bundles.append(bundle)
-                if previous_release and piece in former_pieces:
+                if previous_release and piece in previous_pieces:
                     unpacked_dirs[bundle] = previous_release.resolve()
         # Reach the folder through a descriptor, so that no untrusted link on its path is followed.
         folder_fd = stack.enter_context(files.open_path(folder))

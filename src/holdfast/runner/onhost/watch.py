@@ -1,7 +1,7 @@
 """Watch a server during a drill.
 
 Several times a second, a *round* asks the server's members for their roles, checks who has the floating address, and
-sends the answers to the operator's side. The probes run only when the operator's side asks for them.
+sends the answers to the operator's side. The health probes run only when the operator's side asks for them.
 
 Every answer carries two CLOCK_MONOTONIC timestamps: when the question was sent, and when the reply arrived. If the
 machine was frozen in between, the answer may describe any moment between the two.
@@ -24,7 +24,7 @@ from holdfast.runner.onhost.neighbours import ArpProber, is_local_address
 from holdfast.runner.onhost.processes import lower_own_priority
 from holdfast.runner.onhost.protocol import Data, emit_event
 
-# The delay before a command that exited is restarted. Polling a server that is down must be cheap, especially while
+# The delay before a command that exited is restarted. Polling a member that is down must be cheap, especially while
 # the others elect a new leader.
 RETRY_S = 0.5
 # Watching ends after this long without input. The operator's side asks for this server's clock far more often.
@@ -46,7 +46,7 @@ class CommandPoller:
         self._exit_stack = ExitStack()
         self._asked_s: float | None = None
         self._partial_line = b""
-        self._retry_s = 0.0
+        self._next_start_s = 0.0
 
     @property
     def fd(self) -> int | None:
@@ -54,8 +54,8 @@ class CommandPoller:
         return self._process.stdout.fileno() if self._process and self._process.stdout else None
 
     def send_question(self, now_s: float) -> None:
-        """Send the question unless the previous one is unanswered; start the command first if a start is due."""
-        if self._process is None and now_s >= self._retry_s:
+        """Send the question unless the previous one is unanswered. Start the command first if necessary."""
+        if self._process is None and now_s >= self._next_start_s:
             self._start(now_s)
         if self._process is None or self._process.stdin is None or self._asked_s is not None:
             return
@@ -69,7 +69,7 @@ class CommandPoller:
         data = os.read(fd, 65536) if fd is not None else b""
         if not data:
             self.stop()
-            self._retry_s = now_s + RETRY_S
+            self._next_start_s = now_s + RETRY_S
             return None
         *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         if not lines or self._asked_s is None:
@@ -83,7 +83,7 @@ class CommandPoller:
         self._process, self._asked_s, self._partial_line = None, None, b""
 
     def _start(self, now_s: float) -> None:
-        self._retry_s = now_s + RETRY_S  # In case the command cannot be started at all.
+        self._next_start_s = now_s + RETRY_S  # In case the command cannot be started at all.
         with suppress(OSError):
             # The command runs for the whole drill.
             command = spawn(self._argv, FOREVER, stdin=PIPE, stderr=DEVNULL, cwd="/")
@@ -103,16 +103,16 @@ class WatchSession:
         self._address = request["address"]
         self._arp_prober = ArpProber(self._address) if self._address and not request["routed"] else None
         self._answers: list[list[Any]] = []
-        self._silent_rounds = 0
+        self._idle_rounds = 0
         self._partial_line = b""
 
     def run(self) -> None:
         """Watch until standard input is closed or has been idle for `IDLE_TIMEOUT_S`."""
         mac = self._arp_prober.mac if self._arp_prober else ""
-        emit_event(event="hello", boot=BOOT_ID.read_text().strip(), mac=mac, **self._clock())
+        emit_event(event="hello", boot=BOOT_ID.read_text().strip(), mac=mac, **self._read_clocks())
         # Count rounds, not seconds: time during which the machine was frozen is not idle time.
-        while self._silent_rounds * self._period_s < IDLE_TIMEOUT_S:
-            self._silent_rounds += 1
+        while self._idle_rounds * self._period_s < IDLE_TIMEOUT_S:
+            self._idle_rounds += 1
             self._send_questions(time.monotonic())
             if not self._collect_answers(time.monotonic() + self._period_s):
                 return
@@ -160,19 +160,19 @@ class WatchSession:
         for line in lines:
             verb, _, number = line.decode(errors="replace").partition(" ")
             if verb == "probe":
-                self._probe(number)
+                self._start_probes(number)
             else:
-                emit_event(event="clock", n=number, **self._clock())
-        self._silent_rounds = 0
+                emit_event(event="clock", n=number, **self._read_clocks())
+        self._idle_rounds = 0
         return bool(data)
 
-    def _probe(self, number: str) -> None:
+    def _start_probes(self, number: str) -> None:
         """Run the probes in a child process, unless the previous run is still in progress."""
-        # A fault may have exhausted the machine's memory or processes. That round then has no answer.
+        # A fault may have exhausted the machine's memory or processes. The request then gets no answer.
         with suppress(OSError):
             self._probing = self._probing or ForkedCall(lambda: _run_probes(self._request, number))
 
-    def _clock(self) -> Data:
+    def _read_clocks(self) -> Data:
         return {"mono_s": time.monotonic(), "wall_s": time.time()}
 
     def _report_round(self) -> None:

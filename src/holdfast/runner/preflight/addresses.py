@@ -57,7 +57,7 @@ def check_architectures(identities: Identities) -> Iterator[Finding]:
 
 
 def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: PreflightFacts) -> Iterator[Finding]:
-    """Check that a host has its address, and that no other host has its public address."""
+    """Check that a host's address is set on one of its interfaces, and that its addresses cause no conflict."""
     identity = identities[host.name]
     if not spec.wireguard and not identity.interface_with(host.address):
         cidrs = (cidr for interface in identity.interfaces for cidr in interface.addresses)
@@ -101,7 +101,7 @@ def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[F
     elif edge.vip and not edge.moved_by_provider and not find_interface_towards(identity, edge.vip):
         problem = f"the floating address {edge.vip} is in none of its subnets, so ARP cannot resolve it"
         # The address can still work in two cases. If it lies outside the cluster's network, the provider may route it
-        # to the network segment of the edge hosts. If there is only one edge host, it may be routed to that host.
+        # to the network segment of the edge hosts. If there is only one edge host, the provider may route it there.
         cannot_work = IPv4Address(edge.vip) in site.network and len(site.hosts_of("edge")) > 1
         yield (refusal if cannot_work else warning)(Check.VIP, host, problem, NO_ARP_REMEDY)
 

@@ -25,7 +25,7 @@ from holdfast.runner.preflight.findings import Check, Preflight, merge_obstacles
 from holdfast.wire.base import Wire, WireError
 
 T = TypeVar("T")
-# Only a hung server takes this long: the timeouts of its own commands expire sooner.
+# Only a hung server takes this long, because each command on the server has a shorter timeout.
 TIMEOUT_S = 900.0
 # The attempts to reach the public ports are kept short, as the operator's computer may be blocked on purpose.
 PUBLIC_TRIES, PUBLIC_TRY_TIMEOUT_S = 2, 1.5
@@ -64,7 +64,7 @@ def build_inspection(design: Design, host: str) -> Inspection:
 def judge_hosts(
     design: Design, identities: Mapping[str, Identity], facts: Mapping[str, PreflightFacts], is_first_apply: bool
 ) -> Iterator[Finding]:
-    """Yield the problems of new hosts, given their facts and the identities of all hosts. Pure."""
+    """Yield the problems of new hosts, given their facts and the identities of all hosts."""
     yield from addresses.check_clones(identities)
     yield from addresses.check_architectures(identities)
     for site in design.spec.by_site:
@@ -122,7 +122,7 @@ class _Examination:
             )
             # Test the network after collecting the facts. Otherwise the test's own ports would be reported as taken,
             # and apt's load would distort the round-trip times.
-            await self._try_network(identities, new_hosts)
+            await self._test_network(identities, new_hosts)
         existing_hosts = identities.keys() - new_hosts
         examined_hosts = {*self.fleet.wires, *self.fleet.unreachable} - existing_hosts
         return Preflight(tuple(sorted(examined_hosts)), tuple(sorted(existing_hosts)), merge_obstacles(self.findings))
@@ -132,22 +132,22 @@ class _Examination:
             wire, "facts", PreflightFacts, inspection=records.dump(build_inspection(self.design, host))
         )
 
-    async def _try_network(self, identities: Mapping[str, Identity], new_hosts: list[str]) -> None:
+    async def _test_network(self, identities: Mapping[str, Identity], new_hosts: list[str]) -> None:
         """Test the network paths to the new hosts.
 
         Existing hosts cannot be targets: their firewalls do not admit the new hosts yet, and their ports are in use.
         """
         spec = self.design.spec
         testable_hosts = [host for host in identities if _is_testable(spec, host, identities)]
-        listeners = [host for host in new_hosts if host in testable_hosts]
+        target_hosts = [host for host in new_hosts if host in testable_hosts]
         # Skip ports that the sending host has fenced, that is, blocked in its own firewall. A dead leader's address
         # stays fenced until the host that replaces it has become a replica.
         paths = [
             (source, target)
-            for source, target in network.list_required_paths(self.design, testable_hosts, listeners)
+            for source, target in network.list_required_paths(self.design, testable_hosts, target_hosts)
             if f"{target.address}:{target.port}" not in identities[source].fenced_endpoints
         ]
-        public_targets = network.public_targets(self.design, listeners)
+        public_targets = network.public_targets(self.design, target_hosts)
         all_targets = {*public_targets, *(target for _, target in paths)}
         # The engines on running hosts keep connecting to a host that is being replaced, so hide the test's ports from
         # them. Otherwise the engine of a shared folder would fail a TLS handshake with the test's listener, and then
@@ -233,7 +233,7 @@ def judge_network(
     results: Mapping[str, Connectivity],
     public_echoes: Iterable[tuple[Target, Echo]],
 ) -> Iterator[Finding]:
-    """Yield the problems of the paths between hosts, and from the operator's computer to them. Pure."""
+    """Yield the problems of the paths between hosts, and from the operator's computer to them."""
     yield from network.check_blocked_paths(results)
     yield from network.check_mtu_black_holes(spec, results)
     yield from network.check_packet_loss(results)
@@ -246,8 +246,8 @@ def judge_network(
 def _is_testable(spec: Spec, host: str, identities: Mapping[str, Identity]) -> bool:
     """Return whether a host's paths are worth testing.
 
-    The host must have its address, unless the cluster uses a tunnel. Of several hosts that are the same machine, only
-    the first by name is tested.
+    Unless the cluster uses a tunnel, the host's configured address must be on one of its interfaces. If several hosts
+    are the same machine, only the first in alphabetical order is tested.
     """
     identity = identities[host]
     is_first = host == min(name for name, other in identities.items() if other.instance == identity.instance)

@@ -1,4 +1,4 @@
-"""The findings of a preflight."""
+"""The findings of a preflight, called *obstacles*. Each is either a refusal or a warning."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
@@ -59,10 +59,7 @@ def merge_obstacles(obstacles: Iterable[Finding]) -> tuple[Finding, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Preflight:
-    """The result of a preflight. It examines the new hosts, and skips those that are already set up.
-
-    ``obstacles`` has all its findings, both refusals and warnings.
-    """
+    """The result of a preflight. Only new hosts are examined; ``existing_hosts`` are already set up."""
 
     examined_hosts: tuple[str, ...]
     existing_hosts: tuple[str, ...]

@@ -47,18 +47,18 @@ DATA_ADVISED_BYTES = 5 * GB
 EXECUTABLE_PATHS = ("/usr", "/usr/local", "/opt", "/var/lib")
 VOLATILE_PATHS = ("/run", "/var/cache", "/var/log", SHARED_MEMORY, *TEMPORARY_FOLDERS)
 FLUSH_WARN_S = 0.02
-_OWN_FIREWALL = "Holdfast installs its own firewall, and a packet has to pass both"
-_CONTAINERS = "Holdfast's firewall forwards nothing, so its containers will lose their network"
+_FIREWALL_CONFLICT = "Holdfast installs its own firewall, and a packet has to pass both"
+_CONTAINER_CONFLICT = "Holdfast's firewall forwards nothing, so its containers will lose their network"
 # Services that conflict with a cluster, each with the reason and the remedy.
 CONFLICTING_SERVICES = {
-    "ufw.service": (_OWN_FIREWALL, "ufw disable"),
-    "firewalld.service": (_OWN_FIREWALL, "systemctl disable --now firewalld"),
+    "ufw.service": (_FIREWALL_CONFLICT, "ufw disable"),
+    "firewalld.service": (_FIREWALL_CONFLICT, "systemctl disable --now firewalld"),
     "docker.service": (
-        _CONTAINERS,
+        _CONTAINER_CONFLICT,
         "move the containers to another server, then: systemctl disable --now docker.socket docker",
     ),
-    "kubelet.service": (_CONTAINERS, "use a server that is not a Kubernetes node"),
-    "k3s.service": (_CONTAINERS, "use a server that is not a Kubernetes node"),
+    "kubelet.service": (_CONTAINER_CONFLICT, "use a server that is not a Kubernetes node"),
+    "k3s.service": (_CONTAINER_CONFLICT, "use a server that is not a Kubernetes node"),
     "cloud-final.service": ("the server is still being set up", "wait for it: cloud-init status --wait"),
 }
 _SYSTEMD_CONFIG = "/etc/systemd/system.conf and system.conf.d"
@@ -119,7 +119,7 @@ def check_privileges(host: str, facts: PreflightFacts) -> Iterator[Finding]:
 
 
 def check_memory(spec: Spec, host: str, facts: PreflightFacts) -> Iterator[Finding]:
-    """Check the amount of memory. A host without a database or an application may be small."""
+    """Check the amount of memory. A host without a database or an application needs no minimum size."""
     bytes_by_layer = {
         name: layer.options.memory_bytes(host) for name, layer in spec.layers.items() if host in layer.hosts
     }
@@ -182,16 +182,16 @@ def check_free_space(host: str, statuses: tuple[PathStatus, ...]) -> Iterator[Fi
         statuses, key=lambda status: (REQUIRED_FREE.get(status.path, _LARGE_MINIMUM), status.path)
     )
     for status in {status.mount: status for status in sorted_statuses if not status.read_only}.values():
-        need_bytes, need_inodes = REQUIRED_FREE.get(status.path, _LARGE_MINIMUM)
+        required_bytes, required_inodes = REQUIRED_FREE.get(status.path, _LARGE_MINIMUM)
         problem = f"{status.mount} has {format_size(status.free_bytes)} free of {format_size(status.size_bytes)}"
         remedy = f"enlarge it, or free some space: du -xm {status.mount} | sort -n | tail"
         nearly_full = 100 * status.free_bytes < (100 - UPLOADS_REFUSED_PERCENT) * status.size_bytes
-        if status.free_bytes < need_bytes:
-            yield refusal(Check.DISK, host, f"{problem}, and needs {format_size(need_bytes)}", remedy)
+        if status.free_bytes < required_bytes:
+            yield refusal(Check.DISK, host, f"{problem}, and needs {format_size(required_bytes)}", remedy)
         elif status.path.startswith("/var/lib") and (nearly_full or status.free_bytes < DATA_ADVISED_BYTES):
             yield warning(Check.DISK, host, f"{problem}: data, logs and backups will soon fill it", remedy)
-        if status.free_inodes is not None and status.free_inodes < need_inodes:
-            problem = f"{status.mount} has {status.free_inodes} free inodes, and needs {need_inodes}"
+        if status.free_inodes is not None and status.free_inodes < required_inodes:
+            problem = f"{status.mount} has {status.free_inodes} free inodes, and needs {required_inodes}"
             yield refusal(
                 Check.DISK, host, problem, f"remove small files: du -x --inodes {status.mount} | sort -n | tail"
             )
@@ -210,9 +210,11 @@ def check_time_servers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
     If none responds and nothing else sets the host's clock, the host is refused: it would never become healthy.
     """
     if unreachable := [name for name, responded in facts.time_servers.items() if not responded]:
-        has_no_time = len(unreachable) == len(facts.time_servers) and not facts.synchronised and not facts.container
+        has_no_time_source = (
+            len(unreachable) == len(facts.time_servers) and not facts.synchronised and not facts.container
+        )
         remedy = "allow outgoing UDP port 123, or list reachable servers under `time_servers`"
-        yield (refusal if has_no_time else warning)(
+        yield (refusal if has_no_time_source else warning)(
             Check.CLOCK, host, f"it cannot get the time from {', '.join(unreachable)}", remedy
         )
 
@@ -277,7 +279,7 @@ def check_services(host: str, facts: PreflightFacts) -> Iterator[Finding]:
         yield warning(Check.SERVICES, host, f"{unit.removesuffix('.service')} is active: {reason}", remedy)
     if not conflicting:
         for table in facts.filters:
-            problem = f"the nftables table {table} drops packets: {_OWN_FIREWALL}"
+            problem = f"the nftables table {table} drops packets: {_FIREWALL_CONFLICT}"
             yield warning(Check.SERVICES, host, problem, f"nft delete table {table}, and stop loading it at boot")
     if facts.failed_units:
         problem = f"{', '.join(facts.failed_units)} failed, and a host with a failed unit does not count as healthy"
@@ -302,7 +304,7 @@ def check_leftovers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
 
 
 def check_alterations(host: str, alterations: Alterations) -> Iterator[Finding]:
-    """Check for system modifications that the engines would inherit. They may be intentional, so they only warn."""
+    """Check for system modifications that the engines would inherit. Only warn, since they may be intentional."""
     for field_name, (problem, remedy) in _ALTERATION_TEXTS.items():
         if names := getattr(alterations, field_name):
             yield warning(Check.SYSTEM, host, f"{problem}: {', '.join(names[:5])}", remedy)

@@ -24,7 +24,7 @@ NetworkPath = tuple[str, Target]
 def list_required_paths(
     design: Design, sources: Collection[str], targets: Collection[str]
 ) -> tuple[NetworkPath, ...]:
-    """Return the network paths that the design needs from the hosts ``sources`` to the hosts ``targets``.
+    """Return the network paths that the design needs from the hosts in ``sources`` to those in ``targets``.
 
     If the cluster uses a tunnel, only the tunnel's own port can be tested, because the tunnel is not set up yet.
     """
@@ -60,7 +60,7 @@ def _is_initiator(source_index: int, target_index: int) -> bool:
 
 
 def public_targets(design: Design, hosts: Collection[str]) -> tuple[Target, ...]:
-    """Return the public ports of those ``hosts`` that the operator should be able to reach like a visitor."""
+    """Return the public ports of ``hosts``. Skip hosts that the operator's computer cannot reach directly."""
     spec = design.spec
     flows = (flow for flow in design.flows if flow.target in hosts and not flow.source and flow.protocol == "tcp")
     offered = ((spec.host(flow.target), flow.port) for flow in flows if flow.port != spec.ssh.port)
@@ -73,7 +73,7 @@ def public_targets(design: Design, hosts: Collection[str]) -> tuple[Target, ...]
 
 
 def format_ports(targets: Iterable[Target]) -> str:
-    """Format ports for entry into a firewall's form: ``TCP 2379, 2380 and UDP 51820``."""
+    """Format the targets' ports by protocol: ``TCP 2379, 2380 and UDP 51820``."""
     ports = group_by_key((target.protocol.upper(), str(target.port)) for target in sorted(set(targets)))
     return " and ".join(f"{protocol} {', '.join(numbers)}" for protocol, numbers in ports.items())
 
@@ -90,16 +90,16 @@ def check_blocked_paths(results: Mapping[str, Connectivity]) -> Iterator[Finding
         ((*key, format_ports(targets)), source) for (source, *key), targets in failed_targets.items()
     )
     blocked_pairs = {(source, host) for source, host, *_, is_vrrp in failed_targets if not is_vrrp}
-    routed_pairs = {(source, route.host) for source, result in results.items() for route in result.routes}
+    reachable_pairs = {(source, route.host) for source, result in results.items() for route in result.routes}
     for (host, address, error, is_vrrp, ports), sources in sources_by_failure.items():
         if not is_vrrp:
             problem = f"{', '.join(sources)} cannot reach it at {address} on {ports}: {error}"
             remedy = f"allow this traffic between the hosts, {_FIREWALLS}"
-            if any((source, host) not in routed_pairs for source in sources):
+            if any((source, host) not in reachable_pairs for source in sources):
                 remedy = f"check subnets and routes, and {remedy}"
             yield refusal(Check.REACH, str(host), problem, remedy)
         # Report VRRP separately only if other traffic passes; a completely blocked path was reported above.
-        elif peers := [source for source in sources if (source, host) not in blocked_pairs - routed_pairs]:
+        elif peers := [source for source in sources if (source, host) not in blocked_pairs - reachable_pairs]:
             problem = f"VRRP (IP protocol 112) does not pass between it and {', '.join(peers)}"
             remedy = f"allow that protocol {_FIREWALLS}; or remove `vip` and use a load balancer"
             yield refusal(Check.VRRP, str(host), problem, remedy)
@@ -217,7 +217,7 @@ def check_public_ports(
 def check_vip_filtering(
     vip: str, results: Mapping[str, Connectivity], seen_sources: Mapping[str, Collection[str]]
 ) -> Iterator[Finding]:
-    """Check that datagrams with the floating address as their source arrive, given that ordinary datagrams do.
+    """Check that datagrams with the floating address as their source arrive wherever ordinary datagrams do.
 
     ``results`` is keyed by sending host. ``seen_sources`` has the source addresses that each listening host saw.
     """

@@ -37,7 +37,7 @@ _REINSTALL = f"install Debian {DEBIAN} on it: providers offer that when you orde
 
 @dataclass(frozen=True, slots=True)
 class SystemInfo:
-    """The output of `SCRIPT`, with the times at which it started and ended by this computer's clock."""
+    """The output of `SCRIPT`, with the script's start and end times according to this computer's clock."""
 
     output: Output
     started_s: float

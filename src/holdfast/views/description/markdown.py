@@ -54,7 +54,9 @@ def _proposal_blocks(proposal: Proposal) -> Iterator[str]:
     yield "## Recommendation"
     yield escape_prose(" ".join(describe_recommendation(proposal)))
     yield bullets(map(escape_prose, describe_plan(proposal)))
-    yield table(ALTERNATIVE_COLUMNS, (alternative_row(proposal, option) for option in proposal.alternatives))
+    yield table(
+        ALTERNATIVE_COLUMNS, (alternative_row(proposal, alternative) for alternative in proposal.alternatives)
+    )
     yield bullets(map(escape_prose, describe_answers(proposal)))
 
 

@@ -52,7 +52,7 @@ def describe_move_outage(design: Design, application: str, move: Move) -> str:
 
 
 def _find_dumps(design: Design, application: str) -> Dumps | None:
-    """Return how an application's database is imported, or None if it has no database in the cluster."""
+    """Return the dump settings of an application's database, or None if it has no database in the cluster."""
     servers = design.context_of(design.member_name_for(application)).bindings_of(SqlTerms)
     return next((server.offer.terms.dumps for server in servers if server.offer.terms.dumps), None)
 
@@ -85,7 +85,7 @@ def _explain_estimate(transfers: Mapping[str, Transfer]) -> Iterator[str]:
 def _move_steps(design: Design, application: str) -> Iterator[str]:
     dumps, folders = _find_dumps(design, application), ApplicationOptions.of(design.spec.layers[application]).files
     app_option = f" --app {application}" if len(design.spec.of_kind("app")) > 1 else ""
-    # The dump comes last, because its import opens an application that has the option `closed_until_import`.
+    # The dump comes last, because importing it opens a `closed_until_import` application to visitors.
     commands = [f"`holdfast app import --files FOLDER --into {folder}{app_option} --replace`" for folder in folders]
     if dumps:
         commands += [f"`{dumps.export_command} >old.dump`", f"`holdfast app import old.dump{app_option} --replace`"]

@@ -34,7 +34,7 @@ def list_situations(subject: Subject) -> Iterator[Situation]:
     design = subject.main_design
     server_costs = _server_costs(design)
     zone_costs = [cost_of(design, failure) for failure in single_failures(design) if len(failure.hosts) > 1]
-    # A pair consists of two servers if both of its parts are named after a host.
+    # Keep only the pairs in which each of the two failures is that of a single server.
     pair_costs = [cost_of(design, pair) for pair in double_failures(design) if pair.hosts == set(pair.parts)]
     for costs in _group_by_recovery(server_costs):
         names = join_names([cost.failure.name for cost in costs], "or")
@@ -62,7 +62,7 @@ def _server_costs(design: Design) -> list[Cost]:
 
 
 def _group_by_recovery(costs: Sequence[Cost]) -> list[list[Cost]]:
-    """Group failures: first those that the cluster recovers from automatically, then those that need a repair."""
+    """Split failures into two groups: those with automatic recovery, and those that need a repair."""
     automatic_costs = [cost for cost in costs if cost.longest_impact_s < UNTIL_REPAIRED]
     lasting_costs = [cost for cost in costs if cost.longest_impact_s == UNTIL_REPAIRED]
     return [group for group in (automatic_costs, lasting_costs) if group]

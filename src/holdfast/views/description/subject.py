@@ -1,4 +1,4 @@
-"""The facts about a cluster from which the design document and the go-live checklist are derived."""
+"""The facts about a cluster, as input for the design document and the go-live checklist."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -35,7 +35,7 @@ class Subject:
     - ``findings``: the weaknesses of the design.
     - ``proposal``: the assessment of the answers given to `holdfast init`, or None if there are no answers.
     - ``records``: the earlier runs in the cluster's folder, with their results.
-    - ``moves``: for each application, the estimate for moving its data in from the old system.
+    - ``moves``: for each application, the estimate for importing its data from the old system.
     """
 
     design: Design

@@ -33,7 +33,7 @@ class TimeScale:
         return Box(left, y, max(self.x(to_s) - left, _MIN_BOX_WIDTH), height)
 
     def ticks(self) -> Sequence[float]:
-        """Return round times for the ticks, which divide the axis into at most twelve steps."""
+        """Return the times of the ticks: round numbers that divide the axis into at most twelve steps."""
         step = nice_step(self.length_s / _MAX_TICKS)
         return [index * step for index in range(int(self.length_s / step + 1e-9) + 1)]
 
@@ -42,8 +42,8 @@ def nice_step(minimum: float) -> float:
     """Round ``minimum`` up to 1, 2 or 5 times a power of ten."""
     if minimum <= 0:
         return 1.0
-    scale = 10.0 ** math.floor(math.log10(minimum))
-    return next(factor * scale for factor in (1, 2, 5, 10) if factor * scale >= minimum * (1 - 1e-9))
+    magnitude = 10.0 ** math.floor(math.log10(minimum))
+    return next(factor * magnitude for factor in (1, 2, 5, 10) if factor * magnitude >= minimum * (1 - 1e-9))
 
 
 def time_axis(time_scale: TimeScale, top: float, bottom: float) -> str:
@@ -67,10 +67,12 @@ def fault_bands(drill: DrillRecord, time_scale: TimeScale, top: float, bottom: f
 
 def plot_svg(name: str, title: str, description: str, height: float, parts: Iterable[str]) -> str:
     """Return an SVG plot with a title and a description for screen readers. ``name`` is the prefix of its ids."""
-    size = f"0 0 {WIDTH:g} {height:g}"
+    view_box = f"0 0 {WIDTH:g} {height:g}"
     metadata = tag("title", xml(title), id=f"{name}-title") + tag("desc", xml(description), id=f"{name}-desc")
-    labels = f"{name}-title {name}-desc"
-    return tag("svg", metadata + "".join(parts), viewBox=size, role="img", aria_labelledby=labels, class_="plot")
+    label_ids = f"{name}-title {name}-desc"
+    return tag(
+        "svg", metadata + "".join(parts), viewBox=view_box, role="img", aria_labelledby=label_ids, class_="plot"
+    )
 
 
 def legend_icon(path_data: str, class_: str) -> str:

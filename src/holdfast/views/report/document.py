@@ -7,8 +7,8 @@ from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
 from holdfast.drills.record import Verdict
-from holdfast.views.picture_palette import SIGNS
-from holdfast.views.report.style import STATES, css
+from holdfast.views.picture_palette import SYMBOL_PATHS
+from holdfast.views.report.style import STATE_BY_VERDICT, css
 from holdfast.views.svg_elements import tag, xml
 
 # Raw HTML is escaped, because the Markdown contains text from servers and users.
@@ -50,5 +50,5 @@ def banner(verdict: Verdict, blocks: Iterable[str]) -> str:
 
 def verdict_icon(verdict: Verdict) -> str:
     """Return the SVG icon of a verdict, which is recognizable by its shape alone."""
-    shape = tag("path", d=SIGNS[STATES[verdict]], fill_rule="evenodd")
+    shape = tag("path", d=SYMBOL_PATHS[STATE_BY_VERDICT[verdict]], fill_rule="evenodd")
     return tag("svg", shape, viewBox="-6 -6 12 12", aria_hidden="true", class_="sign")

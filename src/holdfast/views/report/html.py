@@ -14,7 +14,7 @@ from holdfast.views.svg_elements import xml
 _MAX_PAGE_POINTS = 40_000
 # If a report has more drills than this, those that kept their promises are collapsed, except for the first drill.
 _MAX_EXPANDED_DRILLS = 3
-_VERDICTS = {verdict.value: verdict for verdict in Verdict}
+_VERDICT_BY_TEXT = {verdict.value: verdict for verdict in Verdict}
 # The colour samples in the timeline's legend: the CSS class and the label of each.
 _SWATCHES = {"band": "fault active", "served": "answering", "hole": "gap"}
 # Expands all drills for printing. Everything else works without JavaScript.
@@ -30,7 +30,7 @@ def render_html(proof: Proof) -> str:
     max_points = min(latency.MAX_POINTS, _MAX_PAGE_POINTS // max(len(proof.drills), 1))
     body = (
         banner(worst(drill.verdict for drill in proof.drills), markdown.title_blocks(proof)),
-        markdown_to_html(markdown.overview_blocks(proof), _VERDICTS),
+        markdown_to_html(markdown.overview_blocks(proof), _VERDICT_BY_TEXT),
         _topology_section(proof),
         *(_drill_section(index, drill, len(proof.drills), max_points) for index, drill in enumerate(proof.drills, 1)),
         markdown_to_html(markdown.closing_blocks(proof)),
@@ -48,27 +48,27 @@ def _topology_section(proof: Proof) -> str:
 
 
 def _drill_section(index: int, drill: DrillRecord, drill_count: int, max_points: int) -> str:
-    name = f"drill-{index}"
+    section_id = f"drill-{index}"
     is_open = drill.verdict is not Verdict.KEPT or drill_count <= _MAX_EXPANDED_DRILLS or index == 1
     heading, *summary = markdown.drill_summary(index, drill)
     return (
-        f'<details class="drill {drill.verdict.value}" id="{name}"{" open" if is_open else ""}>\n'
+        f'<details class="drill {drill.verdict.value}" id="{section_id}"{" open" if is_open else ""}>\n'
         f"<summary>{verdict_icon(drill.verdict)}{markdown_to_html([heading])}</summary>\n{markdown_to_html(summary)}"
-        f"{''.join(_figures(drill, name, max_points))}"
-        f"{markdown_to_html(markdown.drill_details(drill), _VERDICTS)}</details>\n"
+        f"{''.join(_figures(drill, section_id, max_points))}"
+        f"{markdown_to_html(markdown.drill_details(drill), _VERDICT_BY_TEXT)}</details>\n"
     )
 
 
-def _figures(drill: DrillRecord, name: str, max_points: int) -> Iterator[str]:
+def _figures(drill: DrillRecord, section_id: str, max_points: int) -> Iterator[str]:
     swatches = [(f'<span class="swatch {kind}"></span>', label) for kind, label in _SWATCHES.items()]
     yield _figure(
         "Timeline",
-        timeline.draw_timeline(drill, name),
+        timeline.draw_timeline(drill, section_id),
         swatches + timeline.legend(drill),
         markdown.events_table(drill),
     )
     if drill.points:
-        plot = latency.latency_plot(drill, name, max_points)
+        plot = latency.latency_plot(drill, section_id, max_points)
         yield _figure("Latency of every operation", plot, latency.legend(), latency.latency_table(drill))
 
 

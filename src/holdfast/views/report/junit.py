@@ -89,7 +89,7 @@ def _output_lines(drill: DrillRecord) -> Iterable[str]:
     yield f"{drill.title}: {drill.reason}"
     for fault in drill.faults:
         yield f"{fault.title} ({describe_target(fault)}): {'; '.join(fault.evidence) or 'no evidence'}"
-    for path in drill.paths:
-        yield f"{path.name}: {path.acknowledged} acknowledged, longest gap {format_duration(path.longest_gap_s)}"
+    for stats in drill.paths:
+        yield f"{stats.name}: {stats.acknowledged} acknowledged, longest gap {format_duration(stats.longest_gap_s)}"
     yield f"lost: {describe_loss(drill.paths)}; healed {describe_recovery(drill)}"
     yield f"repeat: {drill.repeat_command}"

@@ -1,4 +1,4 @@
-"""Draw a drill's latency plot as SVG: each operation by its scheduled start and its duration."""
+"""Draw a drill's latency plot as SVG: the duration of each operation against its scheduled start."""
 
 import math
 from collections import Counter
@@ -16,8 +16,8 @@ TOP, BOTTOM = 10.0, 250.0
 MAX_POINTS = 3000
 _MIN_LATENCY_S = 0.001
 _SLICE_COUNT = 12
-# The label of each outcome. Markers are drawn in this order, so that unsuccessful operations cover successful ones.
-OUTCOMES: Mapping[str, str] = {"ok": "acknowledged", "indeterminate": "indeterminate", "fail": "failed"}
+# Markers are drawn in this order, so that unsuccessful operations appear on top of successful ones.
+OUTCOME_LABELS: Mapping[str, str] = {"ok": "acknowledged", "indeterminate": "indeterminate", "fail": "failed"}
 # Markers: a dot (a zero-length line with round caps), an open diamond and a cross.
 _SHAPES: Mapping[str, str] = {"ok": "h0", "indeterminate": "m-4 0l4-4 4 4-4 4z", "fail": "m-3-3l6 6m0-6l-6 6"}
 
@@ -49,7 +49,7 @@ def latency_plot(drill: DrillRecord, name: str, max_points: int) -> str:
         fault_bands(drill, time_scale, TOP, BOTTOM),
         *_draw_grid(scale),
         time_axis(time_scale, TOP, BOTTOM),
-        *(_draw_markers(outcome, markers) for outcome in OUTCOMES),
+        *(_draw_markers(outcome, markers) for outcome in OUTCOME_LABELS),
     )
     description = f"{format_count(len(drill.points))} operations. The table below says the same."
     return plot_svg(f"{name}-latency", f"Latency during {drill.title}", description, BOTTOM + 24, body)
@@ -63,9 +63,9 @@ def scale_for(points: Iterable[LatencyPoint]) -> LatencyScale:
 
 
 def _draw_grid(scale: LatencyScale) -> Iterator[str]:
-    for power in range(scale.low, scale.high + 1):
-        y = scale.y(10.0**power)
-        label = f"{10**power:g} s" if power >= 0 else f"{10 ** (power + 3):g} ms"
+    for exponent in range(scale.low, scale.high + 1):
+        y = scale.y(10.0**exponent)
+        label = f"{10**exponent:g} s" if exponent >= 0 else f"{10 ** (exponent + 3):g} ms"
         yield path(f"M{LEFT:g} {y:g}H{RIGHT:g}", "grid") + text(LEFT - 12, y + 4, label, "tick", "end")
 
 
@@ -81,7 +81,7 @@ def thin_out(markers: Iterable[Marker], max_count: int) -> list[Marker]:
     enough markers remain. So only crowded areas lose markers, and the isolated markers that show an outage are kept.
     """
     remaining_markers, cell_px = sorted(markers), 1
-    while len(remaining_markers) > max(max_count, len(OUTCOMES)):
+    while len(remaining_markers) > max(max_count, len(OUTCOME_LABELS)):
         cell_px += 1
         marker_by_cell = {
             (outcome, x // cell_px, y // cell_px): (outcome, x, y) for outcome, x, y in remaining_markers
@@ -92,16 +92,20 @@ def thin_out(markers: Iterable[Marker], max_count: int) -> list[Marker]:
 
 def latency_table(drill: DrillRecord) -> str:
     """Return the plot's data as a Markdown table, with one row for each twelfth of the drill's duration."""
-    width_s = drill.length_s / _SLICE_COUNT or 1.0
-    slices = group_by_key((min(int(point.at_s / width_s), _SLICE_COUNT - 1), point) for point in drill.points)
+    slice_s = drill.length_s / _SLICE_COUNT or 1.0
+    slices = group_by_key((min(int(point.at_s / slice_s), _SLICE_COUNT - 1), point) for point in drill.points)
     rows = []
     for index, points in sorted(slices.items()):
-        period = f"{format_offset(index * width_s)} to {format_offset((index + 1) * width_s)}"
+        period = f"{format_offset(index * slice_s)} to {format_offset((index + 1) * slice_s)}"
         counts, slowest_s = Counter(point.outcome for point in points), max(point.took_s for point in points)
-        rows.append((period, *(format_count(counts[outcome]) for outcome in OUTCOMES), format_duration(slowest_s)))
-    return table(("when", *OUTCOMES.values(), "slowest"), rows, first_numeric=1)
+        rows.append(
+            (period, *(format_count(counts[outcome]) for outcome in OUTCOME_LABELS), format_duration(slowest_s))
+        )
+    return table(("when", *OUTCOME_LABELS.values(), "slowest"), rows, first_numeric=1)
 
 
 def legend() -> list[tuple[str, str]]:
     """Return the icon and the label of each outcome."""
-    return [(legend_icon(f"M0 0{_SHAPES[outcome]}", f"dot {outcome}"), label) for outcome, label in OUTCOMES.items()]
+    return [
+        (legend_icon(f"M0 0{_SHAPES[outcome]}", f"dot {outcome}"), label) for outcome, label in OUTCOME_LABELS.items()
+    ]

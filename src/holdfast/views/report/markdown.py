@@ -28,8 +28,8 @@ from holdfast.views.text import capitalize_first, clean, counted, format_timesta
 WIDTH = 120
 # Characters that start a link, emphasis, tag or entity, or that end a table cell. An underscore that follows a letter
 # or digit cannot start emphasis, so it is not matched.
-_SPECIAL = re.compile(r"([\\`*\[\]<>|&~$]|(?<![^\W_])_)")
-_TERMS = (
+_SPECIAL_CHARACTER = re.compile(r"([\\`*\[\]<>|&~$]|(?<![^\W_])_)")
+_GLOSSARY = (
     ("kept", "there is evidence of the fault, and every promise held during it and afterwards"),
     ("broken", "at least one promise did not hold"),
     ("unknown", "too little was observed to judge: it counts neither as kept nor as broken"),
@@ -49,13 +49,13 @@ def render_markdown(proof: Proof) -> str:
 
 def escape_markdown(text: str) -> str:
     """Escape Markdown's special characters in a text, and collapse the text to one line."""
-    return _SPECIAL.sub(r"\\\1", clean(text))
+    return _SPECIAL_CHARACTER.sub(r"\\\1", clean(text))
 
 
 def escape_prose(text: str) -> str:
     """Escape a text as `escape_markdown` does, but keep code spans in backticks."""
     return re.sub(
-        rf"`[^`]+`|{_SPECIAL.pattern}", lambda match: f"\\{match[0]}" if match[1] else match[0], clean(text)
+        rf"`[^`]+`|{_SPECIAL_CHARACTER.pattern}", lambda match: f"\\{match[0]}" if match[1] else match[0], clean(text)
     )
 
 
@@ -67,17 +67,20 @@ def code_block(text: str) -> str:
     return f"{fence}sh\n{line}\n{fence}"
 
 
-def table(head: Sequence[str], rows: Iterable[Sequence[str]], first_numeric: int = 99) -> str:
+def table(headings: Sequence[str], rows: Iterable[Sequence[str]], first_numeric: int = 99) -> str:
     """Return an aligned table, or "" if there are no rows.
 
-    The column with the index ``first_numeric`` and all later columns are right-aligned. By default, none is.
+    The column with the index ``first_numeric`` and all later columns are right-aligned. By default, all columns are
+    left-aligned.
     """
     lines = [[escape_markdown(cell) for cell in row] for row in rows]
     if not lines:
         return ""
-    widths = [max(3, *map(len, column)) for column in zip(head, *lines, strict=True)]
-    rule = ["-" * (width - 1) + ":" if index >= first_numeric else "-" * width for index, width in enumerate(widths)]
-    return "\n".join(_table_row(line, widths, first_numeric) for line in (head, rule, *lines))
+    widths = [max(3, *map(len, column)) for column in zip(headings, *lines, strict=True)]
+    divider = [
+        "-" * (width - 1) + ":" if index >= first_numeric else "-" * width for index, width in enumerate(widths)
+    ]
+    return "\n".join(_table_row(line, widths, first_numeric) for line in (headings, divider, *lines))
 
 
 def _table_row(cells: Sequence[str], widths: Sequence[int], first_numeric: int) -> str:
@@ -116,7 +119,7 @@ def _wrap_line(line: str) -> str:
 
 
 def title_blocks(proof: Proof) -> Iterator[str]:
-    """Yield the blocks that give the outcome of all drills."""
+    """Yield the report's title and its one-line summary."""
     yield f"# {escape_markdown(proof.cluster)}: {headline(proof)}"
     yield f"**{capitalize_first(summarize_proof(proof))}.**"
 
@@ -139,7 +142,7 @@ def _promises_table(proof: Proof) -> str:
 
 def _drills_table(proof: Proof) -> str:
     names = path_names(proof.drills)
-    head = ("drill", "verdict", *(f"gap: {escape_markdown(name)}" for name in names), "lost", "healthy after")
+    headings = ("drill", "verdict", *(f"gap: {escape_markdown(name)}" for name in names), "lost", "healthy after")
     rows = (
         (
             drill.title,
@@ -150,7 +153,7 @@ def _drills_table(proof: Proof) -> str:
         )
         for drill in proof.drills
     )
-    return table(head, rows, first_numeric=2)
+    return table(headings, rows, first_numeric=2)
 
 
 def drill_summary(index: int, drill: DrillRecord) -> Iterator[str]:
@@ -183,7 +186,7 @@ def _describe_fault(fault: InjectedFault) -> str:
 
 
 def _paths_table(paths: Sequence[PathStatistics]) -> str:
-    head = (
+    headings = (
         "client path",
         "acknowledged",
         "in doubt",
@@ -204,7 +207,7 @@ def _paths_table(paths: Sequence[PathStatistics]) -> str:
         )
         for path in paths
     )
-    return table(head, rows, first_numeric=1)
+    return table(headings, rows, first_numeric=1)
 
 
 def _recovery_bullets(drill: DrillRecord) -> Iterable[str]:
@@ -245,4 +248,4 @@ def closing_blocks(proof: Proof) -> Iterator[str]:
     yield table(("setting", "value"), (row for row in describe_setup(proof).items() if row[1]))
     yield code_block(proof.repeat_command)
     yield "## How to read this"
-    yield table(("term", "meaning"), _TERMS)
+    yield table(("term", "meaning"), _GLOSSARY)

@@ -1,7 +1,7 @@
 """Pure helpers shared by all drill reports: they format verdicts, counts and worst results.
 
-A `Proof` is the result of a suite of drills. A *path* is one kind of request that the drill's clients send, such as
-writing an order.
+A `Proof` is the result of a suite of drills. A *client path* is one kind of request that the drill's clients send,
+such as writing an order. A `Moment` is an event during a drill.
 """
 
 import re
@@ -24,7 +24,7 @@ from holdfast.drills.statistics import format_seconds, round_up
 from holdfast.model.grouping import group_by_key
 from holdfast.views.text import counted, format_list, format_timestamp, unique
 
-_UNITS_S: Mapping[str, float] = {"ms": 0.001, "min": 60.0, "h": 3600.0}
+_SECONDS_PER_UNIT: Mapping[str, float] = {"ms": 0.001, "min": 60.0, "h": 3600.0}
 _AMOUNT = re.compile(r"(\d[\d,]*(?:\.\d+)?)\s*(ms|min|h)?\b")
 
 
@@ -47,9 +47,9 @@ def format_duration(value_s: float | None) -> str:
     return f"{minutes} min {rest} s" if rest else f"{minutes} min"
 
 
-def format_offset(moment_s: float) -> str:
+def format_offset(offset_s: float) -> str:
     """Format a point in time, given in seconds on the drill's clock."""
-    return f"{moment_s:.1f} s"
+    return f"{offset_s:.1f} s"
 
 
 def describe_setup(proof: Proof) -> dict[str, str]:
@@ -152,7 +152,7 @@ def worst_promises(drills: Iterable[DrillRecord]) -> list[WorstResult]:
 
 
 def _rank_result(result: tuple[Promise, str]) -> tuple[int, float]:
-    """Return the sort key of a (promise, drill title) pair. A worse verdict, then a larger amount, ranks higher."""
+    """Rank a (promise, drill title) pair by its verdict, then by its measured amount. The worst ranks highest."""
     promise, _ = result
     return -WORST_FIRST.index(promise.verdict), parse_amount(promise.measured)
 
@@ -160,7 +160,7 @@ def _rank_result(result: tuple[Promise, str]) -> tuple[int, float]:
 def parse_amount(text: str) -> float:
     """Parse the first number in a text, converting times to seconds (``830 ms`` is 0.83); -1 if there is none."""
     match = _AMOUNT.search(text)
-    return float(match[1].replace(",", "")) * _UNITS_S.get(match[2] or "", 1.0) if match else -1.0
+    return float(match[1].replace(",", "")) * _SECONDS_PER_UNIT.get(match[2] or "", 1.0) if match else -1.0
 
 
 def describe_failover_phases(drill: DrillRecord) -> str:
@@ -188,8 +188,8 @@ def describe_old_leader(drill: DrillRecord) -> str:
 
 def describe_moment(moment: Moment) -> str:
     """Return an event's text, prefixed with its host unless the text already names the host."""
-    names_host = set(re.findall(r"[\w.-]+", moment.text)) >= set(re.findall(r"[\w.-]+", moment.host))
-    return moment.text if names_host else f"{moment.host}: {moment.text}"
+    mentions_host = set(re.findall(r"[\w.-]+", moment.text)) >= set(re.findall(r"[\w.-]+", moment.host))
+    return moment.text if mentions_host else f"{moment.host}: {moment.text}"
 
 
 def describe_target(fault: InjectedFault) -> str:

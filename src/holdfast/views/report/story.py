@@ -13,8 +13,8 @@ from holdfast.drills.raw_data import DrillRun
 from holdfast.drills.record import CheckResult, PathStatistics, Verdict
 from holdfast.drills.statistics import format_seconds, is_steady, longest_gap, path_statistics, success_times
 
-# Ordering counts as recovered if, in the last STEADY_S seconds before power was restored, no pause between successful
-# orders was longer than PAUSE_MAX_S.
+# The shop has recovered if it took orders steadily for this long, just before power was restored. "Steadily" means
+# that no pause between two successful orders was longer than PAUSE_MAX_S.
 STEADY_S = 3.0
 
 
@@ -26,7 +26,7 @@ class DemoResult:
     - ``leader``: the host that led the database at the end.
     - ``begun_s``, ``ended_s``: when the customers sent their first and their last requests.
     - ``power_off_s``, ``power_on_s``: when the power was cut and restored, on the same clock.
-    - ``healthy_after_s``: how long after power was restored every member was healthy; None if that timed out.
+    - ``healthy_after_s``: the time from restoring power until all members were healthy; None after a timeout.
     - ``writes_came_back``: whether orders succeeded again while the host was still off.
     - ``history``: every request of the customers.
     - ``checks``: the results of verifying the stored orders.
@@ -53,7 +53,7 @@ class DemoResult:
 
     @property
     def promises_kept(self) -> bool | None:
-        """Whether the promises were kept; None (inconclusive) if no write succeeded before the cut."""
+        """Whether the promises were kept; None (inconclusive) if no write succeeded before the power cut."""
         if not any(at_s < self.power_off_s for at_s in success_times(self.history, RequestKind.WRITE)):
             return None
         met_rto = self.writes_came_back and self.gap_s(RequestKind.WRITE) <= self.promised_rto_s
@@ -61,7 +61,7 @@ class DemoResult:
 
     @property
     def broken_checks(self) -> tuple[CheckResult, ...]:
-        """The checks in ``checks`` that have found a violation."""
+        """The checks that have found a violation."""
         return tuple(check for check in self.checks if check.verdict is Verdict.BROKEN)
 
     def as_json(self) -> dict[str, Any]:
@@ -98,7 +98,7 @@ def measure_demo(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoRes
     power_on_s = fault.from_s + (drill.scenario.faults[0].hold_s or 0.0)
     history = tuple(operation for operations in shop.histories.values() for operation in operations)
     reads, writes = requests_of_kind(history, RequestKind.READ), requests_of_kind(history, RequestKind.WRITE)
-    span_s = loads.begun_s, loads.ended_s, fault.from_s
+    times_s = loads.begun_s, loads.ended_s, fault.from_s
     return DemoResult(
         host=", ".join(fault.hosts),
         leader=leader,
@@ -110,8 +110,8 @@ def measure_demo(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoRes
         healthy_after_s=None if drill.recovery_s is None else drill.healed_s + drill.recovery_s - power_on_s,
         writes_came_back=is_steady(success_times(writes, RequestKind.WRITE), power_on_s, STEADY_S, PAUSE_MAX_S),
         history=history,
-        reads=path_statistics("reads", reads, *span_s),
-        writes=path_statistics("orders", writes, *span_s, *shop.final_keys.values()),
+        reads=path_statistics("reads", reads, *times_s),
+        writes=path_statistics("orders", writes, *times_s, *shop.final_keys.values()),
         checks=check_ledger(orders),
     )
 
@@ -148,5 +148,5 @@ def describe_verdict(result: DemoResult) -> str:
     """Return the verdict with its sample size, because one power cut proves nothing about the next."""
     if result.promises_kept is None:
         return "Verdict: unknown, because no order was acknowledged before the power was cut."
-    count = f"1 power cut, {result.writes.acknowledged} acknowledged orders"
-    return f"Verdict: the promise was {'kept' if result.promises_kept else 'BROKEN'} ({count})."
+    sample_size = f"1 power cut, {result.writes.acknowledged} acknowledged orders"
+    return f"Verdict: the promise was {'kept' if result.promises_kept else 'BROKEN'} ({sample_size})."

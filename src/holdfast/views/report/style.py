@@ -6,7 +6,7 @@ from holdfast.drills.record import Verdict
 from holdfast.model.probes import State
 from holdfast.views.picture_palette import DARK, LIGHT, Theme
 
-STATES: Mapping[Verdict, State] = {
+STATE_BY_VERDICT: Mapping[Verdict, State] = {
     Verdict.KEPT: State.OK,
     Verdict.BROKEN: State.DOWN,
     Verdict.UNKNOWN: State.UNKNOWN,
@@ -156,10 +156,10 @@ def _theme_css(theme: Theme) -> str:
         "hole": "#fdeaea" if is_light else "#421c1f",
     }
     rules = [_variables_rule(":root", root_variables)]
-    for verdict, state in STATES.items():
+    for verdict, state in STATE_BY_VERDICT.items():
         icon_colour, background = theme.states[state]
         if verdict is Verdict.KEPT:
-            # The theme's background for State.OK is neutral, as the topology picture needs it. A report uses green.
+            # The theme's background for State.OK is neutral, to suit the topology picture. Reports use green.
             background = "#e6f5ec" if is_light else "#15301f"
         colours = {"sign": icon_colour, "ink": text_colours[verdict], "tint": background}
         rules.append(_variables_rule(f".{verdict.value}", colours))

@@ -1,4 +1,7 @@
-"""Render drills for the terminal: a short summary of each drill, and a table of all drills."""
+"""Render drills for the terminal: a short summary of each drill, and a table of all drills.
+
+A *client path* is one kind of request that the drill's clients send.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -35,12 +38,12 @@ from holdfast.views.svg_elements import truncate
 from holdfast.views.symbols import StyledSymbol
 from holdfast.views.text import clean, counted
 
-VERDICTS: Mapping[Verdict, StyledSymbol] = {
+VERDICT_SYMBOLS: Mapping[Verdict, StyledSymbol] = {
     Verdict.KEPT: StyledSymbol("●", "bold green"),
     Verdict.BROKEN: StyledSymbol("✖", "bold red"),
     Verdict.UNKNOWN: StyledSymbol("?", "bold magenta"),
 }
-_MAX_PATHS, _MAX_FAULTS = 4, 2
+_MAX_CLIENT_PATHS, _MAX_FAULTS = 4, 2
 # Titles in the table are cut to this many characters, so that the table fits the terminal.
 _MAX_TITLE_LENGTH = 44
 
@@ -48,13 +51,13 @@ _MAX_TITLE_LENGTH = 44
 @as_page
 def drill_summary_lines(drill: DrillRecord) -> Iterable[Line]:
     """Summarize a drill in at most 15 lines: its verdict, faults, measurements, and the command to repeat it."""
-    marker = VERDICTS[drill.verdict]
+    marker = VERDICT_SYMBOLS[drill.verdict]
     verdict = (f"{marker.symbol} {drill.verdict.value.upper()}", marker.style)
     recovery = "; ".join(filter(None, (describe_failover_phases(drill), f"healed {describe_recovery(drill)}")))
     yield make_line(verdict, "  ", (clean(drill.title), "bold"), hang=2)
     yield make_line(clean(drill.reason), indent=2)
     yield from _fault_lines(drill.faults)
-    yield from _path_lines(drill.paths)
+    yield from _client_path_lines(drill.paths)
     yield from _promise_lines(drill.promises)
     yield from _loss_lines(drill)
     yield _labelled_line("after the fault", recovery)
@@ -74,14 +77,13 @@ def _fault_lines(faults: Sequence[InjectedFault]) -> Iterable[Line]:
         yield _labelled_line("done", f"and {counted(len(faults) - _MAX_FAULTS, 'more fault')}")
 
 
-def _path_lines(paths: Sequence[PathStatistics]) -> Iterable[Line]:
-    # A path is one kind of request that the drill's clients send. If there are too many paths, show those with the
-    # longest gaps between two successful requests.
-    shown_indexes = sorted(range(len(paths)), key=lambda index: -paths[index].longest_gap_s)[:_MAX_PATHS]
-    return columns((_path_row(paths[index]) for index in sorted(shown_indexes)), indent=2)
+def _client_path_lines(paths: Sequence[PathStatistics]) -> Iterable[Line]:
+    # If there are too many client paths, show those with the longest gaps between successful requests.
+    shown_indexes = sorted(range(len(paths)), key=lambda index: -paths[index].longest_gap_s)[:_MAX_CLIENT_PATHS]
+    return columns((_client_path_row(paths[index]) for index in sorted(shown_indexes)), indent=2)
 
 
-def _path_row(path: PathStatistics) -> tuple[Text, ...]:
+def _client_path_row(path: PathStatistics) -> tuple[Text, ...]:
     doubt_note = f", {format_count(path.indeterminate)} in doubt" if path.indeterminate else ""
     return (
         Text(clean(path.name)),
@@ -99,11 +101,11 @@ def _promise_lines(promises: Sequence[Promise]) -> Iterable[Line]:
     text = f"{kept_count} of {counted(len(promises), 'promise')} kept"
     if worst_promise.verdict is not Verdict.KEPT:
         text += f": {worst_promise.sentence}: promised {worst_promise.target}, measured {worst_promise.measured}"
-    yield _labelled_line("promises", text, VERDICTS[worst_promise.verdict].style)
+    yield _labelled_line("promises", text, VERDICT_SYMBOLS[worst_promise.verdict].style)
 
 
 def _loss_lines(drill: DrillRecord) -> Iterable[Line]:
-    """Yield the number of lost writes, followed by each loss of cached writes that the promises permit."""
+    """Yield the number of lost writes, then a line for each permitted loss of cache writes."""
     lost_count, style = count_lost_writes(drill.paths), "green"
     if lost_count:
         style = "bold red"
@@ -125,20 +127,20 @@ def _broken_rule_lines(checks: Sequence[CheckResult]) -> Iterable[Line]:
 @as_page
 def proof_table_lines(proof: Proof) -> Iterable[Line]:
     """Render a suite of drills as a table, followed by the totals and the number of unsupported faults."""
-    names = path_names(proof.drills)
-    head = heading_row("drill", "verdict", *map(clean, names), "lost")
-    yield from columns([head, *(_drill_row(drill, names) for drill in proof.drills)])
+    client_path_names = path_names(proof.drills)
+    heading = heading_row("drill", "verdict", *map(clean, client_path_names), "lost")
+    yield from columns([heading, *(_drill_row(drill, client_path_names) for drill in proof.drills)])
     yield BLANK
-    yield make_line((headline(proof), VERDICTS[worst(drill.verdict for drill in proof.drills)].style))
+    yield make_line((headline(proof), VERDICT_SYMBOLS[worst(drill.verdict for drill in proof.drills)].style))
     yield make_line(summarize_proof(proof))
     if proof.unsupported:
         yield make_line((f"{counted(len(proof.unsupported), 'fault')} unsupported here: the report says why", "dim"))
     yield make_line(("repeat: ", "dim"), (clean(proof.repeat_command), "cyan"))
 
 
-def _drill_row(drill: DrillRecord, names: Iterable[str]) -> tuple[Text, ...]:
-    marker = VERDICTS[drill.verdict]
-    gaps = (Text(format_duration(path_gap_s(drill, name))) for name in names)
+def _drill_row(drill: DrillRecord, client_path_names: Iterable[str]) -> tuple[Text, ...]:
+    marker = VERDICT_SYMBOLS[drill.verdict]
+    gaps = (Text(format_duration(path_gap_s(drill, name))) for name in client_path_names)
     loss_cell = Text(clean(describe_loss(drill.paths)), "bold red" if count_lost_writes(drill.paths) else "")
     return (
         Text(truncate(clean(drill.title), _MAX_TITLE_LENGTH)),

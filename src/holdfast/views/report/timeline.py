@@ -1,7 +1,8 @@
-"""The timeline of a drill as SVG: faults, a lane for each client path with its gaps, and observed events.
+"""The timeline of a drill as SVG: faults, a lane for each client path with its gaps, and moments.
 
 A *client path* is one kind of request that the drill's clients send. A *gap* is the time between two of its
-successful requests. A *lane* is a horizontal strip of the timeline.
+successful requests. A *lane* is a horizontal strip of the timeline. A *moment* is an observed event, such as a
+change of role or an alarm.
 """
 
 from collections.abc import Mapping, Sequence
@@ -31,16 +32,16 @@ _MAX_ROWS = 6
 # needs to meet only one of the two conditions.
 _MIN_GAP_S, _MIN_GAP_FRACTION = 1.0, 1 / 150
 
-# The symbol of each kind of event, 10 px wide and centred on the origin. They are distinct even without colour.
-MARKS: Mapping[str, str] = {
+# The mark for each kind of moment, 10 px wide and centred on the origin. The marks differ even without colour.
+MARK_SHAPES: Mapping[str, str] = {
     "role": "M0-5.2L5.2 0L0 5.2L-5.2 0z",
     "milestone": "M-3.6-5L5 0L-3.6 5z",
     "alarm": "M-4.5 0a4.5 4.5 0 1 0 9 0a4.5 4.5 0 1 0-9 0z",
     "violation": "M-5-3L-3-5L0-2L3-5L5-3L2 0L5 3L3 5L0 2L-3 5L-5 3L-2 0z",
     "maintenance": "M-4.2-4.2h8.4v8.4h-8.4z",
 }
-# The label of the lane for each kind of event, from top to bottom.
-LANES: Mapping[str, str] = {
+# The label of the lane for each kind of moment, from top to bottom.
+LANE_LABELS: Mapping[str, str] = {
     "maintenance": "maintenance",
     "violation": "violations",
     "role": "roles",
@@ -49,8 +50,8 @@ LANES: Mapping[str, str] = {
 }
 
 
-def draw_timeline(drill: DrillRecord, name: str) -> str:
-    """Return the timeline as SVG. ``name`` is the prefix of its element ids, which must be unique on the page."""
+def draw_timeline(drill: DrillRecord, id_prefix: str) -> str:
+    """Return the timeline as SVG. Its element ids begin with ``id_prefix``, which must be unique on the page."""
     time_scale = TimeScale(drill.length_s)
     body: list[str] = []
     y = 8.0
@@ -62,15 +63,15 @@ def draw_timeline(drill: DrillRecord, name: str) -> str:
         body.append(_draw_path_lane(drill, statistics, time_scale, y + 6))
         y += _LANE_HEIGHT
     y += 8
-    for kind in LANES:
+    for kind in LANE_LABELS:
         if moments := moments_of_kind(drill, kind):
             rows = assign_rows(moments, time_scale)
-            body += [path(f"M8 {y:g}H{RIGHT:g}", "rule"), _draw_label(LANES[kind], y + 4, _ROW_HEIGHT)]
+            body += [path(f"M8 {y:g}H{RIGHT:g}", "rule"), _draw_label(LANE_LABELS[kind], y + 4, _ROW_HEIGHT)]
             body += [_draw_moment(moment, row, time_scale, y + 4) for moment, row in zip(moments, rows, strict=True)]
             y += 8 + _ROW_HEIGHT * min(max(rows) + 1, _MAX_ROWS)
     background = (fault_bands(drill, time_scale, 4, y), time_axis(time_scale, 4, y))
     return plot_svg(
-        f"{name}-time", f"Timeline of {drill.title}", _describe_timeline(drill), y + 24, (*background, *body)
+        f"{id_prefix}-time", f"Timeline of {drill.title}", _describe_timeline(drill), y + 24, (*background, *body)
     )
 
 
@@ -142,9 +143,9 @@ def _draw_path_lane(drill: DrillRecord, statistics: PathStatistics, time_scale: 
 
 
 def assign_rows(moments: Sequence[Moment], time_scale: TimeScale) -> list[int]:
-    """Return the row of each event within its lane. It is the first row in which the event overlaps no other event.
+    """Return the row of each moment within its lane: the first row in which it overlaps no other moment.
 
-    An event for which no row is free gets the number `_MAX_ROWS`.
+    A moment for which no row is free gets the number `_MAX_ROWS`.
     """
     rows, row_ends = [], [0.0] * _MAX_ROWS
     for moment in moments:
@@ -158,17 +159,23 @@ def assign_rows(moments: Sequence[Moment], time_scale: TimeScale) -> list[int]:
 
 
 def _draw_moment(moment: Moment, row: int, time_scale: TimeScale, lane_top: float) -> str:
-    """Draw an event. If no row was free for it, it is drawn in the last row, without a caption."""
+    """Draw a moment. If no row was free for it, it is drawn in the last row, without a caption."""
     y = lane_top + _ROW_HEIGHT * (min(row, _MAX_ROWS - 1) + 0.5)
     box = time_scale.box(moment.at_s, moment.until_s or moment.at_s, y - 5, 10)
     bar = "" if moment.until_s is None else rect(box, f"span {moment.kind}", 3)
-    mark = tag("path", d=MARKS[moment.kind], transform=f"translate({box.x:g} {y:g})", class_=f"mark {moment.kind}")
+    mark = tag(
+        "path", d=MARK_SHAPES[moment.kind], transform=f"translate({box.x:g} {y:g})", class_=f"mark {moment.kind}"
+    )
     caption = _draw_caption(box, truncate(describe_moment(moment), 64), "note", "note") if row < _MAX_ROWS else ""
     until = "" if moment.until_s is None else f" to {format_offset(moment.until_s)}"
     return group(bar, mark, caption, title=f"{format_offset(moment.at_s)}{until}: {describe_moment(moment)}")
 
 
 def legend(drill: DrillRecord) -> list[tuple[str, str]]:
-    """Return the icon and the label of each kind of event that occurred in a drill."""
+    """Return the icon and the label of each kind of moment that occurred in a drill."""
     kinds = {moment.kind for moment in drill.moments}
-    return [(legend_icon(MARKS[kind], f"mark {kind}"), label) for kind, label in LANES.items() if kind in kinds]
+    return [
+        (legend_icon(MARK_SHAPES[kind], f"mark {kind}"), label)
+        for kind, label in LANE_LABELS.items()
+        if kind in kinds
+    ]

@@ -24,30 +24,30 @@ def read_keys(path: Path) -> list[str]:
     return [line for line in map(str.strip, lines) if line and not line.startswith("#")]
 
 
-def find_unlisted_keys(folder: Path, allowed_keys: list[str]) -> list[str]:
-    """Return the authorized key lines whose key is not in ``allowed_keys``."""
+def find_unlisted_keys(ssh_dir: Path, allowed_keys: list[str]) -> list[str]:
+    """Return the lines of the authorized_keys files whose key is not in ``allowed_keys``."""
     key_blobs = {line.split()[1] for line in allowed_keys}
     return [
         line
         for name in (KEYS_FILE, LEGACY_KEYS_FILE)
-        for line in read_keys(folder / name)
+        for line in read_keys(ssh_dir / name)
         if key_blobs.isdisjoint(line.split())
     ]
 
 
-def has_only_allowed_keys(folder: Path, allowed_keys: list[str]) -> bool:
+def has_only_allowed_keys(ssh_dir: Path, allowed_keys: list[str]) -> bool:
     """Return whether exactly the allowed keys may log in."""
-    return read_keys(folder / KEYS_FILE) == allowed_keys and not read_keys(folder / LEGACY_KEYS_FILE)
+    return read_keys(ssh_dir / KEYS_FILE) == allowed_keys and not read_keys(ssh_dir / LEGACY_KEYS_FILE)
 
 
-def authorize_only(folder: Path, allowed_keys: list[str]) -> None:
+def authorize_only(ssh_dir: Path, allowed_keys: list[str]) -> None:
     """Authorize exactly the allowed keys. A full disk or a power cut leaves either the old file or the new one."""
-    folder.mkdir(mode=0o700, exist_ok=True)
-    removed_keys = [*read_keys(folder / REMOVED_KEYS_FILE), *find_unlisted_keys(folder, allowed_keys)]
-    files.replace(folder / REMOVED_KEYS_FILE, "".join(f"{line}\n" for line in removed_keys), 0o600)
+    ssh_dir.mkdir(mode=0o700, exist_ok=True)
+    removed_keys = [*read_keys(ssh_dir / REMOVED_KEYS_FILE), *find_unlisted_keys(ssh_dir, allowed_keys)]
+    files.replace(ssh_dir / REMOVED_KEYS_FILE, "".join(f"{line}\n" for line in removed_keys), 0o600)
     header = "# Written by Holdfast from ssh.operators. The next apply removes all other keys."
-    files.replace(folder / KEYS_FILE, "".join(f"{line}\n" for line in (header, *allowed_keys)), 0o600)
-    files.remove(folder / LEGACY_KEYS_FILE)
+    files.replace(ssh_dir / KEYS_FILE, "".join(f"{line}\n" for line in (header, *allowed_keys)), 0o600)
+    files.remove(ssh_dir / LEGACY_KEYS_FILE)
 
 
 def main(verb: str, user_name: str, list_file: str) -> None:
@@ -60,13 +60,13 @@ def main(verb: str, user_name: str, list_file: str) -> None:
     os.setgid(user.pw_gid)
     os.setuid(user.pw_uid)
     os.umask(0o077)
-    folder = Path(user.pw_dir, ".ssh").resolve()
-    if unlisted_keys := find_unlisted_keys(folder, allowed_keys):
+    ssh_dir = Path(user.pw_dir, ".ssh").resolve()
+    if unlisted_keys := find_unlisted_keys(ssh_dir, allowed_keys):
         # The last word of a key's line usually names its owner. It is untrusted, so it is shortened and escaped.
         print(f"removes the keys of {', '.join(ascii(line.split()[-1][-40:]) for line in unlisted_keys)}")
     if verb == "settle":
-        authorize_only(folder, allowed_keys)
-    sys.exit(0 if has_only_allowed_keys(folder, allowed_keys) else 1)
+        authorize_only(ssh_dir, allowed_keys)
+    sys.exit(0 if has_only_allowed_keys(ssh_dir, allowed_keys) else 1)
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ from holdfast.host.collectors import read_json, read_mtimes, read_stdout, read_t
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER
 
-# Facts that rarely change and are expensive to find are cached for a minute, because an apply may probe each second.
+# Some facts are slow to collect and rarely change. They are cached, because an apply may probe every second.
 CACHE_FILE, CACHE_S = "/run/holdfast-base.json", 60
 # Matches a line of /proc/PID/maps for a program or library that has been deleted or replaced.
 _REPLACED_CODE = re.compile(rb" r-xp .* /usr/.* \(deleted\)$", re.MULTILINE)

@@ -28,7 +28,7 @@ NOT_DAMAGED = re.compile("no space left|permission denied|temporarily unavailabl
 
 def find_damage_reports(lines: list[str], pattern: str) -> list[str]:
     """Return the lines in which the engine reports damage."""
-    return [text for text in lines if re.search(pattern, text) and not NOT_DAMAGED.search(text)]
+    return [line for line in lines if re.search(pattern, line) and not NOT_DAMAGED.search(line)]
 
 
 def find_mentioned(lines: list[str], entries: list[str]) -> list[str]:
@@ -48,7 +48,7 @@ def fails_test(test_program: str, path: Path) -> bool:
 
 
 def drop_privileges(user: str, quarantine_folder: Path) -> None:
-    """Create the quarantine folder, then switch to the engine's user, who owns it and the data folder."""
+    """Create the quarantine folder, then switch to the engine's user, who owns that folder and the data."""
     account = pwd.getpwnam(user)
     if not quarantine_folder.exists():
         quarantine_folder.mkdir(mode=0o700)
@@ -72,11 +72,11 @@ def main(unit: str, user: str, path: str, pattern: str, test_program: str, *fall
     damaged_names = damaged_names or [name for name in fallback_names if name in entries]
     if not damaged_names:
         return
-    entry = quarantine.add_entry(quarantine_folder)
+    destination = quarantine.add_entry(quarantine_folder)
     for name in damaged_names:
         # A plain rename is not enough, because the data folder may be on another mount than the quarantine.
-        shutil.move(folder / name, entry / name)
-        print(f"{folder / name} is damaged: it was put aside in {entry}")
+        shutil.move(folder / name, destination / name)
+        print(f"{folder / name} is damaged: it was put aside in {destination}")
     quarantine.trim(quarantine_folder)
 
 

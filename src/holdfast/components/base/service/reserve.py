@@ -27,9 +27,9 @@ MIB = 2**20
 RESERVE_MAX_MIB = 1024
 # The reserve takes 1/20 of its disk. The disk counts as full when its free space is less than 1/4 of the reserve.
 DISK_DIVISOR, FULL_DIVISOR = 20, 4
-# A reserve is created only if the free space is at least this multiple of its size. Otherwise the reserve itself
-# could fill the disk.
-MIN_FREE_RESERVES = 3
+# A reserve is created only if the free space is at least this many times the reserve's size. Otherwise the reserve
+# itself could fill the disk.
+MIN_FREE_FACTOR = 3
 DU_TIMEOUT_S = 12.0
 DELETED_SUFFIX = " (deleted)"
 # du skips these folders: they hold most of the files and take longest to scan, but never fill a disk.
@@ -39,9 +39,9 @@ PROGRAM_FOLDERS = ("/usr/lib", "/usr/share")
 def reserve_paths(mounts: str) -> list[Path]:
     """Return the path of each reserve: `MAIN_RESERVE`, and one on every disk mounted where engines keep data."""
     paths = [MAIN_RESERVE]
-    for mount_point, kind in sorted(parse_file_systems(mounts).items()):
+    for mount_point, file_system in sorted(parse_file_systems(mounts).items()):
         holds_data = mount_point.startswith(DATA_PREFIX) and not mount_point.startswith(CONTAINERS_FOLDER)
-        if holds_data and kind in DISK_FILE_SYSTEMS and not MAIN_RESERVE.is_relative_to(mount_point):
+        if holds_data and file_system in DISK_FILE_SYSTEMS and not MAIN_RESERVE.is_relative_to(mount_point):
             paths.append(Path(mount_point, ".holdfast-reserve"))
     return paths
 
@@ -56,7 +56,7 @@ def due_action(total_mib: int, free_mib: int, has_reserve: bool) -> str:
     size_mib = reserve_size_mib(total_mib)
     if has_reserve:
         return "release" if free_mib < size_mib // FULL_DIVISOR else ""
-    return "make" if free_mib >= MIN_FREE_RESERVES * size_mib else ""
+    return "make" if free_mib >= MIN_FREE_FACTOR * size_mib else ""
 
 
 def mounted_below(folder: Path, mounts: str) -> list[str]:
@@ -108,7 +108,7 @@ def describe_usage(folder: Path, total_mib: int) -> str:
 
 
 def measure_disk(path: Path) -> tuple[Path, int, int]:
-    """Return the mount point of a file's disk, its size, and the space available to any user (MiB)."""
+    """Return the mount point, total MiB and free MiB of a file's disk. Space that only root may use is not free."""
     mount_point = next(parent for parent in path.parents if parent.is_mount())
     stats = os.statvfs(path.parent)
     return mount_point, stats.f_blocks * stats.f_frsize // MIB, stats.f_bavail * stats.f_frsize // MIB

@@ -16,13 +16,13 @@ from .login import Login
 from .sources import Sources
 from .web import ConsoleHandler, ConsoleServer
 
-IDLE_S = 600.0
+IDLE_TIMEOUT_S = 600.0
 # systemd passes the sockets as consecutive file descriptors, beginning with this one.
 FIRST_SOCKET_FD = 3
 
 
 def main() -> None:
-    """Serve until `IDLE_S` have passed without a request."""
+    """Serve until `IDLE_TIMEOUT_S` have passed without a request."""
     folder = Path(sys.argv[1])
     settings = json.loads((folder / "settings.json").read_text())
     ConsoleHandler.login = Login(settings["users"], settings["sessions"])
@@ -35,11 +35,11 @@ def main() -> None:
         threading.Thread(target=server.serve_forever, daemon=True).start()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     # Keep serving while requests arrive.
-    holds_within(lambda: time.monotonic() - ConsoleHandler.last_request_s >= IDLE_S, FOREVER, interval_s=5)
+    holds_within(lambda: time.monotonic() - ConsoleHandler.last_request_s >= IDLE_TIMEOUT_S, FOREVER, interval_s=5)
 
 
 def make_tls_context(folder: Path) -> ssl.SSLContext:
-    """Return a TLS server context with the page's certificate."""
+    """Return a TLS server context with the console's certificate."""
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(folder / "page.pem")
     return tls

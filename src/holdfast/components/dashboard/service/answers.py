@@ -10,12 +10,12 @@ from .forecast import HORIZON_DAYS, forecast_exhaustion
 from .history import deduplicate_actions, find_host_outages, find_leader_changes
 from .sources import Sources
 
-Data = dict[str, Any]
+JsonObject = dict[str, Any]
 # The query parameters of a request: "hours", "words", …
 QueryParameters = Mapping[str, str]
 
 HOUR_S, DAY_S = 3600.0, 86400.0
-# Maps each value of the metric holdfast_member_state to the state that it stands for.
+# The meaning of each value of the metric holdfast_member_state.
 STATES = {-1: "unavailable", 0: "ok", 1: "starting", 2: "degraded", 3: "unknown", 4: "down"}
 MAX_CHART_HOURS = 24.0 * 90
 POINTS_PER_CURVE = 240
@@ -24,9 +24,9 @@ LOG_FIELDS = ("_time", "host", "unit", "program", "level", "_msg")
 MAX_LOG_LINES, MAX_CHANGES = 200, 50
 
 
-def members(sources: Sources, _parameters: QueryParameters) -> Data:
+def members(sources: Sources, _parameters: QueryParameters) -> JsonObject:
     """Return the state of every host and member, as `holdfast status` does."""
-    by_member: dict[tuple[str, str], Data] = {}
+    by_member: dict[tuple[str, str], JsonObject] = {}
     for labels, number in sources.samples("holdfast_member_state"):
         key = labels["member"], labels["host"]
         by_member[key] = {"member": key[0], "host": key[1], "state": STATES[int(number)]}
@@ -46,7 +46,7 @@ def members(sources: Sources, _parameters: QueryParameters) -> Data:
     }
 
 
-def alerts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
+def alerts(sources: Sources, _parameters: QueryParameters) -> list[JsonObject]:
     """Return the active alerts. Unacknowledged ones come first, and within each group the urgent ones come first."""
     active_alerts = [
         {
@@ -63,9 +63,9 @@ def alerts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
     return sorted(active_alerts, key=lambda alert: (alert["acknowledged"], not alert["urgent"], alert["since"]))
 
 
-def backups(sources: Sources, _parameters: QueryParameters) -> list[Data]:
+def backups(sources: Sources, _parameters: QueryParameters) -> list[JsonObject]:
     """Return when the newest backups were made, and when a restore test last passed (the fact "proven")."""
-    by_member: dict[tuple[str, str], Data] = {}
+    by_member: dict[tuple[str, str], JsonObject] = {}
     for labels, timestamp in sources.samples('holdfast_member_fact{fact=~"newest_backup|proven"}'):
         by_member.setdefault((labels["member"], labels["host"]), {"proven": 0.0})[labels["fact"]] = timestamp
     return [
@@ -75,7 +75,7 @@ def backups(sources: Sources, _parameters: QueryParameters) -> list[Data]:
     ]
 
 
-def changes(sources: Sources, _parameters: QueryParameters) -> list[Data]:
+def changes(sources: Sources, _parameters: QueryParameters) -> list[JsonObject]:
     """Return the last week's events, newest first: leader changes, unreachable hosts and operators' commands."""
     end_s, step_s = time.time(), 300.0
     week = (end_s - 7 * DAY_S, end_s, step_s)
@@ -90,7 +90,7 @@ def changes(sources: Sources, _parameters: QueryParameters) -> list[Data]:
     return [{"at": timestamp, "what": description} for timestamp, description in events[:MAX_CHANGES]]
 
 
-def forecasts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
+def forecasts(sources: Sources, _parameters: QueryParameters) -> list[JsonObject]:
     """Return the resources that run out or expire within a year, the soonest first.
 
     Exhaustion is forecast from the last two weeks. Items that a person must renew are listed by their expiry date.
@@ -104,32 +104,32 @@ def forecasts(sources: Sources, _parameters: QueryParameters) -> list[Data]:
     return sorted(predictions, key=lambda prediction: float(prediction["days"]))
 
 
-def _list_expiring_items(sources: Sources) -> Iterator[Data]:
+def _list_expiring_items(sources: Sources) -> Iterator[JsonObject]:
     """Yield the items that expire on a known date. An item on several hosts appears once, with its earliest date."""
     for labels, days in sources.samples('min by (fact) (holdfast_member_fact{fact=~"days until .+ ends"})'):
         if days < HORIZON_DAYS:
             yield {"what": labels["fact"].removeprefix("days until ").removesuffix(" ends"), "days": days}
 
 
-def charts(sources: Sources, parameters: QueryParameters) -> list[Data]:
+def charts(sources: Sources, parameters: QueryParameters) -> list[JsonObject]:
     """Return all charts, each with a curve for every host. The parameter ``hours`` says how far back they go."""
-    length_s = min(float(parameters.get("hours", "24")), MAX_CHART_HOURS) * HOUR_S
-    end_s, step_s = time.time(), max(length_s / POINTS_PER_CURVE, SHORTEST_STEP_S)
+    period_s = min(float(parameters.get("hours", "24")), MAX_CHART_HOURS) * HOUR_S
+    end_s, step_s = time.time(), max(period_s / POINTS_PER_CURVE, SHORTEST_STEP_S)
     metric_charts = []
     for title, unit, expression in sources.settings["charts"]:
         query = expression.replace("$range", f"{max(step_s, SHORTEST_RANGE_S):.0f}s")
-        curves = sources.curves(query, end_s - length_s, end_s, step_s)
+        curves = sources.curves(query, end_s - period_s, end_s, step_s)
         host_curves = [(labels.get("host", ""), points) for labels, points in curves]
         metric_charts.append({"title": title, "unit": unit, "curves": host_curves})
-    return [*_request_charts(sources, length_s, step_s), *metric_charts]
+    return [*_request_charts(sources, period_s, step_s), *metric_charts]
 
 
-def _request_charts(sources: Sources, length_s: float, step_s: float) -> Iterator[Data]:
+def _request_charts(sources: Sources, period_s: float, step_s: float) -> Iterator[JsonObject]:
     """Yield the charts of visitors' requests, computed from the edge's log."""
     if not sources.settings["logs"]:
         return
     for title, status_filter in (("Requests", ""), ("Requests that failed", " http.status:>=500")):
-        query = f"_time:{length_s:.0f}s file:=http{status_filter} | stats by (_time:{step_s:.0f}s, host) count() n"
+        query = f"_time:{period_s:.0f}s file:=http{status_filter} | stats by (_time:{step_s:.0f}s, host) count() n"
         curves: dict[str, list[tuple[float, float]]] = {}
         for row in sources.log_lines(query, POINTS_PER_CURVE * 100):
             curves.setdefault(row["host"], []).append((parse_timestamp(row["_time"]), int(row["n"]) / step_s))
@@ -141,7 +141,7 @@ def parse_timestamp(text: str) -> float:
     return datetime.fromisoformat(text).timestamp()
 
 
-def logs(sources: Sources, parameters: QueryParameters) -> list[Data]:
+def logs(sources: Sources, parameters: QueryParameters) -> list[JsonObject]:
     """Return the newest log lines that match the parameters ``words``, ``level``, ``host`` and ``hours``.
 
     ``level`` is a syslog priority. Lines of that priority and more severe ones match.

@@ -22,7 +22,7 @@ class Forecast:
 
 
 def forecast_exhaustion(points: Sequence[tuple[float, float]]) -> Forecast | None:
-    """Fit a line to points (time in seconds, fraction in use), and forecast when that fraction reaches 1.
+    """Fit a line to points (time in seconds, share in use), and forecast when that share reaches 1.
 
     Returns None if the data is too sparse, the growth is not significant, or the resource lasts over a year.
     The fit is by least squares; the standard error of its slope is
@@ -30,11 +30,13 @@ def forecast_exhaustion(points: Sequence[tuple[float, float]]) -> Forecast | Non
     """
     if len(points) < MIN_POINTS or points[-1][0] - points[0][0] < MIN_SPAN_S:
         return None
-    # Times count from the last point, so the intercept is the fraction that is in use now.
+    # Times count from the last point, so the intercept is the share that is in use now.
     times_s, shares = [time_s - points[-1][0] for time_s, _ in points], [share for _, share in points]
     slope, used_share = linear_regression(times_s, shares)
-    residuals = sum((share - used_share - slope * time_s) ** 2 for time_s, share in zip(times_s, shares, strict=True))
-    slope_margin = STANDARD_ERRORS * (residuals / (len(points) - 2) / (len(points) * pvariance(times_s))) ** 0.5
+    squared_error = sum(
+        (share - used_share - slope * time_s) ** 2 for time_s, share in zip(times_s, shares, strict=True)
+    )
+    slope_margin = STANDARD_ERRORS * (squared_error / (len(points) - 2) / (len(points) * pvariance(times_s))) ** 0.5
     free_share = 1.0 - used_share
     if slope <= slope_margin or free_share / slope > HORIZON_DAYS * DAY_S:
         return None

@@ -18,17 +18,17 @@ class Login:
         expected_password = self._users.get(user, "")
         if not expected_password or not hmac.compare_digest(expected_password.encode(), password.encode()):
             return ""
-        end_s = int((now_s or time.time()) + SESSION_LIFETIME_S)
-        return f"{user}.{end_s}.{self._sign(user, end_s)}"
+        expiry_s = int((now_s or time.time()) + SESSION_LIFETIME_S)
+        return f"{user}.{expiry_s}.{self._sign(user, expiry_s)}"
 
     def verify_session(self, session: str, now_s: float | None = None) -> str:
         """Return the user of a session token, or "" if the token is invalid or expired."""
         user, _, rest = session.partition(".")
-        end, _, signature = rest.partition(".")
-        if user not in self._users or not end.isdecimal() or int(end) < (now_s or time.time()):
+        expiry, _, signature = rest.partition(".")
+        if user not in self._users or not expiry.isdecimal() or int(expiry) < (now_s or time.time()):
             return ""
-        return user if hmac.compare_digest(signature.encode(), self._sign(user, int(end)).encode()) else ""
+        return user if hmac.compare_digest(signature.encode(), self._sign(user, int(expiry)).encode()) else ""
 
-    def _sign(self, user: str, end_s: int) -> str:
+    def _sign(self, user: str, expiry_s: int) -> str:
         # The signature covers the password, so a change of password ends all of the user's sessions.
-        return hmac.new(self._key, f"{user}.{end_s}.{self._users[user]}".encode(), "sha256").hexdigest()
+        return hmac.new(self._key, f"{user}.{expiry_s}.{self._users[user]}".encode(), "sha256").hexdigest()

@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 
 # The timeout for connecting is short, so that a dead server is skipped quickly. The timeout for the answer is longer,
 # because a query may read much data.
-CONNECT_TIMEOUT_S, TIMEOUT_S = 2.0, 10.0
+CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 2.0, 10.0
 SILENCE_DURATION = timedelta(hours=12)
 FORM_HEADERS = {"Content-Type": "application/x-www-form-urlencoded"}
 
@@ -70,7 +70,7 @@ class Sources:
         headers = {**FORM_HEADERS, "Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
         body = urlencode({"query": query, "limit": limit})
         text = self._request(logs["servers"], "POST", "/select/logsql/query", body, headers)
-        # Not splitlines(): log messages may contain other characters that it treats as line ends.
+        # splitlines() would also split at other characters, which a log message may contain.
         return sorted(map(json.loads, filter(None, text.split("\n"))), key=lambda entry: str(entry["_time"]))
 
     def _query_metrics(self, endpoint: str, **params: object) -> list[Any]:
@@ -89,7 +89,7 @@ class Sources:
             connection = HTTPSConnection(server, timeout=CONNECT_TIMEOUT_S, context=self._tls)
             try:
                 connection.connect()
-                connection.sock.settimeout(TIMEOUT_S)
+                connection.sock.settimeout(ANSWER_TIMEOUT_S)
                 self._unreachable.discard(server)
                 connection.request(method, path, body or None, dict(headers))
                 response = connection.getresponse()

@@ -20,7 +20,7 @@ from .login import Login
 from .sources import Sources, SourceUnavailableError
 
 STATIC_DIR = Path("/usr/local/lib/holdfast/dashboard")
-STATIC = {
+STATIC_FILES = {
     "/page.js": (STATIC_DIR / "page.js", "text/javascript"),
     "/page.css": (STATIC_DIR / "page.css", "text/css"),
     "/topology.svg": (Path("/etc/dashboard/topology.svg"), "image/svg+xml"),
@@ -63,7 +63,7 @@ class ConsoleServer(ThreadingHTTPServer):
         self._connections: deque[socket] = deque()
 
     def finish_request(self, request: Any, client_address: Any) -> None:
-        """Handle a connection. The TLS handshake runs in its thread, so a slow client does not block others."""
+        """Handle a connection. The TLS handshake runs in the connection's thread, so it blocks no other client."""
         request.settimeout(ConsoleHandler.timeout)
         if self.tls:
             request = self.tls.wrap_socket(request, server_side=True, do_handshake_on_connect=False)
@@ -100,7 +100,7 @@ class ConsoleHandler(BaseHTTPRequestHandler):
         ConsoleHandler.last_request_s = time.monotonic()
         url, user = urlsplit(self.path), self._authenticate()
         if url.path == "/page.css":
-            self._send_file(*STATIC[url.path])
+            self._send_file(*STATIC_FILES[url.path])
         elif url.path == "/runbook":
             # The runbook reveals nothing about this cluster, so an alert's link works without a password.
             self._send(HTTPStatus.OK, RUNBOOK.read_bytes(), RUNBOOK_HEADERS)
@@ -110,8 +110,8 @@ class ConsoleHandler(BaseHTTPRequestHandler):
             self._send(HTTPStatus.UNAUTHORIZED)
         elif url.path == "/":
             self._send_file(STATIC_DIR / "index.html", "text/html")
-        elif url.path in STATIC:
-            self._send_file(*STATIC[url.path])
+        elif url.path in STATIC_FILES:
+            self._send_file(*STATIC_FILES[url.path])
         elif url.path in API_HANDLERS:
             self._send_json(lambda: API_HANDLERS[url.path](self.sources, _parse_form(url.query)))
         else:

@@ -2,7 +2,7 @@
 
 The hosts of applications are not allowed to use etcd directly, and the broker forwards no request verbatim. A host
 can access only the locks of its own applications, and the *notes* of those locks (small values stored beside a lock).
-Locks are stored only in etcd, so any broker can renew a lock that another granted.
+Locks are stored only in etcd, so any broker can renew a lock that was taken through another broker.
 """
 
 import json
@@ -140,7 +140,7 @@ class RateLimit:
         self._mutex = threading.Lock()
 
     def spend(self, host: str, now_s: float) -> None:
-        """Count one write by a host. Raises RefusedError if it exceeds the limit."""
+        """Count one write by a host. Raises RefusedError if the host exceeds its limit."""
         with self._mutex:
             full_at = max(self._full_at.get(host, now_s), now_s) + 1 / WRITES_PER_S
             if full_at - now_s > WRITE_BURST / WRITES_PER_S:

@@ -30,7 +30,7 @@ ENVIRONMENT = Path("/run/etcd/environment")
 # How long to retry adding this member. etcd refuses that until all members have been connected for 5 s, and another
 # member may just have joined.
 ADD_TIMEOUT_S = 15.0
-# etcd's fatal messages about damaged data. It also panics on a full disk, but recovers once there is free space.
+# etcd's fatal messages about damaged data. etcd also panics on a full disk, but recovers once there is free space.
 DAMAGE_PATTERN = re.compile(
     r"panic|crc mismatch|cannot be repaired|corrupt|unexpected fault|invalid database|failed to find database"
 )
@@ -103,7 +103,7 @@ def quarantine_if_damaged(cluster: Cluster, data_dir: Path) -> None:
 
 
 def join_cluster(cluster: Cluster, name: str, peer_url: str) -> None:
-    """Register this member as a new one with the others, if they already form a cluster."""
+    """Add this member to the cluster, if the other members have already formed one."""
     listing = cluster.list_members()
     if listing is None:
         return
@@ -120,8 +120,8 @@ def join_cluster(cluster: Cluster, name: str, peer_url: str) -> None:
         new_entry = {"peerURLs": [peer_url], "isLearner": action == "join"}
         add_member = partial(cluster.send_request, url, "/cluster/member/add", new_entry)
         members = retry_call(add_member, REQUEST_ERRORS, ADD_TIMEOUT_S, interval_s=0.5)["members"]
-    cluster_list = format_initial_cluster(members, name, peer_url)
-    ENVIRONMENT.write_text(f"ETCD_INITIAL_CLUSTER_STATE=existing\nETCD_INITIAL_CLUSTER={cluster_list}\n")
+    initial_cluster = format_initial_cluster(members, name, peer_url)
+    ENVIRONMENT.write_text(f"ETCD_INITIAL_CLUSTER_STATE=existing\nETCD_INITIAL_CLUSTER={initial_cluster}\n")
 
 
 def main(folder: str, name: str, peer_url: str, *client_urls: str) -> None:

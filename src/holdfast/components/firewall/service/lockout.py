@@ -1,11 +1,11 @@
-"""Take a host out of service after an operator has given it up: lockout check|answer|notify
+"""Take a host out of service after an operator has declared it lost: lockout check|answer|notify
 
 If two lost hosts return together, they form a quorum of their own, and no engine stops them. Therefore every host has
-a secret token. When the operator gives a host up, its token is published to the remaining hosts. Hosts exchange the
-published tokens, and a host that receives its own token locks itself out.
+a secret token. When the operator declares a host lost, its token is revoked and sent to the remaining hosts. Hosts
+exchange the revoked tokens, and a host that receives its own token locks itself out.
 
 A host may also boot from an old snapshot, taken when it was the cluster's only server. It would then start without
-the other hosts and take the floating address. So a host that is configured as the only one first connects to that
+the other hosts and take the floating address. So the host of a single-host cluster first connects to that
 address, and locks itself out if another host of the cluster answers.
 
 check    at boot, before the engines: query the other hosts and the floating address
@@ -34,14 +34,14 @@ MARKER = Path("/var/lib/holdfast/lockout/locked-out")
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 2.0, 10.0
 
 
-@stored_keys(revoked_tokens="revoked", multi_host_token="grown_token")  # noqa: S106 (its key)
+@stored_keys(revoked_tokens="revoked", multi_host_token="grown_token")  # noqa: S106 (a JSON key)
 @dataclass(frozen=True, slots=True)
 class LockoutSettings:
     """The lockout settings of one host.
 
     - ``member``: the member whose units keep running during a lockout.
     - ``token``: this host's secret token.
-    - ``revoked_tokens``: the published tokens of lost hosts.
+    - ``revoked_tokens``: the tokens of lost hosts.
     - ``peers``: the addresses to query at boot.
     - ``notify_until``: the Unix time until which each lost host is contacted, by address.
     - ``vip_if_alone``: the floating address, if this is the cluster's only host.
@@ -60,7 +60,7 @@ class LockoutSettings:
 
 
 def exchange_tokens(settings: LockoutSettings, connection: socket.socket) -> list[str]:
-    """Send the published tokens to a peer, and return those that it sends. Raises one of `peers.PEER_ERRORS`."""
+    """Send the revoked tokens to a peer, and return those that it sends. Raises one of `peers.PEER_ERRORS`."""
     proof_of_growth = [settings.multi_host_token] if settings.peers else []
     peers.send(connection, [*settings.revoked_tokens, *proof_of_growth])
     return next(peers.receive(list[str], connection, ANSWER_TIMEOUT_S))
@@ -80,7 +80,7 @@ def contact_host(settings: LockoutSettings, address: str) -> bool:
 
 
 def has_successor(settings: LockoutSettings) -> bool:
-    """Return whether this host, configured as the only one, finds another host serving at its floating address."""
+    """Return whether another host serves the floating address, although this host is configured to be alone."""
     address = settings.vip_if_alone
     if not address:
         return False
@@ -88,7 +88,7 @@ def has_successor(settings: LockoutSettings) -> bool:
         with socket.create_connection((address, settings.port), CONNECT_TIMEOUT_S) as connection:
             is_other_host = connection.getsockname()[0] != address
             # A lost host may answer at the address too. It is not a successor, and is recognised because it lacks
-            # some of the published tokens. It locks itself out when it receives them in this exchange.
+            # some of the revoked tokens. It locks itself out when it receives them in this exchange.
             expected_tokens = {settings.multi_host_token, *settings.revoked_tokens}
             return is_other_host and set(exchange_tokens(settings, connection)) >= expected_tokens
     except peers.PEER_ERRORS:

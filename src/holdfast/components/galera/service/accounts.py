@@ -19,7 +19,7 @@ from .state import SeedingProgress
 
 TIMEOUT_S = 60.0
 # Statements are retried for two reasons. A synced member briefly refuses them when it becomes a donor, which happens
-# for each new member. And all members of a new cluster create the same accounts at once, which causes conflicts.
+# when another joins. Also, all members of a new cluster create the same accounts at once, which causes conflicts.
 ATTEMPTS = 5
 # The account with which the other site reads the binlog and makes dumps.
 REPLICATION_ACCOUNT = "holdfast_site"
@@ -34,9 +34,9 @@ def hash_password(password: str) -> str:
 
 
 def account_statements(name: str, *passwords: str) -> tuple[str, ...]:
-    """Return the SQL that creates a user and a database of the same name.
+    """Return the SQL that creates an account and a database of the same name.
 
-    The user may also access the two temporary databases of an import, NAME-import and NAME-replaced.
+    The account may also access the two temporary databases of an import, NAME-import and NAME-replaced.
     """
     user, importer = (f"{quoted(account)}@'%'" for account in (name, f"{name}-import"))
     # There are two passwords during a rotation.
@@ -61,12 +61,12 @@ def account_statements(name: str, *passwords: str) -> tuple[str, ...]:
 
 
 def grant_patterns(name: str) -> tuple[str, ...]:
-    """Return the names of a user's databases as GRANT patterns, in which an unescaped _ is a wildcard."""
+    """Return the names of an account's databases as GRANT patterns, in which an unescaped _ is a wildcard."""
     escaped = name.replace("_", r"\_")
     return escaped, f"{escaped}-import", f"{escaped}-replaced"
 
 
-def find_missing_accounts(session: Session, passwords: dict[str, list[str]]) -> list[str]:
+def find_outdated_accounts(session: Session, passwords: dict[str, list[str]]) -> list[str]:
     """Return the accounts whose passwords, database or grants are missing or wrong. Raises HostError."""
     methods = "JSON_EXTRACT(Priv, '$.authentication_string', '$.auth_or')"
     rows = session.query(f"SELECT CONCAT(User, ' ', {methods}) FROM mysql.global_priv WHERE Host = '%'", TIMEOUT_S)  # noqa: S608
@@ -121,7 +121,7 @@ def main(facts: GaleraFacts, session: Session, action: str) -> None:
     passwords = records.read(dict[str, list[str]], facts.accounts_file)
     if action == "check":
         needs_apply = (
-            find_missing_accounts(session, passwords)
+            find_outdated_accounts(session, passwords)
             or has_stale_replication_account(session, passwords)
             or not has_time_zones(session)
         )
@@ -144,15 +144,15 @@ def create_missing(session: Session, passwords: dict[str, list[str]]) -> None:
         ).stdout_or_raise()
     if has_stale_replication_account(session, passwords):
         session.query(f"DROP USER IF EXISTS {REPLICATION_ACCOUNT}", timeout_s=20.0)
-    for name in find_missing_accounts(session, passwords):
+    for name in find_outdated_accounts(session, passwords):
         for statement in account_statements(name, *passwords[name]):
             session.query(statement, timeout_s=20.0)
 
 
 if __name__ == "__main__":
     try:
-        with closing(Session()) as connection:
-            main(read_facts(sys.argv[1]), connection, sys.argv[2])
+        with closing(Session()) as local_session:
+            main(read_facts(sys.argv[1]), local_session, sys.argv[2])
     except (HostError, OSError) as error:
         print(error, file=sys.stderr)
         # A timeout must not be mistaken for a failed check.

@@ -2,7 +2,7 @@
 
 Galera's `garbd` does the voting. If it kept running after a clean stop of both servers, it would form a cluster
 without data, which would collide with the cluster that the servers bootstrap next. So this program stops `garbd` when
-the cluster that it joined no longer runs on any server.
+its cluster no longer runs on any server.
 """
 
 import sys
@@ -23,7 +23,7 @@ States = Mapping[str, MemberState]
 
 
 def running_clusters(member_states: States) -> set[str]:
-    """Return the UUIDs of the clusters that servers run with a quorum."""
+    """Return the UUIDs of the clusters that are running with a quorum."""
     return {state.cluster for state in member_states.values() if state.phase == RUNS}
 
 
@@ -36,7 +36,7 @@ def has_ended(joined_clusters: set[str], member_states: States) -> bool:
 
 
 def explain_missing_vote(host: str, member_states: States) -> str:
-    """Return why the arbitrator on ``host`` has no vote, or "" if a server counts it."""
+    """Return why the arbitrator on ``host`` has no vote, or "" if a server lists it as a member."""
     # If this host kept data before it became the arbitrator, a server with the old configuration still lists it under
     # ``members``.
     if any(host in (*state.arbitrators, *state.members) for state in member_states.values()):

@@ -33,8 +33,8 @@ from .store import query_tool, read_catalog, upload
 BACKUP_UNIT = "galera-backup.service"
 # A repository's recorded state is trusted for this long. After that, another member may have uploaded binlog to it.
 STALE_AFTER_S = 600.0
-# Repositories are also listed regularly. If a repository's host is replaced while the database has no writes, its
-# backups are gone, but no upload fails to reveal that.
+# Each repository's contents are also listed regularly. Replacing a repository's host loses the backups on it, and an
+# idle database makes no upload that would reveal the loss.
 RELIST_EVERY_S = 3600.0
 # How long a requested backup waits for this member to finish receiving a state transfer.
 SST_TIMEOUT_S = DAY_S
@@ -75,14 +75,14 @@ def is_archiver(facts: GaleraFacts, state: MemberState) -> bool:
         return False
     if choose_archiver(state.members, state.writer) == facts.host and not state.damage:
         return True
-    members = fetch_states(facts, facts.other_members) | {facts.host: state}
-    candidates = [name for name in state.members if name in members and has_current_binlog(members[name])]
-    corrupt = [name for name in candidates if members[name].damage]
+    states = fetch_states(facts, facts.other_members) | {facts.host: state}
+    candidates = [name for name in state.members if name in states and has_current_binlog(states[name])]
+    corrupt = [name for name in candidates if states[name].damage]
     return choose_archiver(candidates, state.writer, corrupt) == facts.host
 
 
 def is_backup_source(facts: GaleraFacts, state: MemberState) -> bool:
-    """Return whether full backups are this member's duty, given that it archives the binlog."""
+    """Return whether this member also makes the full backups. Call this only if `is_archiver` is true."""
     if choose_archiver(state.members, state.writer) == facts.host:
         return True
     corrupt = [name for name, other in fetch_states(facts, facts.other_members).items() if other.damage]
@@ -92,7 +92,7 @@ def is_backup_source(facts: GaleraFacts, state: MemberState) -> bool:
 def archive_and_start_due_backup(facts: GaleraFacts) -> None:
     """Archive new binlog and start a backup that is due, if these are this member's duties."""
     state = fetch_state(facts, facts.host)
-    # An apply that removes the backups empties the list of repositories first, and removes this timer only later.
+    # When backups are turned off, `holdfast apply` empties the list of repositories before it removes this timer.
     repositories = archive_binlogs(facts, state.cluster) if facts.repositories and is_archiver(facts, state) else {}
     update_progress(timer_ran_at=time.time(), repositories=repositories)
     # While the usual archiver is joining, the member that archives in its place may be the writer or the donor. A
@@ -151,7 +151,7 @@ def query_repositories(facts: GaleraFacts, history: str, oldest_number: int) -> 
     for repository in facts.repositories:
         entries = [entry for entry in catalog if entry.repository == repository]
         start_times = (entry.started_at for entry in entries if entry.is_full and entry.history == history)
-        # Ignore backups that a wrong clock has dated in the future. Otherwise no further backup would become due.
+        # Ignore backups that are dated in the future (a wrong clock). Otherwise no further backup would become due.
         last_backup_at = max((started_at for started_at in start_times if started_at <= now + SKEW_S), default=0)
         last_archived = find_archive_position(entries, history, oldest_number)
         by_repository[repository] = RepositoryState(
@@ -252,7 +252,7 @@ def upload_backup(facts: GaleraFacts, repository: str, history: str) -> None:
 def back_up_now(facts: GaleraFacts) -> None:
     """Make a backup in every repository. Raises HostError.
 
-    First waits until the server serves, because after a restore it may still be receiving a state transfer.
+    First waits until the member is serving, because after a restore it may still be receiving a state transfer.
     """
     if not holds_within(lambda: fetch_state(facts, facts.host).role, SST_TIMEOUT_S, 1.0):
         reason = fetch_state(facts, facts.host).reason or "it does not answer"
@@ -302,9 +302,9 @@ def list_folder(facts: GaleraFacts, folder: str) -> list[dict[str, object]]:
 
 
 def describe_repository(repository: str, catalog: Sequence[CatalogEntry], problem: str) -> dict[str, object]:
-    """Describe a repository: its backups, the latest time that it can restore, and the gaps before that time.
+    """Describe a repository: its backups, its latest restorable time, and the gaps before that time.
 
-    The operator's side reads these keys. "place" is the repository, "is_cut" means that the binlog after the newest
+    `galera/archive.py` reads the result. "place" is the repository, "is_cut" means that the binlog after the newest
     backup has a gap, and "proven" is the time of the last restore test that passed.
     """
     entries = [entry for entry in catalog if entry.repository == repository]

@@ -33,8 +33,8 @@ class RepositoryState:
     - ``last_archived``: the last transaction that the repository can restore; None if it has no backup.
     - ``last_backup_at``: when its newest backup began.
     - ``has_gap``: it lacks some binlog that the server no longer has.
-    - ``error``: why it refuses binlog, or "".
-    - ``failing_since``: when it began to refuse binlog.
+    - ``error``: why binlog uploads to it fail, or "".
+    - ``failing_since``: when those uploads began to fail.
     - ``listed_at``: when its contents were last listed.
     """
 
@@ -84,7 +84,7 @@ class BackupRun:
 )
 @dataclass(frozen=True, slots=True)
 class ArchiveProgress:
-    """The contents of the state file. Times are Unix times.
+    """The contents of the progress file. Times are Unix times.
 
     - ``timer_ran_at``: when the archive timer last ran.
     - ``repositories``: the state of each repository. It is empty on a member that does not archive. A backup empties
@@ -92,7 +92,7 @@ class ArchiveProgress:
     - ``last_run``: the last run of full backups.
     - ``newest_backup_at``: the start of the last run that succeeded in at least one repository.
     - ``test_results``: the last restore test of each repository.
-    - ``replay_next``: the repositories whose next restore test begins with the backup before the newest.
+    - ``replay_next``: the repositories whose next restore test begins with the second newest backup.
     - ``partial_restore_at``: when the last partial restore ended.
     - ``copy_opened_at``: when the last restored copy was opened for inspection.
     """
@@ -108,11 +108,11 @@ class ArchiveProgress:
 
 
 def read_progress() -> ArchiveProgress:
-    """Read the state file. A missing or damaged file counts as empty."""
+    """Read the progress file. A missing or damaged file counts as empty."""
     return records.read_or(ArchiveProgress, FOLDER / "archive.json", ArchiveProgress())
 
 
 def update_progress(**changes: Any) -> None:
-    """Change fields of the state file. Raises LockBusyError."""
+    """Change fields of the progress file. Raises LockBusyError."""
     with locks.hold_lock(FOLDER / "note.lock", LOCK_TIMEOUT_S):
         records.write(FOLDER / "archive.json", replace(read_progress(), **changes))

@@ -14,24 +14,23 @@ from holdfast.host.errors import HostError
 
 MAGIC = b"\xfebin"
 # The header of an event: its time, type, server_id, size, end offset and flags.
-_HEADER = struct.Struct("<IBIIIH")
+_EVENT_HEADER = struct.Struct("<IBIIIH")
 # The type codes of events. An XID event is a commit.
 _QUERY, _FORMAT, _XID, _GTID, _GTID_LIST = 2, 15, 16, 162, 163
 _TABLE_MAP, _ROWS = 19, (23, 24, 25, 30, 31, 32)
 # Events that describe the file itself, or carry comments or session values. Galera does not replicate them either.
 _SKIPPED_EVENTS = (3, 4, 5, 13, 14, 160, 161, _GTID_LIST)
 # A statement's changes are logged as one or more row events. This flag marks the last of them.
-_LAST_ROWS = 1
+_STATEMENT_END_FLAG = 1
 # The rows of one statement are replayed in pieces of about this size, because all of them together may exceed
 # max_allowed_packet.
 PIECE_BYTES = 4 * 2**20
 # The flag of a statement that is a transaction by itself, with no COMMIT after it.
-_STANDALONE = 1
+_STANDALONE_FLAG = 1
 # The offsets of the flags in the body of a GTID event, and in that of a row event.
 _GTID_FLAGS_OFFSET, _ROWS_FLAGS_OFFSET = 12, 6
 _CHECKSUM_BYTES = 4
-# This deliberately does not match DROP TEMPORARY TABLE, because such a table would have ended with its session
-# anyway.
+# DROP TEMPORARY TABLE is deliberately not matched: it loses no permanent data.
 _DROP = re.compile(
     rb"\s*(?:/\*.*?\*/\s*)*(DROP\s+(?:TABLE|DATABASE|SCHEMA)|TRUNCATE(?:\s+TABLE)?)\s+(?:IF\s+EXISTS\s+)?(.+)",
     re.IGNORECASE | re.DOTALL,
@@ -64,10 +63,10 @@ class BinlogHeader:
 def read_binlog_header(binlog: bytes, domain: int) -> BinlogHeader:
     """Parse the header of a file. ``binlog`` may be just the start of the file. Raises HostError."""
     created_at, after_number = 0, 0
-    for kind, timestamp, _, _, body in _read_events(binlog, (_FORMAT, _GTID_LIST)):
-        if kind == _FORMAT:
+    for event_type, timestamp, _, _, body in _read_events(binlog, (_FORMAT, _GTID_LIST)):
+        if event_type == _FORMAT:
             created_at = timestamp
-        elif kind == _GTID_LIST:
+        elif event_type == _GTID_LIST:
             after_number = _last_number_in_gtid_list(body, domain)
             break
     return BinlogHeader(created_at, after_number)
@@ -79,7 +78,7 @@ def read_domain(binlog: bytes) -> int:
     It is read from the server_id of the first event, because a site's servers use their domain as their id.
     """
     for _, _, begin, _, _ in _read_events(binlog, (_FORMAT,)):
-        return int(_HEADER.unpack_from(binlog, begin)[2])
+        return int(_EVENT_HEADER.unpack_from(binlog, begin)[2])
     raise HostError("the file is not a binlog")
 
 
@@ -90,13 +89,13 @@ def read_transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
     """
     current: tuple[int, int, int] | None = None
     drop_description, is_standalone = "", False
-    for kind, timestamp, begin, end, body in _read_events(binlog, (_QUERY, _XID, _GTID)):
-        if kind == _GTID:
+    for event_type, timestamp, begin, end, body in _read_events(binlog, (_QUERY, _XID, _GTID)):
+        if event_type == _GTID:
             number, gtid_domain, flags = struct.unpack_from("<QIB", body)
             current = (number, timestamp, begin) if gtid_domain == domain else None
-            drop_description, is_standalone = "", bool(flags & _STANDALONE)
-        elif kind in (_QUERY, _XID) and current:
-            database, statement = _parse_query_event(body) if kind == _QUERY else ("", b"COMMIT")
+            drop_description, is_standalone = "", bool(flags & _STANDALONE_FLAG)
+        elif event_type in (_QUERY, _XID) and current:
+            database, statement = _parse_query_event(body) if event_type == _QUERY else ("", b"COMMIT")
             drop_description = drop_description or describe_drop(database, statement)
             if is_standalone or statement == b"COMMIT":
                 yield Transaction(*current, end, drop_description)
@@ -110,27 +109,27 @@ def replay_statements(binlog: bytes, start_offset: int, end_offset: int) -> Iter
     could hide a second statement inside one of its own, and the superuser would run it. This function therefore sends
     events only in base64, as BINLOG statements, and never as SQL text.
     """
-    tables, rows = bytearray(), bytearray()
-    for kind, _, begin, end, body in _read_events(binlog, range(256)):
-        if kind in _SKIPPED_EVENTS or not (kind == _FORMAT or start_offset <= begin < end_offset):
+    table_maps, rows = bytearray(), bytearray()
+    for event_type, _, begin, end, body in _read_events(binlog, range(256)):
+        if event_type in _SKIPPED_EVENTS or not (event_type == _FORMAT or start_offset <= begin < end_offset):
             continue
-        if kind == _GTID:
-            if not body[_GTID_FLAGS_OFFSET] & _STANDALONE:
+        if event_type == _GTID:
+            if not body[_GTID_FLAGS_OFFSET] & _STANDALONE_FLAG:
                 yield begin, "START TRANSACTION"
-        elif kind == _XID:
+        elif event_type == _XID:
             yield begin, "COMMIT"
-        elif kind == _TABLE_MAP:
-            tables += binlog[begin:end]
-        elif kind in _ROWS:
+        elif event_type == _TABLE_MAP:
+            table_maps += binlog[begin:end]
+        elif event_type in _ROWS:
             rows += binlog[begin:end]
-            ends_statement = body[_ROWS_FLAGS_OFFSET] & _LAST_ROWS
+            ends_statement = body[_ROWS_FLAGS_OFFSET] & _STATEMENT_END_FLAG
             if ends_statement or len(rows) >= PIECE_BYTES:
-                yield begin, _binlog_statement(tables + rows)
+                yield begin, _binlog_statement(table_maps + rows)
                 rows.clear()
                 if ends_statement:
-                    tables.clear()
+                    table_maps.clear()
         else:
-            # The server refuses any kind of event that it cannot apply.
+            # The server refuses any event that it cannot apply.
             yield begin, _binlog_statement(binlog[begin:end])
 
 
@@ -158,19 +157,19 @@ def describe_drop(database: str, statement: bytes) -> str:
     return f"{keywords} {name}" + (f" in {database}" if is_table and database and "." not in name else "")
 
 
-def _read_events(binlog: bytes, kinds: Container[int]) -> Iterator[tuple[int, int, int, int, bytes]]:
-    """Yield kind, time, start offset, end offset and body of every complete event of ``kinds``. Raises HostError."""
+def _read_events(binlog: bytes, event_types: Container[int]) -> Iterator[tuple[int, int, int, int, bytes]]:
+    """Yield (type, time, start offset, end offset, body) for complete events of these types. Raises HostError."""
     if binlog[: len(MAGIC)] != MAGIC:
         raise HostError("the file is not a binlog")
     begin, total_bytes = len(MAGIC), len(binlog)
-    while begin + _HEADER.size <= total_bytes:
-        timestamp, kind, _, size, _, _ = _HEADER.unpack_from(binlog, begin)
+    while begin + _EVENT_HEADER.size <= total_bytes:
+        timestamp, event_type, _, size, _, _ = _EVENT_HEADER.unpack_from(binlog, begin)
         end = begin + size
         # After a power cut the rest of a file may be zeros.
-        if size < _HEADER.size or end > total_bytes:
+        if size < _EVENT_HEADER.size or end > total_bytes:
             return
-        if kind in kinds:
-            yield kind, timestamp, begin, end, binlog[begin + _HEADER.size : end]
+        if event_type in event_types:
+            yield event_type, timestamp, begin, end, binlog[begin + _EVENT_HEADER.size : end]
         begin = end
 
 

@@ -3,8 +3,8 @@
 galera-tool binlog_files FACTS files                     list the files, as JSON
 galera-tool binlog_files FACTS drop                      print the last DROP or TRUNCATE, as JSON
 galera-tool binlog_files FACTS replay FILE FOLDER NUMBER TARGET
-                     replay the transactions of FILE that follow transaction NUMBER into the restored copy of the
-                     database in FOLDER, up to TARGET (a `RecoveryTarget` as JSON)
+                     replay FILE into the restored copy of the database in FOLDER, starting after transaction
+                     NUMBER and stopping at TARGET (a `RecoveryTarget` as JSON)
 """
 
 import json
@@ -78,7 +78,7 @@ def clip_to_takeover(takeover_number: int, binlogs: Iterable[LocalBinlog]) -> li
 
 
 def read_takeover(state_file: Path, binlogs: Iterable[LocalBinlog]) -> int:
-    """Return the transaction at which this site took over from another site, which has since been removed.
+    """Return the number of the transaction at which this site took over from a site that no longer exists.
 
     Returns 0 if all binlog files were created after the takeover, as they are after a restore.
     """

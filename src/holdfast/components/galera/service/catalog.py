@@ -87,7 +87,7 @@ def select_full_backups(catalog: Iterable[CatalogEntry], history: str) -> list[C
 
 
 def history_at(catalog: Iterable[CatalogEntry], errors: Mapping[str, str], unix_time: float) -> str:
-    """Return the history that was current at a time.
+    """Return the history that was current at ``unix_time``.
 
     Raises NoBackupError, whose message includes the ``errors`` of the repositories that did not answer.
     """
@@ -99,7 +99,7 @@ def history_at(catalog: Iterable[CatalogEntry], errors: Mapping[str, str], unix_
 
 
 def choose_seed_backup(catalog: Sequence[CatalogEntry], errors: Mapping[str, str]) -> CatalogEntry | None:
-    """Return the backup that a cluster without data starts from; None when the cluster is certainly new.
+    """Return the backup with which to fill an empty cluster; None when the cluster is certainly new.
 
     ``errors``: why repositories did not answer. Raises NoBackupError if there may be backups, but none is usable.
     """
@@ -139,8 +139,8 @@ def last_reachable_transaction(catalog: Iterable[CatalogEntry], base: CatalogEnt
 def binlogs_after(catalog: Iterable[CatalogEntry], base: CatalogEntry, number: int) -> tuple[CatalogEntry, ...]:
     """Return the binlog files that follow transaction ``number``, in order, up to the first gap.
 
-    Several members may have archived the same transaction. The file of the member that supplied the previous file, or
-    the backup, is then preferred.
+    Several members may have archived the same transaction. In that case, prefer the member that supplied the previous
+    file (or the backup, for the first file).
     """
     binlogs = [binlog for binlog in catalog if not binlog.is_full and binlog.history == base.history]
     chosen: list[CatalogEntry] = []
@@ -158,13 +158,13 @@ def restorable_until(catalog: Iterable[CatalogEntry], base: CatalogEntry) -> flo
 
 
 def has_gap_after(catalog: Sequence[CatalogEntry], base: CatalogEntry) -> bool:
-    """Return whether the binlog after a backup has a gap, and continues beyond it."""
+    """Return whether the binlog after a backup has a gap that is followed by later entries."""
     last_reachable = last_reachable_transaction(catalog, base)
     return any(entry.history == base.history and entry.after_number > last_reachable for entry in catalog)
 
 
 def find_gaps(catalog: Sequence[CatalogEntry], full_backups: Iterable[CatalogEntry]) -> list[tuple[float, float]]:
-    """Return the periods between backups whose binlog is missing, oldest first. A period without writes is no gap."""
+    """Return the periods for which the binlog is missing, oldest first. A period without writes is not a gap."""
     periods = []
     for earlier, later in pairwise(full_backups):
         if earlier.history == later.history and not has_gap_after(catalog, earlier):

@@ -1,4 +1,4 @@
-"""Distinguish a server that certifies a large transaction from one that hangs.
+"""Distinguish a server that is certifying a large transaction from one that hangs.
 
 Certification is Galera's check of a transaction for conflicts at its commit. It takes seconds for each million rows,
 and Galera's status variables cannot be read meanwhile. All members certify the transaction at the same time, so a
@@ -15,7 +15,7 @@ MAX_CERTIFICATION_S = 300.0
 
 
 class CertificationWait:
-    """One period in which the status variables of the server with process id ``pid`` are blocked."""
+    """One period in which the server's status variables cannot be read. ``pid`` is the server's process id."""
 
     def __init__(self, pid: int) -> None:
         self._pid = pid

@@ -42,7 +42,7 @@ SESSION_SETTINGS = (
     "SET wsrep_trx_fragment_size = 16777216, wsrep_trx_fragment_unit = bytes, sql_mode = NO_AUTO_VALUE_ON_ZERO"
 )
 # The tables whose conversion has begun but not ended, each with the member whose rows are authoritative.
-CREATE_JOURNAL = """CREATE TABLE IF NOT EXISTS holdfast.converting
+CREATE_CONVERTING = """CREATE TABLE IF NOT EXISTS holdfast.converting
     (db VARCHAR(64), name VARCHAR(64), member VARCHAR(255), PRIMARY KEY (db, name)) COLLATE utf8mb4_bin"""
 # One row for each old table. ``replicated``: all members had the same rows. ``copied``: the new table has received
 # all rows of the old one.
@@ -61,7 +61,7 @@ def prefixed_name(prefix: str, table: str) -> str:
 def query_schema(
     session: Session, expression: str, view: str, database: str, table: str, condition: str = ""
 ) -> list[str]:
-    """Select an expression from the rows about a table in a view of the information schema. Raises HostError."""
+    """Select ``expression`` from the rows of information_schema.``view`` that describe a table. Raises HostError."""
     where = f"TABLE_SCHEMA = {quoted(database)} AND BINARY TABLE_NAME = {quoted(table)} {condition}"
     return session.query(f"SELECT {expression} FROM information_schema.{view} WHERE {where}", DATA_TIMEOUT_S)  # noqa: S608
 
@@ -112,10 +112,10 @@ def begin_conversion(session: Session, database: str, table: str) -> None:
     session.query(f"REPLACE INTO holdfast.converting VALUES ({row})", DATA_TIMEOUT_S)  # noqa: S608
     # Alter and rename in one statement. Members refuse to rename a table that is not InnoDB, and the application must
     # not write to the table between the two changes.
-    change = build_conversion_clauses(session, database, table)
+    clauses = build_conversion_clauses(session, database, table)
     live_table, old_table = identifier(database, table), identifier(database, prefixed_name(OLD_PREFIX, table))
     # IF EXISTS is for the other members. They lack the table if CREATE TABLE … SELECT made it with another engine.
-    session.query(f"ALTER TABLE IF EXISTS {live_table} {change}, RENAME TO {old_table}", DATA_TIMEOUT_S)
+    session.query(f"ALTER TABLE IF EXISTS {live_table} {clauses}, RENAME TO {old_table}", DATA_TIMEOUT_S)
 
 
 @contextmanager
@@ -136,7 +136,7 @@ def confined_user(session: Session, database: str) -> Iterator[str]:
 
 
 def finish_conversion(session: Session, database: str, table: str) -> str:
-    """Copy this member's rows into a new table, and put that in place. Returns a message. Raises HostError."""
+    """Copy this member's rows to a new table, give it the original name, and return a message. Raises HostError."""
     old_name, new_name = prefixed_name(OLD_PREFIX, table), prefixed_name(NEW_PREFIX, table)
     live_table, old_table, new_table = (identifier(database, name) for name in (table, old_name, new_name))
     if table_exists(session, database, table):
@@ -178,12 +178,12 @@ def is_unfinished(has_live: bool, has_old: bool, has_new: bool, *, copied: bool)
 
 def find_unfinished(session: Session) -> dict[tuple[str, str], str]:
     """Return the tables whose conversion is unfinished, each with the member on which it began. Raises HostError."""
-    session.query(CREATE_JOURNAL, DATA_TIMEOUT_S)
+    session.query(CREATE_CONVERTING, DATA_TIMEOUT_S)
     session.query(CREATE_OLD_TABLES, DATA_TIMEOUT_S)
     copied_tables = session.rows("SELECT db, name FROM holdfast.old_tables WHERE copied")
-    journal = session.rows("SELECT db, name, member FROM holdfast.converting")
+    conversions = session.rows("SELECT db, name, member FROM holdfast.converting")
     unfinished = {}
-    for database, name, member in journal:
+    for database, name, member in conversions:
         live_name, old_name, new_name = (prefixed_name(prefix, name) for prefix in ("", OLD_PREFIX, NEW_PREFIX))
         versions_exist = (table_exists(session, database, version) for version in (live_name, old_name, new_name))
         if is_unfinished(*versions_exist, copied=(database, old_name) in copied_tables):

@@ -23,7 +23,7 @@ POLL_S, REREAD_S = 2.0, 0.5
 SCAN_PAUSE_FACTOR = 10
 PAGE_BYTES = 16384
 # The offset of the tablespace flags in page 0, and their value for uncompressed pages with full_crc32 checksums.
-_FLAGS_OFFSET, _PLAIN_FLAGS = 54, b"\0\0\0\x15"
+_FLAGS_OFFSET, _SUPPORTED_FLAGS = 54, b"\0\0\0\x15"
 # These pages of ibdata1 are the doublewrite buffer. They hold copies of pages in any format, so they are not checked.
 _DOUBLEWRITE_PAGES = range(64, 192)
 _CRC32C_POLYNOMIAL = 0x82F63B78
@@ -33,7 +33,7 @@ _FILE_NAME = re.compile(r"\./+(ibdata1|undo\d+|[\w@]+/[\w@#]+\.ibd)")
 _DAMAGE_ERRORS = (1034, 1877)
 # InnoDB's error 194 means "Tablespace is missing for a table".
 _UNREADABLE_FILE = "ERROR 1030: Got error 194 "
-_INDEXES = """SELECT TABLE_SCHEMA, TABLE_NAME, INDEX_NAME FROM information_schema.STATISTICS
+_INDEXES_QUERY = """SELECT TABLE_SCHEMA, TABLE_NAME, INDEX_NAME FROM information_schema.STATISTICS
     WHERE INDEX_TYPE = 'BTREE' AND SEQ_IN_INDEX = 1"""
 
 
@@ -61,8 +61,8 @@ def check_page(data_dir: Path, hint: str) -> str:
     if not file_match:
         return ""
     path, number = data_dir / file_match[1], int(page_match[1]) if page_match else 0
-    is_plain = read_page(path, 0).startswith(_PLAIN_FLAGS, _FLAGS_OFFSET)
-    if not is_plain or (path.name == "ibdata1" and number in _DOUBLEWRITE_PAGES):
+    is_supported = read_page(path, 0).startswith(_SUPPORTED_FLAGS, _FLAGS_OFFSET)
+    if not is_supported or (path.name == "ibdata1" and number in _DOUBLEWRITE_PAGES):
         return ""
     page = read_page(path, number)
     if not any(page) or compute_crc32c(page[:-4]) == int.from_bytes(page[-4:]):
@@ -73,11 +73,11 @@ def check_page(data_dir: Path, hint: str) -> str:
 
 
 def scan_indexes(session: Session, hints: str) -> str:
-    """Read all indexes, those of hinted tables first. Describe the damage, or return "". Raises HostError.
+    """Read all indexes, starting with the tables in ``hints``. Describe any damage, or return "". Raises HostError.
 
     Unlike `check_page`, this finds zeroed pages, damaged compressed pages, and truncated or missing files.
     """
-    indexes = sorted(session.rows(_INDEXES, DATA_TIMEOUT_S), key=lambda row: f"{row[0]}/{row[1]}" not in hints)
+    indexes = sorted(session.rows(_INDEXES_QUERY, DATA_TIMEOUT_S), key=lambda row: f"{row[0]}/{row[1]}" not in hints)
     for database, table, index in indexes:
         # FORCE INDEX fails on a view. So an application cannot replace the table with a view that fakes a damage
         # error.
@@ -100,7 +100,7 @@ class CorruptionDetector:
         self._next_scan_s = 0.0
 
     def watch(self) -> None:
-        """Look for damage until the program ends. A check that fails is repeated."""
+        """Look for damage until the program ends. A check that raises an error is retried."""
         for _ in polls(FOREVER, POLL_S):
             with suppress(HostError, OSError):
                 hints = {path.read_text(errors="replace") for path in HINTS.glob("*")}

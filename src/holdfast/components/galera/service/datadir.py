@@ -2,7 +2,7 @@
 
 The old data moves to a quarantine folder, unless a restore has made it obsolete. The last argument gives the reason:
 
-transfer  an SST begins. MariaDB's own script is configured to delete no tables, so only this program removes them
+transfer  an SST begins. MariaDB's own script is configured not to delete tables, so this program removes them
 rebuild   an operator has asked for a new copy, so the old one is deleted if the disk cannot hold both
 seeded    `seed.py` has filled the database from the backups; the data that it replaced belonged to no cluster
 
@@ -43,8 +43,8 @@ def has_databases(data_dir: Path) -> bool:
 def list_quarantines(data_dir: Path) -> tuple[str, ...]:
     """Return the quarantines that are not empty.
 
-    One keeps the data that state transfers have replaced. The other keeps the writes that only this site had when it
-    was declared lost.
+    There are two. One keeps the data replaced by state transfers. The other keeps the writes that only this site
+    had when it was declared lost.
     """
     folders = (data_dir / QUARANTINE, data_dir / COPIES.name / "diverged")
     return tuple(str(folder) for folder in folders if quarantine.list_entries(folder))
@@ -81,7 +81,7 @@ def clear(data_dir: Path, *, keep: bool = True) -> None:
 def move_tree(source: Path, target: Path) -> None:
     """Move a file or directory. Raises OSError.
 
-    A directory that cannot be renamed is moved entry by entry. On overlayfs this applies to those of a lower layer.
+    A directory that cannot be renamed is moved entry by entry. Overlayfs cannot rename lower-layer directories.
     """
     try:
         files.move(source, target)

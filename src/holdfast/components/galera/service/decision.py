@@ -9,14 +9,14 @@ for the group of members that has a quorum.
    record, no later component can exist. Its quorum would have included one of them, who would then have a newer
    record. A record is ignored in three cases:
 
-   - None of its members had applied all earlier changes. Galera also records a component that consists of joiners
-     whose donor has left, or of members that lag behind a writer that has left.
+   - None of its members had applied all earlier changes. This happens if the donor leaves while the others are
+     joining, or if the writer leaves while the others lag behind.
    - It names only one member. That member's disk may be an old snapshot, and no other member can confirm it.
    - A member outside the record has newer data, which proves the record outdated.
 
-2. Without such a record (a clean stop removes it) every member of the design must be ready.
-3. Of the members that rule 1 or 2 selects, the one with the highest position bootstraps. Among equals it is the
-   first in the order of the design that is not corrupt.
+2. Without such a record (a clean stop removes it) every configured member must be ready.
+3. Of the members that rule 1 or 2 selects, the one with the highest position bootstraps. In a tie, a member that is
+   not corrupt is preferred, and then the one listed first in the configuration.
 
 A missing member may have newer data, or still be running. The others wait for it, and only an operator can declare
 it lost (``lost_members``).
@@ -31,9 +31,9 @@ from dataclasses import dataclass, replace
 
 from .state import NO_CLUSTER, LastView, MemberState
 
-# The phases of a member. It `RUNS` in the cluster, or is stopped and `READY` to start, or `RESTORES` a backup for the
-# whole cluster. In any other case it is `BUSY`.
-RUNS, READY, BUSY, RESTORES = "runs", "ready", "busy", "restores"
+# The phases of a member. It `RUNS` in the cluster, or is stopped and `READY` to start, or is `RESTORING` a backup for
+# the whole cluster. In any other case it is `BUSY`.
+RUNS, READY, BUSY, RESTORING = "runs", "ready", "busy", "restores"
 # How long a joiner waits without a donor before it is restarted. `STRANDED_S` applies while another member is waiting
 # to bootstrap. Otherwise `NO_DONOR_S` applies, which is long: the donor may merely be slow to answer, and a restart
 # would abort a transfer that takes hours.
@@ -55,11 +55,11 @@ class Decision:
 def decide(host: str, member_names: Iterable[str], answers: Mapping[str, MemberState]) -> Decision:
     """Return the next action of the ready member on ``host``.
 
-    ``member_names`` lists all members in the order of the design. ``answers`` has the state of each member that
+    ``member_names`` lists all members in their configured order. ``answers`` has the state of each member that
     answered, including the one on ``host``.
     """
     names, original_answers, answers = tuple(member_names), answers, ignore_obsolete_data(answers)
-    if restoring := [name for name in names if name in answers and answers[name].phase == RESTORES]:
+    if restoring := [name for name in names if name in answers and answers[name].phase == RESTORING]:
         return Decision("wait", f"waits for {restoring[0]}, which is restoring a backup")
     if running := [name for name in names if name in answers and answers[name].phase == RUNS]:
         return Decision("join", f"{', '.join(running)} runs the cluster")
@@ -72,10 +72,10 @@ def decide(host: str, member_names: Iterable[str], answers: Mapping[str, MemberS
         clusters = ", ".join(f"{name} {answer.cluster}" for name, answer in candidates.items() if not answer.is_empty)
         return Decision("wait", f"waits for an operator: the members have data of different clusters ({clusters})")
     bootstrapper = find_newest(names, candidates)
-    outdated = [name for name in names if name in candidates and not original_answers[name].is_empty]
-    if candidates[bootstrapper].is_empty and outdated:
+    stale_hosts = [name for name in names if name in candidates and not original_answers[name].is_empty]
+    if candidates[bootstrapper].is_empty and stale_hosts:
         return Decision(
-            "wait", f"waits for the restored data: {', '.join(outdated)} only have data from before the restore"
+            "wait", f"waits for the restored data: {', '.join(stale_hosts)} only have data from before the restore"
         )
     if bootstrapper == host:
         # If a ready member has newer data, this member's record of the last primary component is outdated. Only the
@@ -91,14 +91,14 @@ def decide(host: str, member_names: Iterable[str], answers: Mapping[str, MemberS
 
 
 def ignore_obsolete_data(answers: Mapping[str, MemberState]) -> Mapping[str, MemberState]:
-    """Return the answers, with data of a history that a restore has ended treated as no data."""
+    """Return the answers, treating a member as empty if its data belongs to an ended history."""
     ended = ended_histories(answers.values())
     return {name: _without_data(answer) if answer.cluster in ended else answer for name, answer in answers.items()}
 
 
 def ended_histories(answers: Iterable[MemberState]) -> frozenset[str]:
     """Return the histories that were ended by a restore."""
-    return frozenset(name for answer in answers for name in answer.ended_histories)
+    return frozenset(history for answer in answers for history in answer.ended_histories)
 
 
 def _without_data(answer: MemberState) -> MemberState:
@@ -123,7 +123,7 @@ def find_last_primary(ready: Mapping[str, MemberState]) -> frozenset[str]:
 
 
 def describe_missing(member_names: Iterable[str], answers: Mapping[str, MemberState]) -> list[str]:
-    """Describe each member that a start must wait for. Only a member that does not answer can count as lost."""
+    """Describe each member that a bootstrap must wait for. Only a member that does not answer can count as lost."""
     lost = frozenset(name for answer in answers.values() for name in answer.lost_members)
     silent = [f"{name}, which does not answer" for name in member_names if name not in answers and name not in lost]
     busy = [
@@ -160,7 +160,7 @@ def is_stranded(phases: Collection[str], no_donor_s: float) -> bool:
     return no_donor_s > (STRANDED_S if READY in phases else NO_DONOR_S)
 
 
-def read_last_view(text: str) -> LastView | None:
+def parse_last_view(text: str) -> LastView | None:
     """Parse Galera's file ``gvwstate.dat``. Returns None if it is incomplete."""
     lines = [line.split() for line in text.splitlines()]
     fields = {line[0]: " ".join(line[1:]) for line in lines if len(line) > 1}

@@ -1,6 +1,6 @@
 """Find settings and accounts that differ from the design: galera-tool drift FACTS check|reset
 
-As a program it checks or resets the settings. Unknown accounts are only reported, never removed: an application may
+The command checks or resets the settings. Unknown accounts are only reported, never removed: an application may
 depend on one, or it may be evidence of a break-in.
 """
 
@@ -44,9 +44,9 @@ _ADMINISTRATORS = ("root@localhost", f"{USER}@localhost")
 # A locked system account, which owns the view mysql.user.
 _VIEW_OWNER = "mariadb.sys@localhost"
 _APPLICATION = re.compile(r"app(_\w+)?")
-_ACCOUNTS = "SELECT CONCAT(User, '@', Host), Priv FROM mysql.global_priv"
+_ACCOUNTS_QUERY = "SELECT CONCAT(User, '@', Host), Priv FROM mysql.global_priv"
 # Each row is an account and one of its grants.
-_GRANTS = """SELECT REPLACE(GRANTEE, '''', ''), PRIVILEGE_TYPE FROM information_schema.USER_PRIVILEGES
+_GRANTS_QUERY = """SELECT REPLACE(GRANTEE, '''', ''), PRIVILEGE_TYPE FROM information_schema.USER_PRIVILEGES
     UNION SELECT CONCAT(User, '@', Host), CONCAT('access to ', Db) FROM mysql.db
     UNION SELECT CONCAT(User, '@', Host), 'GRANT OPTION' FROM mysql.db WHERE Grant_priv = 'Y'
     UNION SELECT REPLACE(GRANTEE, '''', ''), 'GRANT OPTION' FROM information_schema.USER_PRIVILEGES
@@ -58,7 +58,7 @@ _GRANTS = """SELECT REPLACE(GRANTEE, '''', ''), PRIVILEGE_TYPE FROM information_
 
 
 def compare_settings(facts: GaleraFacts, session: Session) -> dict[str, tuple[str, str]]:
-    """Return the variables that have drifted, each with its actual and its designed value.
+    """Return the variables that have drifted, each with its actual and its expected value.
 
     Raises HostError, OSError.
     """
@@ -121,9 +121,9 @@ def list_logins(privileges: Mapping[str, Any]) -> set[str]:
 
 def compare_accounts(session: Session, passwords: Mapping[str, list[str]]) -> Iterator[str]:
     """Describe each user, role, login and grant that the design lacks. Raises HostError, ValueError."""
-    logins = {account: list_logins(json.loads(privileges)) for account, privileges in session.rows(_ACCOUNTS)}
+    logins = {account: list_logins(json.loads(privileges)) for account, privileges in session.rows(_ACCOUNTS_QUERY)}
     grants = {account: set[str]() for account in logins}
-    for account, grant in session.rows(_GRANTS):
+    for account, grant in session.rows(_GRANTS_QUERY):
         grants.setdefault(account, set()).add(grant)
     for account in sorted(grants):
         # The role PUBLIC cannot be dropped, only emptied.
@@ -153,17 +153,17 @@ class DriftCheck:
     """Checks for drift, and keeps the last result because the check sometimes fails on a busy server."""
 
     def __init__(self, facts: GaleraFacts) -> None:
-        self._facts, self._last, self._failures = facts, Drift(), 0
+        self._facts, self._last_drift, self._failure_count = facts, Drift(), 0
 
     def run(self) -> Drift:
         """Return the newest result, with an ``error`` after `MAX_FAILURES` failures in a row."""
         try:
-            self._last, self._failures = find_drift(self._facts), 0
+            self._last_drift, self._failure_count = find_drift(self._facts), 0
         except (HostError, OSError, ValueError, LookupError) as error:
-            self._failures += 1
-            if self._failures >= MAX_FAILURES:
-                return replace(self._last, error=str(error))
-        return self._last
+            self._failure_count += 1
+            if self._failure_count >= MAX_FAILURES:
+                return replace(self._last_drift, error=str(error))
+        return self._last_drift
 
 
 def main(facts: GaleraFacts, session: Session, action: str) -> None:
@@ -187,8 +187,8 @@ def main(facts: GaleraFacts, session: Session, action: str) -> None:
 
 if __name__ == "__main__":
     try:
-        with closing(Session()) as connection, suppress(DisconnectedError):
-            main(read_facts(sys.argv[1]), connection, sys.argv[2])
+        with closing(Session()) as local_session, suppress(DisconnectedError):
+            main(read_facts(sys.argv[1]), local_session, sys.argv[2])
     except (HostError, OSError) as error:
         print(error, file=sys.stderr)
         sys.exit(commands.TIMED_OUT if isinstance(error, TimedOutError) else 1)

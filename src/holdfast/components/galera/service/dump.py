@@ -20,15 +20,15 @@ from .store import read_catalog
 
 def dump(facts: GaleraFacts, target: RecoveryTarget, database: str) -> None:
     """Recover a copy, and print a dump of one of its databases, without events. Raises HostError."""
-    catalog, output = read_catalog(facts, target.folder)[0], sys.stdout
+    catalog, dump_stream = read_catalog(facts, target.folder)[0], sys.stdout
     begin_dump(COPIES, choose_base_backup(catalog, target).data_bytes)
     with redirect_stdout(sys.stderr), temporary_copy(facts, "dump", target, catalog) as socket:
         # The dump must set the database's default collation, which an import may have changed. Otherwise tables that
         # are created later would get another collation, and could not be joined with the dumped ones.
         collation = run_sql(socket, f"USE `{database}`; SELECT @@collation_database")
-        print(f"ALTER DATABASE `{database}` COLLATE {collation};", file=output, flush=True)
+        print(f"ALTER DATABASE `{database}` COLLATE {collation};", file=dump_stream, flush=True)
         argv = build_dump_command(socket, "--routines", "--skip-lock-tables", "--hex-blob", "--", database)
-        commands.output(argv, DATA_TIMEOUT_S, stdout=output, cwd="/")
+        commands.output(argv, DATA_TIMEOUT_S, stdout=dump_stream, cwd="/")
 
 
 if __name__ == "__main__":

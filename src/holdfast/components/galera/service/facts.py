@@ -10,7 +10,7 @@ from pathlib import Path
 from holdfast.host import commands, records
 from holdfast.model.stored_keys import stored_keys
 
-from .decision import read_last_view
+from .decision import parse_last_view
 from .state import LastView
 
 USER = "mysql"
@@ -35,11 +35,11 @@ COPIES = DATA / ".copies"
 INCOMPLETE_MARKER_FOLDER = ".sst"
 # Our wrapper of `mariadb-backup` creates this file when all data of an SST has arrived.
 SST_RECEIVED_FILE = Path("/run/mysqld/sst-received")
-# Tells `datadir.py` that a restore has ended this data's history, so that the data need not be kept.
+# Tells `datadir.py` that a restore has made the data obsolete, so it need not be kept.
 OBSOLETE_DATA_FILE = Path("/run/mysqld/obsolete")
 # `datadir.py` creates this file when the disk has no space to keep the old data during an SST.
 SST_REFUSED = Path("/run/mysqld/sst-refused")
-# The damage that `corruption.py` has found. It is removed with the data, and is in no backup or state transfer.
+# Describes the damage found by `corruption.py`. The file is removed with the data; backups and SSTs do not copy it.
 DAMAGE_FILE = DATA / "holdfast.corrupt"
 # The folder that collects log lines about damage. They are only hints until `corruption.py` has verified them.
 HINTS = Path("/run/mysqld/hints")
@@ -50,13 +50,13 @@ FORCED_BOOTSTRAP_FILE = Path("/run/mysqld/forced.json")
 ABANDONED_HISTORY_FILE = DATA / "abandoned-history"
 # When no member has data, the bootstrapping member creates this file to ask `seed.py` for data from the backups.
 SEED_WANTED = Path("/run/mysqld/seed")
-# Once this file exists, that member may start with an empty database instead.
+# Once this file exists, the bootstrapping member may start with an empty database instead.
 START_EMPTY_FILE = Path("/run/mysqld/empty")
 # The `SeedingProgress` of `seed.py`.
 SEED_PROGRESS_FILE = Path("/run/galera-seed/note.json")
 # The outcome of the seeding, which the next apply prints.
 SEED_MESSAGE_FILE = Path("/var/lib/galera-archive/seeded")
-# An operator writes a transaction number into this file, to end the seeded data before that transaction.
+# An operator writes a transaction number into this file, to stop the seeding before that transaction.
 SEED_BEFORE = Path("/run/galera-seed/before")
 # The files in which Galera keeps the changes that a member has yet to apply, once its ring buffer is full.
 GCACHE_PAGES = "gcache.page.*"
@@ -82,17 +82,17 @@ class GaleraFacts:
     """The configuration of a member's programs.
 
     - ``host``: this host's name.
-    - ``members``: name → address of all members with data, in the order of the design.
-    - ``port``, ``status_port``: the ports for clients and of `status.py`.
+    - ``members``: name → address of all members with data, in their configured order.
+    - ``port``, ``status_port``: the ports on which MariaDB and `status.py` listen.
     - ``starting_file``: holds the `MemberState` while the server does not answer yet.
     - ``drain_file``, ``membership_file``: hold the `DrainMarker` and the `MembershipRecord`.
-    - ``ended_histories_file``: lists the histories that restores on other hosts have ended.
+    - ``ended_histories_file``: lists the histories that were ended by a restore on another host.
     - ``accounts_file``: maps each user to its passwords.
     - ``parameters_file``: the option file with the variables that a reload sets.
     - ``store_program``: the program that stores backups; "" if the database has none.
     - ``repositories``: the names of the backup repositories.
     - ``schedule``: when the daily backup begins (HH:MM, UTC).
-    - ``check_queries``: database → query whose result is neither empty nor 0 in a good backup.
+    - ``check_queries``: database → query for restore tests; its result must be neither empty nor 0.
     - ``site_report_file``: the file in which `site.py` reports to the other site; "" without sites.
     - ``copy_options``: the members' parameters that a restored copy must have too, as server options.
     - ``layer``: the layer's name in the memory budget.
@@ -126,7 +126,7 @@ class GaleraFacts:
 
 @dataclass(frozen=True, slots=True)
 class DrainMarker:
-    """Marks a member whose sessions a switchover is ending. It expires at the monotonic time ``until_s``."""
+    """Shows that a switchover is closing this member's sessions. Expires at the monotonic time ``until_s``."""
 
     until_s: float = 0.0
 
@@ -162,7 +162,7 @@ def read_membership_record(facts: GaleraFacts) -> MembershipRecord:
 def load_last_view() -> LastView | None:
     """Return Galera's record of the last primary component, or None if it is missing or unreadable."""
     try:
-        return read_last_view(LAST_VIEW.read_text(errors="replace"))
+        return parse_last_view(LAST_VIEW.read_text(errors="replace"))
     except OSError:
         return None
 

@@ -34,8 +34,8 @@ def main(facts: GaleraFacts, lost_hosts: list[str]) -> None:
     if running_hosts := [name for name, state in member_states.items() if state.phase == RUNS]:
         sys.exit(f"{', '.join(running_hosts)} runs the cluster: there is nothing to force")
     last_seen = read_membership_record(facts).last_seen
-    answers = ignore_obsolete_data(member_states)
-    others_have_data = not all(answer.is_empty for answer in answers.values())
+    current_states = ignore_obsolete_data(member_states)
+    others_have_data = not all(state.is_empty for state in current_states.values())
     for name in silent_hosts:
         print(describe_loss(name, last_seen, others_have_data=others_have_data))
     if sorted(lost_hosts) != sorted(silent_hosts):

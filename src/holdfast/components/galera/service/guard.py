@@ -25,16 +25,16 @@ PID_FILE = Path("/run/mysqld/mysqld.pid")
 POLL_S, RETRY_S = 0.2, 1.0
 # Values of gcs.fc_limit, the length of the receive queue at which a member pauses the others by flow control.
 # `FC_LIMIT` is Galera's default. `NO_FC_LIMIT` is never reached, and so turns flow control off for this member.
-# A member with that limit is said to *stand aside*: it catches up without pausing the others.
+# A member with `NO_FC_LIMIT` is said to *stand aside*: it catches up without pausing the others.
 FC_LIMIT, NO_FC_LIMIT = 16, 99999999
 
 
 class StuckServerGuard:
-    """Watches the server. ``_server`` is its last status, or None while it is not in the primary component."""
+    """Watches the server. ``_status`` is its last status, or None while it is not in the primary component."""
 
     def __init__(self, facts: GaleraFacts) -> None:
         self._facts, self._disk = facts, DiskMonitor(DATA)
-        self._server: ServerStatus | None = None
+        self._status: ServerStatus | None = None
         self._silent_s = self._pausing_s = self._caught_up_s = 0.0
         self._aside_pausing_s: float | None = None
 
@@ -43,14 +43,14 @@ class StuckServerGuard:
         self._disk.start()
         run_in_background(self._watch)
 
-    def record_status(self, server: ServerStatus | None) -> None:
+    def record_status(self, status: ServerStatus | None) -> None:
         """Record the server's latest status. None means that the server has exited."""
-        self._server, self._silent_s = server if server and server.is_primary else None, 0.0
+        self._status, self._silent_s = status if status and status.is_primary else None, 0.0
 
     @property
     def is_member(self) -> bool:
         """Whether the server was in the primary component when it last answered."""
-        return self._server is not None
+        return self._status is not None
 
     def describe_trouble(self) -> str:
         """Return why the other members must not rely on this one, or ""."""
@@ -62,52 +62,52 @@ class StuckServerGuard:
         for _ in polls(FOREVER, POLL_S):
             now_s = time.monotonic()
             self._disk.tick(now_s)
-            server, elapsed_s, last_poll_s = self._server, min(now_s - last_poll_s, MAX_TICK_S), now_s
-            if server is None:
+            status, elapsed_s, last_poll_s = self._status, min(now_s - last_poll_s, MAX_TICK_S), now_s
+            if status is None:
                 self._pausing_s, self._caught_up_s, self._aside_pausing_s = 0.0, 0.0, None
                 continue
-            action, reason = choose_remedy(self._update_signs(server, elapsed_s))
-            if action is not Remedy.NOTHING and now_s >= next_remedy_s:
+            remedy, reason = choose_remedy(self._update_signs(status, elapsed_s))
+            if remedy is not Remedy.NOTHING and now_s >= next_remedy_s:
                 next_remedy_s = now_s + RETRY_S
                 # The remedy is retried if the server does not answer (HostError), certificates are being replaced
                 # (OSError), or no thread can be started (RuntimeError).
                 with suppress(HostError, OSError, RuntimeError):
-                    self._apply_remedy(action, reason, server)
+                    self._apply_remedy(remedy, reason, status)
 
-    def _update_signs(self, server: ServerStatus, elapsed_s: float) -> StuckSigns:
+    def _update_signs(self, status: ServerStatus, elapsed_s: float) -> StuckSigns:
         self._silent_s += elapsed_s
         # A full receive queue also counts as pausing the others. The pause request alone is unreliable: we measured a
         # slow member that paused the cluster nearly all the time, but showed the request in only a third of the
         # polls. Its queue stayed full throughout.
-        is_pausing = server.requests_flow_control or (
-            server.receive_queue_length >= FC_LIMIT and not server.stands_aside
+        is_pausing = status.requests_flow_control or (
+            status.receive_queue_length >= FC_LIMIT and not status.stands_aside
         )
         self._pausing_s = update_pausing(self._pausing_s, is_pausing, elapsed_s)
-        self._caught_up_s = self._caught_up_s + elapsed_s if server.receive_queue_length < FC_LIMIT else 0.0
+        self._caught_up_s = self._caught_up_s + elapsed_s if status.receive_queue_length < FC_LIMIT else 0.0
         # A member may stand aside for hours without harm. Only the time in which it still pauses the others counts.
-        pausing_aside_s = (self._aside_pausing_s or 0.0) + elapsed_s if server.requests_flow_control else 0.0
-        self._aside_pausing_s = pausing_aside_s if server.stands_aside else None
-        disk_fault = self._disk.describe_fault() or (backlog_fault() if server.stands_aside else "")
+        aside_pausing_s = (self._aside_pausing_s or 0.0) + elapsed_s if status.requests_flow_control else 0.0
+        self._aside_pausing_s = aside_pausing_s if status.stands_aside else None
+        disk_fault = self._disk.describe_fault() or (backlog_fault() if status.stands_aside else "")
         return StuckSigns(disk_fault, self._silent_s, self._pausing_s, self._aside_pausing_s, self._caught_up_s)
 
-    def _apply_remedy(self, action: Remedy, reason: str, server: ServerStatus) -> None:
-        if action is not Remedy.RETURN and not self._is_dispensable(server):
+    def _apply_remedy(self, remedy: Remedy, reason: str, status: ServerStatus) -> None:
+        if remedy is not Remedy.RETURN and not self._is_dispensable(status):
             return
-        if action is Remedy.KILL:
+        if remedy is Remedy.KILL:
             kill_server(server_pid(), reason)
             return
         limit, message = (
-            (NO_FC_LIMIT, "standing aside") if action is Remedy.STAND_ASIDE else (FC_LIMIT, "serving again")
+            (NO_FC_LIMIT, "standing aside") if remedy is Remedy.STAND_ASIDE else (FC_LIMIT, "serving again")
         )
         with closing(Session()) as session:
             session.query(f"SET GLOBAL wsrep_provider_options = 'gcs.fc_limit={limit}'")
         print(f"{reason}: {message}", flush=True)
 
-    def _is_dispensable(self, server: ServerStatus) -> bool:
+    def _is_dispensable(self, status: ServerStatus) -> bool:
         facts = self._facts
-        arbitrator_count = sum(name not in facts.members for name in server.members)
-        others = fetch_states(facts, [name for name in facts.other_members if name in server.members])
-        return is_dispensable(facts.host, server.members, arbitrator_count, others.values())
+        arbitrator_count = sum(name not in facts.members for name in status.members)
+        others = fetch_states(facts, [name for name in facts.other_members if name in status.members])
+        return is_dispensable(facts.host, status.members, arbitrator_count, others.values())
 
 
 def backlog_fault() -> str:

@@ -1,6 +1,6 @@
-"""Manage the login that loads a dump: galera-tool import_account FACTS create|drop NAME
+"""Manage the account that loads a dump: galera-tool import_account FACTS create|drop NAME
 
-The login works on this member only, and only in the database of its own name. `create` reads the password from stdin.
+The account works only on this member, in the database of the same name. `create` reads the password from stdin.
 
 A trial loads a dump only to test it, so the dump must not change any other database. Other members apply replicated
 statements without checking privileges, so a trial must not be replicated. Its database therefore has a procedure that
@@ -25,21 +25,21 @@ LOCAL_ONLY = "SET SESSION wsrep_on = OFF, sql_log_bin = OFF"
 
 
 def create(session: Session, name: str, password: str) -> None:
-    """Create the login and its database, replacing the remains of an interrupted import. Raises HostError."""
+    """Create the account and its database, replacing the remains of an interrupted import. Raises HostError."""
     user, database = f"{quoted(name)}@'%'", identifier(name)
-    login = f"{user} IDENTIFIED BY PASSWORD {quoted(hash_password(password))}"
+    credentials = f"{user} IDENTIFIED BY PASSWORD {quoted(hash_password(password))}"
     if name.endswith(TRIAL_SUFFIX):
         if session.query("SELECT @@event_scheduler", TIMEOUT_S) == ["ON"]:
             raise HostError("event_scheduler is on, and would run the dump's events outside of the trial")
         statements = [
-            f"CREATE USER {login}",
+            f"CREATE USER {credentials}",
             f"GRANT ALL ON {identifier(grant_patterns(name)[0])}.* TO {user}",
             f"CREATE DATABASE {database}",
             f"CREATE PROCEDURE {database}.stop_replicating() {LOCAL_ONLY}",
         ]
     else:
         session.query(f"CREATE DATABASE IF NOT EXISTS {database}", TIMEOUT_S)
-        statements = [f"ALTER USER {login} ACCOUNT UNLOCK"]
+        statements = [f"ALTER USER {credentials} ACCOUNT UNLOCK"]
     # `drop` also switches off this session's replication, so the statements below affect only this member.
     drop(session, name)
     for statement in statements:
@@ -47,7 +47,7 @@ def create(session: Session, name: str, password: str) -> None:
 
 
 def drop(session: Session, name: str) -> None:
-    """Lock or remove the login, end its sessions, and drop a trial's database. Raises HostError.
+    """Lock or remove the account, end its sessions, and drop a trial's database. Raises HostError.
 
     Afterwards, the statements of ``session`` are no longer replicated.
     """
@@ -60,7 +60,7 @@ def drop(session: Session, name: str) -> None:
 
 
 def main(_facts: str, verb: str, name: str) -> None:
-    """Create or drop the login, depending on ``verb``. Raises HostError."""
+    """Create or drop the account, depending on ``verb``. Raises HostError."""
     with closing(Session()) as session:
         if verb == "create":
             create(session, name, sys.stdin.read())

@@ -27,10 +27,10 @@ _STATUS_VARIABLES = (
     "wsrep_local_state",
     "wsrep_replicated_bytes",
 )
-_NAMES = ", ".join(f"'{name}'" for name in _STATUS_VARIABLES)
+_QUOTED_NAMES = ", ".join(f"'{name}'" for name in _STATUS_VARIABLES)
 # Each row of the result is one line of the metrics page.
 METRICS_QUERY = f"""SELECT CONCAT('mysql_global_status_', LOWER(VARIABLE_NAME), ' ', VARIABLE_VALUE)
-    FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_NAMES})
+    FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_QUOTED_NAMES})
     UNION ALL SELECT CONCAT('mysql_global_variables_max_connections ', @@max_connections)
     UNION ALL SELECT CONCAT('galera_longest_transaction_seconds ',
         COALESCE(MAX(TIMESTAMPDIFF(SECOND, trx_started, NOW())), 0))

@@ -32,12 +32,12 @@ INCOMPLETE_MARKER = f"{LOADING_TABLE}_database"
 def partial_restore(facts: GaleraFacts, target: RecoveryTarget, database: str, table: str) -> None:
     """Recover a copy, and load a table or a whole database from it. Raises HostError."""
     with temporary_copy(facts, "part", target, read_catalog(facts, target.folder)[0]) as copy_socket:
-        found = find_matching_databases(copy_socket, database, table)
-        if not found:
+        matches = find_matching_databases(copy_socket, database, table)
+        if not matches:
             raise HostError(f"{table or database} was not found at the recovery target")
-        if len(found) > 1:
-            raise HostError(f"{table or database} was found in {', '.join(found)}: choose one with --database")
-        print(restore_table(copy_socket, found[0], table) if table else restore_database(copy_socket, found[0]))
+        if len(matches) > 1:
+            raise HostError(f"{table or database} was found in {', '.join(matches)}: choose one with --database")
+        print(restore_table(copy_socket, matches[0], table) if table else restore_database(copy_socket, matches[0]))
     update_progress(partial_restore_at=time.time())
 
 
@@ -92,9 +92,9 @@ def drop_foreign_keys(copy_socket: Path, database: str, table: str) -> None:
 
 def load(copy_socket: Path, database: str, table: str = "") -> None:
     """Load a table, or all of a database, from a copy into the running server. Raises HostError."""
-    with closing(Session(str(copy_socket))) as source:
-        convert_unsafe_tables(source, database, table)
-        objects = [] if table else list(stored_objects(source, database))
+    with closing(Session(str(copy_socket))) as copy_session:
+        convert_unsafe_tables(copy_session, database, table)
+        objects = [] if table else list(stored_objects(copy_session, database))
     # The dump has no LOCK TABLES, which Galera does not replicate. It has no DROP TABLE either, because a later
     # `restore --before-drop` looks for the last DROP in the binlog, and would find ours, not the accidental one.
     options = ("--single-transaction", "--skip-add-locks", "--skip-disable-keys", "--skip-add-drop-table")
@@ -110,7 +110,7 @@ def load(copy_socket: Path, database: str, table: str = "") -> None:
 
 
 def convert_unsafe_tables(copy_session: Session, database: str, table: str) -> None:
-    """Give the tables of a copy the engine and the primary key that the running server requires."""
+    """Convert the copy's tables to InnoDB with a primary key, as the running server requires."""
     for schema, name, *_ in find_unsafe_tables(copy_session):
         if schema == database and table in ("", name):
             clauses = build_conversion_clauses(copy_session, schema, name)

@@ -6,7 +6,7 @@ import sys
 from holdfast.host import relay
 from holdfast.host.errors import HostError
 
-# CLIENT_SSL is this bit in the second byte of a client's capabilities.
+# The TLS flag, in the second byte of a client's capabilities.
 CLIENT_SSL = 0x08
 # A request for TLS consists of the first bytes of a login packet, up to the user's name.
 SSL_REQUEST_BYTES = 32
@@ -23,24 +23,24 @@ async def handshake(client: relay.Stream, server: relay.PlaintextUpstream) -> re
     therefore one higher on the server's side than on the client's, and this function translates them.
     """
     client.writer.write(encode_packet(*await read_packet(server)))
-    number, login = await read_packet(client.reader)
+    sequence, login = await read_packet(client.reader)
     if len(login) < SSL_REQUEST_BYTES:
         raise HostError("the client speaks another protocol")
     if login[1] & CLIENT_SSL:
         # This client uses TLS itself. It can do so because the server's greeting was forwarded with its offer of TLS.
         # That offer cannot be removed, since newer clients refuse a server that lacks it.
-        await server.send(encode_packet(number, login))
+        await server.send(encode_packet(sequence, login))
         return await server.pass_through()
     login = bytes((login[0], login[1] | CLIENT_SSL)) + login[2:]
-    await server.send(encode_packet(number, login[:SSL_REQUEST_BYTES]))
+    await server.send(encode_packet(sequence, login[:SSL_REQUEST_BYTES]))
     tls_stream = await server.start_tls()
     while True:
-        tls_stream.writer.write(encode_packet(number + 1, login))
-        number, answer = await read_packet(tls_stream.reader)
-        client.writer.write(encode_packet(number - 1, answer))
+        tls_stream.writer.write(encode_packet(sequence + 1, login))
+        sequence, answer = await read_packet(tls_stream.reader)
+        client.writer.write(encode_packet(sequence - 1, answer))
         if answer.startswith((OK, ERROR)):
             return tls_stream
-        number, login = await read_packet(client.reader)
+        sequence, login = await read_packet(client.reader)
 
 
 async def read_packet(source: asyncio.StreamReader | relay.PlaintextUpstream) -> tuple[int, bytes]:
@@ -51,9 +51,9 @@ async def read_packet(source: asyncio.StreamReader | relay.PlaintextUpstream) ->
     return header[3], await source.readexactly(size_bytes)
 
 
-def encode_packet(number: int, payload: bytes) -> bytes:
+def encode_packet(sequence: int, payload: bytes) -> bytes:
     """Return a packet in its wire format."""
-    return len(payload).to_bytes(3, "little") + bytes((number % 256,)) + payload
+    return len(payload).to_bytes(3, "little") + bytes((sequence % 256,)) + payload
 
 
 if __name__ == "__main__":

@@ -13,9 +13,9 @@ from .sizing import measure_variables
 
 TIMEOUT_S = 10.0
 _RELOAD_CERTIFICATES = ("FLUSH SSL", "SET GLOBAL wsrep_provider_options = 'socket.ssl_reload=1'")
-# Lists the variables that the option file set when the server started, and those changed by SQL since then, either by
-# a reload or by hand. The variables that Galera and `site.py` set are excluded.
-_CHANGED_VARIABLES = """SELECT LOWER(VARIABLE_NAME) FROM information_schema.SYSTEM_VARIABLES
+# Lists the variables read from the option file at startup, and those changed by SQL since then, either by
+# a reload or by hand. Variables managed by Galera or `site.py` are excluded.
+_CHANGED_VARIABLES_QUERY = """SELECT LOWER(VARIABLE_NAME) FROM information_schema.SYSTEM_VARIABLES
     WHERE READ_ONLY = 'NO' AND VARIABLE_NAME NOT RLIKE '^(wsrep|read_only|gtid_slave_pos|replicate_)'
         AND (GLOBAL_VALUE_PATH = {} OR GLOBAL_VALUE_ORIGIN = 'SQL')"""
 
@@ -39,7 +39,7 @@ def main(session: Session, path: Path, computed_variables: Mapping[str, str]) ->
     computed value.
     """
     try:
-        changed_variables = session.query(_CHANGED_VARIABLES.format(quoted(str(path))), TIMEOUT_S)
+        changed_variables = session.query(_CHANGED_VARIABLES_QUERY.format(quoted(str(path))), TIMEOUT_S)
         for statement in (
             *_RELOAD_CERTIFICATES,
             *reload_statements(path.read_text(), changed_variables, {**computed_variables, **read_options(path)}),
@@ -53,5 +53,5 @@ def main(session: Session, path: Path, computed_variables: Mapping[str, str]) ->
 
 if __name__ == "__main__":
     facts = read_facts(sys.argv[1])
-    with closing(Session()) as connection:
-        main(connection, facts.parameters_file, measure_variables(facts))
+    with closing(Session()) as local_session:
+        main(local_session, facts.parameters_file, measure_variables(facts))

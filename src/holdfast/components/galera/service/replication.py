@@ -31,8 +31,8 @@ DUMP_OPTIONS = (
 # The replication error with which a source reports that it no longer has the requested binlog.
 BINLOG_PURGED = 1236
 TIMEOUT_S, SOURCE_TIMEOUT_S = 30.0, 5.0
-_DATABASES = "SELECT SCHEMA_NAME FROM information_schema.SCHEMATA ORDER BY 1"
-_STATUS = f"""SELECT JSON_OBJECT('address', Master_Host,
+_DATABASES_QUERY = "SELECT SCHEMA_NAME FROM information_schema.SCHEMATA ORDER BY 1"
+_STATUS_QUERY = f"""SELECT JSON_OBJECT('address', Master_Host,
     'runs', Slave_IO_Running <> 'No' AND Slave_SQL_Running = 'Yes' AND Last_IO_Errno = 0,
     'busy', Slave_SQL_Running = 'Yes' AND Slave_SQL_State NOT LIKE '%read all relay log%',
     'broken', CASE WHEN Last_IO_Errno = {BINLOG_PURGED} THEN Last_IO_Errno
@@ -42,7 +42,7 @@ _STATUS = f"""SELECT JSON_OBJECT('address', Master_Host,
 
 @dataclass(frozen=True, slots=True)
 class ReplicationLink:
-    """The state of this member's replication. The field names are the keys that `_STATUS` returns.
+    """The state of this member's replication. The field names are the keys that `_STATUS_QUERY` returns.
 
     - ``address``: the source's address; "" if no replication is set up.
     - ``runs``: changes are being received and applied without an error.
@@ -86,14 +86,14 @@ class ReplicationSource:
     def stored_objects(self) -> tuple[StoredObject, ...]:
         """Return the routines, views, triggers and events of all databases except `LOCAL_DATABASES`.
 
-        Raises HostError, also if the source has a table that is not InnoDB or has no primary key.
+        Raises HostError if a query fails, or if the source has a non-InnoDB table or one without a primary key.
         """
         with self.session() as session:
             if unsafe := [f"{schema}.{name}" for schema, name, *_ in find_unsafe_tables(session)]:
                 raise HostError(
                     f"{unsafe[0]} at the other site cannot be copied until it is converted: see holdfast status there"
                 )
-            databases = [name for name in session.query(_DATABASES, TIMEOUT_S) if name not in LOCAL_DATABASES]
+            databases = [name for name in session.query(_DATABASES_QUERY, TIMEOUT_S) if name not in LOCAL_DATABASES]
             return tuple(
                 stored_object for database in databases for stored_object in stored_objects(session, database)
             )
@@ -127,7 +127,7 @@ def read_last_logged_number(session: Session, domain: int) -> int:
 
 def read_link(session: Session) -> ReplicationLink:
     """Return the state of this member's replication."""
-    return next((ReplicationLink(**json.loads(row)) for row in session.query(_STATUS)), ReplicationLink())
+    return next((ReplicationLink(**json.loads(row)) for row in session.query(_STATUS_QUERY)), ReplicationLink())
 
 
 def disconnect(session: Session) -> None:
@@ -190,7 +190,7 @@ def fetch(source: ReplicationSource, file: Path) -> FetchedDump:
 
 def load(fetched: FetchedDump) -> None:
     """Replace this site's databases by those of a dump. Raises HostError, OSError."""
-    # A failed statement contains user data, which must stay out of the journal.
+    # A failed statement contains user data, which must stay out of the systemd journal.
     client = ("mariadb", "--no-defaults", "--binary-mode", "--sandbox", "--skip-print-query-on-error")
     options = (*LOCAL_LOGIN, LARGE_PACKETS)
     commands.pipe(("zcat", fetched.file), (*client, *options), DATA_TIMEOUT_S, env=_environment()).stdout_or_raise()

@@ -3,9 +3,9 @@
 prepare  this member restores the backup beside the running database, and backs up the current data
 hold     this member stops, and waits with all others for the restoring member
 finish   the restoring member puts the data in place and bootstraps the cluster; the others get an SST
-undo     an unfinished restore is rolled back: the cluster starts with the data that it had
+undo     an unfinished restore is rolled back: the cluster starts with its previous data
 
-RESTORE is a `state.Restore` as JSON. The restoring member records the restore and its current phase in a journal.
+RESTORE is a `state.Restore` as JSON. The restoring member records the restore and its phase in a journal file.
 The other members ask that member for its state before they start. So any member may lose power or come back at any
 point.
 """
@@ -21,7 +21,7 @@ from holdfast.host.waiting import holds_within
 
 from .archive import archive_binlogs, upload_backup
 from .catalog import CatalogEntry, choose_base_backup
-from .decision import RESTORES, RUNS
+from .decision import RESTORING, RUNS
 from .facts import COPIES, DATA, LAST_VIEW, GaleraFacts, read_facts_as_root
 from .peers import fetch_state, fetch_states
 from .restore_journal import (
@@ -38,8 +38,8 @@ from .state import DONE, PREPARED, RESTORED, RecoveryTarget, Restore, dump_witho
 from .store import FACTS, TOOL, read_catalog, run_as_server_user
 
 UNIT = "mariadb.service"
-# `RESTORED_DATA` holds the restored data until it moves into the data directory. `FORMER_DATA` then receives the data
-# that it replaces.
+# `RESTORED_DATA` holds the restored data until it moves into the data directory.
+# `FORMER_DATA` then receives the old contents of the data directory.
 RESTORED_DATA, FORMER_DATA = COPIES / "restored", COPIES / "former"
 STOP_TIMEOUT_S, START_TIMEOUT_S = 600.0, 180.0
 
@@ -49,9 +49,9 @@ def record_phase(job: Restore, phase: str) -> None:
 
     The journal also keeps the last finished restore, which becomes the current entry again if ``job`` is rolled back.
     """
-    journal = read_last_restore()
-    is_earlier_restore = journal.phase == DONE and journal.planned_at != job.planned_at
-    previous = replace(journal, previous=None) if is_earlier_restore else journal.previous
+    last_restore = read_last_restore()
+    is_earlier_restore = last_restore.phase == DONE and last_restore.planned_at != job.planned_at
+    previous = replace(last_restore, previous=None) if is_earlier_restore else last_restore.previous
     finished_at = str(time.time()) if phase == DONE else job.finished_at
     # The journal must not reach the disk before the data that it describes.
     files.flush(DATA)
@@ -62,8 +62,8 @@ def record_phase(job: Restore, phase: str) -> None:
 
 def read_phase(job: Restore) -> str:
     """Return the phase of ``job`` on this host, or "" if it has not begun here."""
-    journal = read_last_restore()
-    return journal.phase if journal.planned_at == job.planned_at else ""
+    last_restore = read_last_restore()
+    return last_restore.phase if last_restore.planned_at == job.planned_at else ""
 
 
 def stop_server() -> None:
@@ -118,9 +118,9 @@ def recover_beside_database(
 
     With ``check_sites``, `site_restore.py` refuses a copy with which the two sites could not continue.
     """
-    if read_last_restore().phase not in (RESTORES, RESTORED):
-        # A power cut at the end of the last restore may have left this folder. A rollback would take it for the data
-        # that this restore has replaced.
+    if read_last_restore().phase not in (RESTORING, RESTORED):
+        # A power cut at the end of the last restore may have left this folder. A rollback would mistake it for the
+        # data that this restore has replaced.
         run_as_server_user("rm", "-rf", "--", str(FORMER_DATA))
     with restored_copy_at(RESTORED_DATA).restoring(choose_base_backup(catalog, target).data_bytes):
         number = recover(facts, RESTORED_DATA, target, catalog)
@@ -146,7 +146,7 @@ def hold(facts: GaleraFacts, job: Restore) -> None:
     The member that stops last also archives its binlog.
     """
     if job.host == facts.host:
-        record_phase(job, RESTORES)
+        record_phase(job, RESTORING)
     stop_server()
     # Delete the record of the last primary component: the restoring member will bootstrap the cluster regardless.
     run_as_server_user("rm", "-f", str(LAST_VIEW))
@@ -168,8 +168,8 @@ def describe_running_members(facts: GaleraFacts) -> str:
 
 
 def finish(facts: GaleraFacts, job: Restore) -> None:
-    """Put the data in place, and bootstrap the cluster with it; roll back if it does not start. Raises HostError."""
-    if read_phase(job) == RESTORES:
+    """Bootstrap the cluster with the restored data; roll back if the server does not start. Raises HostError."""
+    if read_phase(job) == RESTORING:
         if running_members := describe_running_members(facts):
             raise HostError(f"{running_members} still serves: run the same command again")
         put_in_place(facts, job)
@@ -238,15 +238,15 @@ def undo(facts: GaleraFacts, job: Restore) -> None:
 
 
 def roll_back(facts: GaleraFacts, job: Restore) -> str:
-    """Start the cluster with the data that it had, and return a message for the operator. Raises HostError."""
-    journal = read_last_restore()
-    has_stopped = journal.phase in (RESTORES, RESTORED)
+    """Start the cluster with its previous data, and return a message for the operator. Raises HostError."""
+    last_restore = read_last_restore()
+    has_stopped = last_restore.phase in (RESTORING, RESTORED)
     if has_stopped:
         stop_server()
         run_in_copies_folder(ROLL_BACK_SCRIPT)
         write_ended_histories(ENDED_HISTORIES_FILE, read_ended_histories(facts) - {job.old_history})
-    if journal.previous and journal.previous.phase:
-        records.write(JOURNAL_FILE, dump_without_none(journal.previous))
+    if last_restore.previous and last_restore.previous.phase:
+        records.write(JOURNAL_FILE, dump_without_none(last_restore.previous))
     else:
         files.remove(JOURNAL_FILE)
     if has_stopped:

@@ -1,4 +1,4 @@
-"""The files in which a host records restores. Root writes them, and all users may read them."""
+"""The files in which a host keeps track of its restores. Root writes them, and all users may read them."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -7,7 +7,7 @@ from typing import TypeVar
 from holdfast.host import records
 from holdfast.host.errors import HostError
 
-from .decision import RESTORES
+from .decision import RESTORING
 from .facts import GaleraFacts
 from .state import DONE, PREPARED, RESTORED, Restore
 
@@ -15,15 +15,15 @@ T = TypeVar("T")
 JOURNAL_FILE = Path("/var/lib/galera-archive/restore.json")
 # In a restore, the member that stops last archives its binlog. That member then records the `Restore` in this file.
 ARCHIVED_BINLOG_FILE = Path("/var/lib/galera-archive/handed-over.json")
-# The `Restore.planned_at` of a restore that could make no full backup of the data that it replaces.
+# The `Restore.planned_at` of a restore that could not back up the old data first.
 NO_UNDO_BACKUP_FILE = Path("/var/lib/galera-archive/unsaved.json")
-# The histories that restores on this host have ended.
+# The histories (see `catalog.py`) that were ended by a restore on this host.
 ENDED_HISTORIES_FILE = Path("/var/lib/galera-archive/ended.json")
 
 
 def read_last_restore() -> Restore:
     """Return the last restore that began on this host. Raises HostError."""
-    phases = (PREPARED, RESTORES, RESTORED, DONE)
+    phases = (PREPARED, RESTORING, RESTORED, DONE)
     return _read(Restore, JOURNAL_FILE, lambda restore: restore.planned_at and restore.phase in phases) or Restore()
 
 
@@ -40,14 +40,14 @@ def write_ended_histories(path: Path, histories: frozenset[str]) -> None:
     records.write(path, {"ended": histories})
 
 
-def _read(kind: type[T], path: Path, is_complete: Callable[[T], object]) -> T | None:
+def _read(record_type: type[T], path: Path, is_complete: Callable[[T], object]) -> T | None:
     """Read a record, or return None if its file is missing. Raises HostError if the file is damaged.
 
     A damaged file must not be treated as a missing one. The server would then start in the middle of a restore, and
     the former data would be removed.
     """
     try:
-        if is_complete(record := records.read(kind, path)):
+        if is_complete(record := records.read(record_type, path)):
             return record
         reason = "it is incomplete"
     except FileNotFoundError:

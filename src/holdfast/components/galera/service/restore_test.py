@@ -64,8 +64,8 @@ def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
     last_committed = read_last_transaction()
     archive_binlogs(facts, history, relist=True)
     catalog = wait_for_catalog(facts, history, repository)
-    # Tests run soon after the daily backup, when there is little binlog to replay. So every second test starts from
-    # the backup before the newest, and replays a whole day.
+    # Tests run soon after the daily backup, when there is little binlog to replay. So every other test starts from
+    # the previous backup, and replays a whole day.
     replay_next = read_progress().replay_next
     if repository in replay_next:
         catalog = list(without_newest_backup(catalog, history))
@@ -77,10 +77,10 @@ def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
         restored_copy_at(COPIES / "proof").restoring_temporarily(base.data_bytes) as folder,
         restore_tests.publishing_result(publish),
     ):
-        socket, number = folder / "socket", recover(facts, folder, target, catalog)
-        if number < last_committed:
+        socket, last_restored = folder / "socket", recover(facts, folder, target, catalog)
+        if last_restored < last_committed:
             raise HostError(
-                f"the restored data ends at transaction {number}, but the database was at {last_committed}"
+                f"the restored data ends at transaction {last_restored}, but the database was at {last_committed}"
             )
         table_count = check_tables(socket)
         for database, query in facts.check_queries.items():
@@ -89,18 +89,18 @@ def restore_and_read(facts: GaleraFacts, history: str, repository: str) -> str:
                 raise HostError(f"in {database}, the query `{query}` returns {answer or 'nothing'}")
     if repository not in replay_next:
         update_progress(replay_next=replay_next | {repository})
-    return f"{table_count} tables read, up to transaction {number}"
+    return f"{table_count} tables read, up to transaction {last_restored}"
 
 
 def record_test_result(facts: GaleraFacts, backup: CatalogEntry, passed: bool) -> None:
     """Store the result of a test beside the backup. Raises HostError."""
-    # Version 1.0.0 takes this upload for a binlog file, and would fail if it lacked the tags "history" and "after".
+    # Version 1.0.0 mistakes this upload for a binlog file, and would fail without the tags "history" and "after".
     tags = (f"history={backup.history}", "after=0", f"passed={'yes' if passed else 'no'}")
     upload(facts, backup.repository, "test", backup.id, tags, "echo")
 
 
 def wait_for_catalog(facts: GaleraFacts, history: str, repository: str) -> list[CatalogEntry]:
-    """Return a repository's catalog. If binlog is missing after its newest backup, first wait for that to arrive.
+    """Return a repository's catalog. If binlog is missing after its newest backup, first wait for its upload.
 
     After an SST this member lacks the earlier binlog, and so cannot upload it. The member that makes the backups has
     that binlog, and uploads it in its next run. Raises HostError.

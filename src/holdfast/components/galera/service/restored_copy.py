@@ -1,6 +1,6 @@
 """Point-in-time recovery into a copy beside the database: galera-tool restored_copy FACTS TARGET
 
-As a program it opens a copy for operators to inspect. TARGET is a `state.RecoveryTarget` as JSON.
+The command opens a copy for operators to inspect. TARGET is a `state.RecoveryTarget` as JSON.
 """
 
 import re
@@ -34,7 +34,7 @@ SERVER_COMMAND = (
     # Packets can be large: a row event contains the whole row, and for an update it contains the row twice.
     LARGE_PACKETS,
     "--innodb-buffer-pool-size=256M",
-    # The copy must accept every statement in the binlog. The cluster may have run them under more lenient settings
+    # The copy must accept all statements in the binlog. The cluster may have run them under more lenient settings
     # than it has today, so the copy uses the lenient values.
     "--innodb-strict-mode=OFF",
     "--system-versioning-alter-history=KEEP",
@@ -119,10 +119,10 @@ def server_options(facts: GaleraFacts, folder: Path) -> tuple[str, ...]:
 
 def start(facts: GaleraFacts, folder: Path) -> None:
     """Start a server on a copy, reachable only through its socket. Raises HostError."""
-    log = f"--log-error={folder / 'server.log'}"
+    log_option = f"--log-error={folder / 'server.log'}"
     # The server is detached from this process. Otherwise it would remain as a zombie, and `stop` would wait for it.
     run_as_server_user(
-        "sh", "-c", '"$0" "$@" >/dev/null 2>&1 &', *SERVER_COMMAND, *server_options(facts, folder), log
+        "sh", "-c", '"$0" "$@" >/dev/null 2>&1 &', *SERVER_COMMAND, *server_options(facts, folder), log_option
     )
     for _ in polls(START_TIMEOUT_S, 0.2):
         with suppress(HostError):
@@ -174,9 +174,9 @@ def temporary_copy(
 def open_copy(facts: GaleraFacts, target: RecoveryTarget) -> None:
     """Recover a copy, and leave it running. Raises HostError."""
     copy, catalog = restored_copy_at(COPIES / "open"), read_catalog(facts, target.folder)[0]
-    server = (*SERVER_COMMAND, *server_options(facts, copy.folder))
+    server_argv = (*SERVER_COMMAND, *server_options(facts, copy.folder))
     backup_bytes = choose_base_backup(catalog, target).data_bytes
-    with copy.restoring_and_serving(backup_bytes, UNIT, server, f"User={USER}") as folder:
+    with copy.restoring_and_serving(backup_bytes, UNIT, server_argv, f"User={USER}") as folder:
         recover(facts, folder, target, catalog)
         stop(folder)
     update_progress(copy_opened_at=time.time())

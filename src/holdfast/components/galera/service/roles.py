@@ -1,7 +1,7 @@
 """Decide which member takes the writes.
 
-The writer's name is a row in the database itself. All members see its changes in the same order, and a partitioned
-member can neither change it nor serve. So serving members never disagree about the writer.
+The writer's name is stored in a replicated row. All members see changes to that row in the same order, and a
+partitioned member can neither change the row nor serve. So serving members never disagree about the writer.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -3,6 +3,8 @@
 This program first recovers this member's position, which is the number of the last commit in its data. It waits until
 the cluster runs or this member may bootstrap it, and then execs the server. If backups are configured, the database
 never starts empty unless `seed.py` or an operator confirms that it is new.
+
+A *history* is the life of a cluster between two restores, and is identified by the cluster's UUID.
 """
 
 import os
@@ -20,7 +22,7 @@ from holdfast.host.errors import HostError, TimedOutError
 from holdfast.host.waiting import FOREVER, polls
 
 from .datadir import CLEARED_MARKER, check_space, clear, has_databases, list_contents
-from .decision import BUSY, READY, RESTORES, RUNS, Decision, decide, ended_histories
+from .decision import BUSY, READY, RESTORING, RUNS, Decision, decide, ended_histories
 from .facts import (
     ABANDONED_HISTORY_FILE,
     DATA,
@@ -90,12 +92,12 @@ def main(facts: GaleraFacts) -> None:
     reset_replication(DATA)
     sizing_options = server_options(measure_variables(facts), read_options(facts.parameters_file))
     cluster, position = recover_position(*sizing_options)
-    start_position, ended_clusters = f"{cluster}:{position}", read_ended_histories(facts)
-    if cluster in ended_clusters and is_restored(cluster, restore := read_last_restore()):
+    start_position, own_ended_histories = f"{cluster}:{position}", read_ended_histories(facts)
+    if cluster in own_ended_histories and is_restored(cluster, restore := read_last_restore()):
         # The restored data becomes a new cluster, which gets its UUID when it starts.
         cluster, start_position = f"restored {restore.planned_at}", f"{NO_CLUSTER}:-1"
     print(f"has position {position} of cluster {cluster}", flush=True)
-    ready_state = MemberState(READY, cluster=cluster, position=position, ended_histories=ended_clusters)
+    ready_state = MemberState(READY, cluster=cluster, position=position, ended_histories=own_ended_histories)
     if view := load_last_view():
         _, view_id, _ = view
         was_synced = view_id == read_membership_record(facts).synced_view_id
@@ -124,7 +126,7 @@ def publish_state(facts: GaleraFacts, state: MemberState) -> None:
 def is_restored(cluster: str, restore: Restore) -> bool:
     """Return whether the data of ``cluster`` was put in place by the last restore on this host.
 
-    The phase of ``restore`` alone does not show that. This host's journal keeps naming ``restore`` even after a later
+    The phase of ``restore`` alone does not show that. It remains this host's last restore even after a later
     restore on another host has made the data obsolete.
     """
     return restore.phase in (RESTORED, DONE) and cluster == restore.target.history
@@ -133,16 +135,16 @@ def is_restored(cluster: str, restore: Restore) -> bool:
 def wait_for_restore(facts: GaleraFacts) -> None:
     """Wait while this member restores a backup. There is no timeout: only the operator can judge the duration."""
     for _ in polls(FOREVER, POLL_S):
-        if (restore := read_last_restore()).phase != RESTORES:
+        if (restore := read_last_restore()).phase != RESTORING:
             return
         if restore.request == SEED:
             # After a power cut there may be no operator to resume the seeding.
             SEED_WANTED.touch()
-        publish_state(facts, MemberState(RESTORES, reason="is restoring a backup"))
+        publish_state(facts, MemberState(RESTORING, reason="is restoring a backup"))
 
 
 def wait_for_free_space(facts: GaleraFacts) -> None:
-    """Wait until an operator frees a full disk. Otherwise the server would join, and block the other members."""
+    """Wait until an operator frees space on a full disk. A member with a full disk would block the others."""
     # First delete what a killed server leaves behind: its temporary tables, and the changes that it had yet to apply.
     for path in (DATA / "ibtmp1", *DATA.glob(GCACHE_PAGES)):
         path.unlink(missing_ok=True)
@@ -217,7 +219,7 @@ def reset_replication(data_dir: Path) -> None:
 
 
 def recover_position(*options: str) -> tuple[str, int]:
-    """Return the cluster and the position of the data on this host, after a crash too. Raises HostError."""
+    """Return the cluster and the position of the data on this host, even after a crash. Raises HostError."""
     result = commands.run((SERVER, "--wsrep-recover", "--disable-log-error", *options), DATA_STALL)
     match = re.search(r"Recovered position:\s*([0-9a-f-]{36}):(-?\d+)", result.stderr)
     if not result.ok or not match:
@@ -233,7 +235,7 @@ def extract_error(stderr: str) -> str:
 
 
 def wait_for_turn(facts: GaleraFacts, own_state: MemberState) -> list[str]:
-    """Wait until the cluster runs or this member is to bootstrap it; return the server's options for that."""
+    """Wait until the cluster runs or this member may bootstrap it; return the server options to start with."""
     logged_reason, logged_s = "", 0.0
     # A missing member may have the newest data, so only an operator may end this wait.
     for _ in polls(FOREVER, POLL_S):
@@ -262,7 +264,7 @@ def wait_for_turn(facts: GaleraFacts, own_state: MemberState) -> list[str]:
         publish_state(facts, replace(own_state, reason=decision.reason, seed=seed))
     SST_REFUSED.unlink(missing_ok=True)
     if decision.action == "join":
-        # Record the histories that restores on the running members have ended. That must not happen earlier, because
+        # Save the histories that the running members report as ended. Saving them earlier would be wrong, because
         # a restore can still be rolled back until the cluster runs with the restored data.
         histories = ended_histories(answer for answer in answers.values() if answer.phase == RUNS)
         write_ended_histories(facts.ended_histories_file, own_state.ended_histories | histories)
@@ -278,7 +280,7 @@ def wait_for_turn(facts: GaleraFacts, own_state: MemberState) -> list[str]:
 
 
 def describe_seeding(seed: SeedingProgress, host: str) -> str:
-    """Describe what a member is waiting for when it is to bootstrap the cluster, but no member has any data."""
+    """Describe the progress of seeding, which fills an empty cluster from its backups."""
     if seed.error is not None:
         remedy = f"to ignore its backups and start empty, run this on {host}: touch {START_EMPTY_FILE}"
         return f"the database has no data yet: {seed.error}; {remedy}"

@@ -2,8 +2,8 @@
 
 systemd runs this when no member has data, on the member that would bootstrap the cluster (`run.py`). If backups
 exist, the database is not new, but has lost all its servers. It then continues from the newest backup and the binlog
-since. The database starts empty only when every repository confirms that it holds no backup. While neither case is
-certain, this program fails, and systemd runs it again.
+written after it. The database starts empty only when every repository confirms that it holds no backup. While neither
+case is certain, this program fails, and systemd runs it again.
 
 STANDBY is the path of a file that exists only at a standby site. Such a site starts empty, because it gets its data
 from the other site. FOLDER is the folder of the other site's off-site backups.
@@ -19,7 +19,7 @@ from holdfast.host.restored_copies import refuse_outdated
 from holdfast.model.backup_schedule import format_utc_second
 
 from .catalog import binlogs_after, choose_seed_backup, lacks_binlog, last_reachable_transaction, restorable_until
-from .decision import READY, RESTORES
+from .decision import READY, RESTORING
 from .facts import (
     SEED_BEFORE,
     SEED_MESSAGE_FILE,
@@ -41,16 +41,16 @@ PAUSE_S = 1.0
 SKIP_UNREACHABLE = SEED_BEFORE.with_name("skip-unreachable")
 
 
-def main(facts: GaleraFacts, standby: str = "", other_folder: str = "") -> None:
+def main(facts: GaleraFacts, standby_file: str = "", other_folder: str = "") -> None:
     """Take the next step of seeding this member. Raises HostError."""
     restore = read_last_restore()
-    if (restore.request, restore.phase) == (SEED, RESTORES):
+    if (restore.request, restore.phase) == (SEED, RESTORING):
         start_with_restored_data(facts, restore)
     elif not is_seed_wanted(facts):
         # `run.py` has created the file `SEED_WANTED`, but has not published its new state yet. systemd reruns this
         # program as long as that file exists.
         time.sleep(PAUSE_S)
-    elif standby and Path(standby).exists():
+    elif standby_file and Path(standby_file).exists():
         allow_empty()
     else:
         seed(facts, other_folder)
@@ -63,7 +63,7 @@ def is_seed_wanted(facts: GaleraFacts) -> bool:
 
 
 def allow_empty() -> None:
-    """Allow the member to start empty, for this start only. Raises HostError if it has withdrawn its request."""
+    """Allow the member to start empty, for this start only. Raises HostError if it no longer wants seeding."""
     run_as_server_user("mv", "--", str(SEED_WANTED), str(START_EMPTY_FILE))
 
 
@@ -75,24 +75,26 @@ def seed(facts: GaleraFacts, other_folder: str) -> None:
         raise HostError(
             f"a repository that may have newer data cannot be read: {'; '.join(errors.values())}; {remedy}"
         )
-    base = choose_seed_backup(catalog, errors)
+    base_backup = choose_seed_backup(catalog, errors)
     if other_folder:
         other_catalog, other_errors = read_catalog(facts, other_folder)
         other_site_backup_at = max((entry.ended_at for entry in other_catalog if entry.is_full), default=0)
         own_backup_at = max((entry.ended_at for entry in catalog if entry.is_full), default=0)
         refuse_outdated(own_backup_at, other_site_backup_at, other_folder, other_errors.values())
-    if base is None:
+    if base_backup is None:
         print("no repository has a backup: this is a new database")
         allow_empty()
         return
-    description = f"the backup of {format_utc_second(base.started_at)} from {base.repository}"
+    description = f"the backup of {format_utc_second(base_backup.started_at)} from {base_backup.repository}"
     records.write(SEED_PROGRESS_FILE, dump_without_none(SeedingProgress(description)))
     # If the binlog has a gap, restore up to the gap. No better data exists, and there may be no operator to ask.
-    usable_entries = (base, *binlogs_after(catalog, base, base.after_number))
-    has_gap = lacks_binlog(catalog, base, RecoveryTarget(base.history), last_reachable_transaction(catalog, base))
-    target = RecoveryTarget(base.history, before_number=records.read_or(int, SEED_BEFORE, 0))
+    entries_before_gap = (base_backup, *binlogs_after(catalog, base_backup, base_backup.after_number))
+    has_gap = lacks_binlog(
+        catalog, base_backup, RecoveryTarget(base_backup.history), last_reachable_transaction(catalog, base_backup)
+    )
+    target = RecoveryTarget(base_backup.history, before_number=records.read_or(int, SEED_BEFORE, 0))
     try:
-        recover_beside_database(facts, target, usable_entries if has_gap else catalog)
+        recover_beside_database(facts, target, entries_before_gap if has_gap else catalog)
     except ReplayError as error:
         # Unlike a gap, this error may be temporary, such as a full disk. So only an operator may decide to give up
         # the remaining transactions.
@@ -103,22 +105,22 @@ def seed(facts: GaleraFacts, other_folder: str) -> None:
         raise HostError(f"{error}; {remedy}") from None
     if not is_seed_wanted(facts):
         raise HostError("the restored data is not used, because this member no longer waits to be seeded")
-    extent = f"it has all writes until {format_utc_second(restorable_until(catalog, base))}"
+    extent = f"it has all writes until {format_utc_second(restorable_until(catalog, base_backup))}"
     extent += "; later changes are lost because of a gap in the binlog" if has_gap else ""
     if target.before_number:
         extent = f"as you asked, it ends before transaction {target.before_number}"
     caveats = "".join(f"; {name} did not answer, and may have newer data" for name in errors)
     files.replace(SEED_MESSAGE_FILE, f"the database comes from its backups: {extent}{caveats}\n")
-    job = Restore(SEED, planned_at=str(time.time()), old_history=base.history, target=target)
-    record_phase(job, RESTORES)
-    start_with_restored_data(facts, job)
+    restore = Restore(SEED, planned_at=str(time.time()), old_history=base_backup.history, target=target)
+    record_phase(restore, RESTORING)
+    start_with_restored_data(facts, restore)
 
 
-def start_with_restored_data(facts: GaleraFacts, job: Restore) -> None:
+def start_with_restored_data(facts: GaleraFacts, restore: Restore) -> None:
     """Put the data in place, and start the member. Seeding is never rolled back, since there was no data before."""
-    put_in_place(facts, job)
+    put_in_place(facts, restore)
     run_as_server_user(TOOL, "datadir", FACTS, "seeded")
-    record_phase(job, DONE)
+    record_phase(restore, DONE)
     files.remove(SKIP_UNREACHABLE)
     start_server()
     run_as_server_user("rm", "-rf", "--", str(FORMER_DATA))

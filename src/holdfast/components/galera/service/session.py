@@ -21,14 +21,14 @@ _INIT_COMMAND = (
     "SET SESSION wsrep_dirty_reads = ON, autocommit = ON, sql_mode = '', time_zone = 'SYSTEM', max_statement_time = 0"
 )
 # Errors that end a session: those of the client library (2000 to 2099), a server shutdown, and a killed session.
-_CONNECTION_LOST = (0, *range(2000, 2100), 1053, 1152, 1927)
+_CONNECTION_LOST_ERRORS = (0, *range(2000, 2100), 1053, 1152, 1927)
 # Errors that are unrelated to the data: no quorum, a lock, a deadlock, a shutdown.
 TRANSIENT_ERRORS = (0, 1047, 1053, 1180, 1205, 1213, 1317, 1927)
 # No such table, no such database.
 MISSING_OBJECT_ERRORS = (1146, 1049)
 NO_SUCH_SESSION, _TLS_ERROR = 1094, 2026
 # The first byte of an error packet.
-_ERROR = b"\xff"
+_ERROR_HEADER = b"\xff"
 # A packet of this size continues in the next one.
 _FULL_PACKET_BYTES = 2**24 - 1
 _SESSIONS = """SELECT CONCAT(ID, ' ', COMMAND <> 'Sleep' OR trx_id IS NOT NULL) FROM information_schema.PROCESSLIST
@@ -64,19 +64,19 @@ class Session:
         return [row[0].decode(errors="replace") for row in self.run(statement, timeout_s) if row[0] is not None]
 
     def rows(self, statement: str, timeout_s: float = 2.5) -> list[tuple[str, ...]]:
-        """Run one statement, and return its rows; NULL is "". Raises as `query`."""
+        """Run one statement, and return its rows; NULL is "". Raises HostError."""
         raw_rows = self.run(statement, timeout_s)
         return [tuple((value or b"").decode(errors="replace") for value in row) for row in raw_rows]
 
     def run(self, statement: str | bytes, timeout_s: float) -> list[tuple[bytes | None, ...]]:
-        """Run one statement, never several, and return its rows as raw bytes. Raises as `query`."""
+        """Run one statement, never several, and return its rows as raw bytes. Raises HostError."""
         with self._connected(timeout_s) as connection:
             cursor = connection.cursor()
             cursor.execute(statement)
         return list(cursor.fetchall())
 
     def apply(self, statement: str, timeout_s: float) -> None:
-        """Run one statement, and discard its result, even a malformed one. Raises as `query`.
+        """Run one statement, and discard its result, even a malformed one. Raises HostError.
 
         When `BINLOG` replays a statement that has a result, such as OPTIMIZE TABLE, the server never terminates that
         result. To find its end, this method follows the statement with a request to switch to a nonexistent database
@@ -153,7 +153,7 @@ def read_first_error(read: Callable[[int], bytes], end_marker: bytes) -> bytes:
     error, is_continuation = b"", False
     while True:
         packet = read(int.from_bytes(read(4)[:3], "little"))
-        if packet.startswith(_ERROR) and not is_continuation:
+        if packet.startswith(_ERROR_HEADER) and not is_continuation:
             if end_marker in packet:
                 return error
             error = error or packet
@@ -170,7 +170,9 @@ def _translate_error(error: Exception, timeout_s: float) -> HostError:
     if isinstance(error.__context__, TimeoutError):
         return TimedOutError(f"no answer within {timeout_s:g} s")
     code, message = error.args if len(error.args) == 2 else (0, str(error))
-    return DisconnectedError(f"ERROR {code}: {message}") if code in _CONNECTION_LOST else SqlError(code, message)
+    return (
+        DisconnectedError(f"ERROR {code}: {message}") if code in _CONNECTION_LOST_ERRORS else SqlError(code, message)
+    )
 
 
 def quoted(text: str) -> str:
@@ -195,7 +197,7 @@ def list_client_sessions(session: Session) -> dict[str, bool]:
 
 
 def kill_session(session: Session, session_id: str) -> None:
-    """Kill a session. It is no error if the session has already ended."""
+    """Kill the session with the id ``session_id``, unless it has already ended."""
     try:
         session.query(f"KILL {session_id}")
     except SqlError as error:

@@ -1,4 +1,4 @@
-"""Run a member of a database with two sites: galera-tool site FACTS SETTINGS
+"""Manage one member of a database that runs at two sites: galera-tool site FACTS SETTINGS
 
 Every member keeps itself read-only unless its site may write, and reports to the other site. The member named in
 ``holdfast.writer`` also carries out the steps that `standby.py` chooses. That module describes the steps, the
@@ -33,7 +33,7 @@ ROUTER_NOTICE_S = 2.5
 HEARTBEAT, LINEAGE = f"{REPLICATION_ACCOUNT}.heartbeat", "holdfast.lineage"
 # LookupError and TypeError are included because the details in the other site's reports are not validated.
 RECONCILE_ERRORS = (HostError, OSError, ValueError, LookupError, TypeError)
-_CLUSTER = """SELECT JSON_ARRAY((SELECT name FROM holdfast.writer), (SELECT cluster_uuid FROM mysql.wsrep_cluster),
+_MEMBERSHIP = """SELECT JSON_ARRAY((SELECT name FROM holdfast.writer), (SELECT cluster_uuid FROM mysql.wsrep_cluster),
     JSON_ARRAYAGG(node_name)) FROM mysql.wsrep_cluster_members"""
 
 
@@ -150,15 +150,15 @@ def stand_by(member: SiteMember, view: SiteView, active_hosts: set[str]) -> None
         follow(member, view, lineage)
 
 
-def record_source(member: SiteMember, lineage: Lineage, writer: Report, start_number: int) -> None:
-    """Record that this site's data equals that of the other site's ``writer`` as of transaction ``start_number``."""
+def record_source(member: SiteMember, lineage: Lineage, writer_report: Report, start_number: int) -> None:
+    """Record that this site's data equals that of the other site's writer as of transaction ``start_number``."""
     stale_number = read_last_logged_number(member.session, member.remote_domain)
-    lineage = replace(lineage, source_history=writer.details["history"], is_copying=False)
+    lineage = replace(lineage, source_history=writer_report.details["history"], is_copying=False)
     member.write_value(LINEAGE, replace(lineage, start_number=start_number, stale_number=stale_number))
 
 
 def follow(member: SiteMember, view: SiteView, lineage: Lineage) -> None:
-    """Replicate from a member of the other site that has the history which this site follows."""
+    """Replicate from one of the other site's members whose history is ``lineage.source_history``."""
     remote_reports, link = view.reports(member.layer, member.remote_hosts), read_link(member.session)
     sources = {
         member.remote_hosts[host]: host
@@ -174,14 +174,14 @@ def follow(member: SiteMember, view: SiteView, lineage: Lineage) -> None:
     print(f"this site follows {host}")
 
 
-def copy_other_site(member: SiteMember, host: str, writer: Report) -> None:
-    """Replace this site's data with that of the other site's ``writer``, which runs on ``host``.
+def copy_other_site(member: SiteMember, host: str, writer_report: Report) -> None:
+    """Replace this site's data with that of the other site's writer, which runs on ``host``.
 
     The old data is not touched until the other site's whole dump has arrived. Before it is replaced, the old data is
     dumped into a quarantine folder.
     """
     heartbeat, lineage = member.read_heartbeat_and_lineage()
-    if heartbeat.origin not in ("", writer.details["origin"]):
+    if heartbeat.origin not in ("", writer_report.details["origin"]):
         raise HostError(
             "the other site has another database, perhaps an empty one: this site's data is left unchanged"
         )
@@ -198,7 +198,7 @@ def copy_other_site(member: SiteMember, host: str, writer: Report) -> None:
     if sites.read_view().term.site != member.site:
         member.write_value(LINEAGE, Lineage(is_copying=True))
         replication.load(fetched_dump)
-        record_source(member, Lineage(), writer, fetched_dump.start_number)
+        record_source(member, Lineage(), writer_report, fetched_dump.start_number)
     fetched_dump.file.unlink()
 
 
@@ -229,7 +229,7 @@ def read_membership(session: Session) -> tuple[str | None, str, list[str]]:
     """
     session.query("SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1")
     try:
-        (answer,) = session.query(_CLUSTER)
+        (answer,) = session.query(_MEMBERSHIP)
     except SqlError:
         # Reset wsrep_sync_wait after a failure too. If it stayed set while there is no quorum, every later statement
         # of this session would fail, including the one that makes this member read-only.
@@ -244,7 +244,7 @@ def reconcile(member: SiteMember) -> Report:
     session, view = member.session, sites.read_view()
     if view.term.site != member.site and is_writable(session):
         demote(session)
-    writer, cluster, active_hosts = read_membership(session)
+    writer, cluster_uuid, active_hosts = read_membership(session)
     if writer != member.facts.host:
         disconnect(session)
     elif view.in_charge:
@@ -258,7 +258,7 @@ def reconcile(member: SiteMember) -> Report:
     is_following = bool(
         lineage.source_history and not is_own_heartbeat and (writer != member.facts.host or read_link(session).runs)
     )
-    history = f"{cluster}/{lineage.takeover_number}" if is_own_heartbeat else None
+    history = f"{cluster_uuid}/{lineage.takeover_number}" if is_own_heartbeat else None
     details = {
         "history": history,
         "origin": heartbeat.origin,

@@ -8,7 +8,7 @@ from holdfast.host.disks import MIB
 
 from .facts import DATA, GaleraFacts
 
-# Disk limits for the binlog and for temporary tables. They grow up to the maximum on a disk with much free space.
+# Disk limits for the binlog and for temporary tables. Each limit rises with the free disk space, up to its maximum.
 BINLOG_MB, MAX_BINLOG_MB = 4096, 65536
 TEMP_TABLES_MB, MAX_TEMP_TABLES_MB = 2048, 65536
 
@@ -31,5 +31,5 @@ def measure_variables(facts: GaleraFacts) -> dict[str, str]:
 
 
 def server_options(variables: Mapping[str, str], configured: Mapping[str, str]) -> list[str]:
-    """Return ``variables`` as command line options, except those that the option files set."""
+    """Return ``variables`` as command line options, except those already ``configured`` in option files."""
     return [f"--{name.replace('_', '-')}={value}" for name, value in variables.items() if name not in configured]

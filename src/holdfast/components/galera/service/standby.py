@@ -49,7 +49,7 @@ class Heartbeat:
 
 @stored_keys(
     takeover_number="opened",
-    takeover_token="token",  # noqa: S106 (its key)
+    takeover_token="token",  # noqa: S106 (a JSON key, not a secret)
     source_history="source",
     start_number="start",
     stale_number="stale",
@@ -61,10 +61,10 @@ class Lineage:
 
     - ``takeover_number``: this site's last transaction before it last took over.
     - ``takeover_token``: the `Heartbeat.token` of the other site's final heartbeat at that takeover.
-    - ``source_history``: the other site's history that this site follows, or "".
+    - ``source_history``: the id of the transaction history that this site replicates from the other site, or "".
     - ``start_number``: the transaction of that history after which replication starts.
-    - ``stale_number``: the last transaction of the other site that was already in this site's binlog when this site
-      began to follow. As long as the binlog has no later one, nothing has been replicated yet.
+    - ``stale_number``: the newest of the other site's transactions in this site's binlog when this site began to
+      follow. Until a newer one appears there, nothing has been replicated yet.
     - ``is_copying``: a dump is being loaded, so the data is incomplete.
     """
 
@@ -93,7 +93,7 @@ def leading_step(site: str, term: Term, heartbeat: Heartbeat, lineage: Lineage, 
         return Step.TAKE_OVER if term.number == 1 else Step.WAIT
     is_other_site_lost = term.lost and not any(report.accepts_writes for report in remote_reports.values())
     # True if the other site reports the current term, and has made no writes of its own. This site may then resume
-    # writing even with a heartbeat of an earlier term, as it has after a restore to a time in that term.
+    # writing even with a heartbeat of an earlier term. A restore can bring back such a heartbeat.
     has_no_remote_writes = remote_reports and all(
         report.term == term.number and not report.details["history"] for report in remote_reports.values()
     )

@@ -1,4 +1,4 @@
-"""The state that a member serves at ``/state``, including its restore journal.
+"""The state that a member serves at ``/state``, including the record of its last restore.
 
 During an apply, members that run different versions of Holdfast read each other's JSON. So the JSON keys must never
 change.
@@ -15,9 +15,9 @@ NO_CLUSTER = "00000000-0000-0000-0000-000000000000"
 # Galera's record of the last primary component (the group of members that had a quorum). It consists of this member's
 # node UUID, the component's id, and the node UUIDs of all its members. A node UUID changes at every restart.
 LastView = tuple[str, str, frozenset[str]]
-# The phases of a restore. Their order is `PREPARED`, `decision.RESTORES`, `RESTORED`, `DONE`.
+# The phases of a restore. Their order is `PREPARED`, `decision.RESTORING`, `RESTORED`, `DONE`.
 PREPARED, RESTORED, DONE = "prepared", "restored", "done"
-# The phase that a member reports when it cannot read its journal.
+# The phase that a member reports when it cannot read the record of its last restore.
 DAMAGED = "damaged"
 # The `MemberState.reason` of a member whose server runs outside a primary component.
 NO_QUORUM = "runs without a quorum"
@@ -71,7 +71,7 @@ class Restore:
     - ``old_history``: the history that the restore ends.
     - ``target`` and ``target_time``: the recovery target that the request resolves to, and its time.
     - ``description``: the DROP statement before which the recovery ends, if one was requested. In the phase
-      `DAMAGED`, it is the error that reading the journal gave.
+      `DAMAGED`, it is the reason why the record cannot be read.
     - ``host``: the host that restores the data.
     - ``last_host``: the host that stops last, and so has the last commit of the old history.
     - ``previous``: the restore before this one.
@@ -159,19 +159,19 @@ class MemberState:
     arbitrators: tuple[str, ...] = ()
     writer: str = ""
     read_only: bool = False
-    # Why the other members must not rely on it (`guard.py`).
+    # Why the others must not rely on this member (`guard.py`).
     trouble: str = ""
-    # A description of a change that it has been applying for a long time, or "" (`survey.py`).
+    # A description of a change that the member has been applying for a long time, or "" (`survey.py`).
     slow_change: str = ""
     tables: UnsafeTables = NO_TABLES
     drift: Drift | None = None
     # The folders in which repairs have kept old data.
     quarantines: tuple[str, ...] = ()
-    # The following fields are set while it waits for the others. A clean stop leaves no ``last_view``.
+    # The following fields are set while the member waits for the others. A clean stop leaves no ``last_view``.
     last_view: LastView | None = None
-    # Whether it is known to have had all changes during ``last_view``.
+    # Whether the member is known to have been in sync with the primary component in ``last_view``.
     was_synced: bool = False
-    # The members that an operator has declared lost on this host.
+    # The members that an operator has declared lost, by a command run on this host.
     lost_members: frozenset[str] = frozenset()
     seed: SeedingProgress | None = None
     # The following fields are set while its server starts. ``started_s`` is a monotonic time.

@@ -25,7 +25,7 @@ from holdfast.host.waiting import FOREVER, polls
 from .certification import CertificationWait
 from .corruption import CorruptionDetector
 from .datadir import list_quarantines
-from .decision import BUSY, READY, RESTORES, RUNS, is_stranded
+from .decision import BUSY, READY, RESTORING, RUNS, is_stranded
 from .drift import DriftCheck
 from .facts import (
     DATA,
@@ -61,8 +61,8 @@ METRICS_INTERVAL_S = 5.0
 # A member without a quorum waits this long for the others to return. Then it checks whether they are waiting for it.
 QUORUM_WAIT_S = 5.0
 # The server is killed after this many consecutive checks show that the others serve without it. After a network
-# partition it rejoins sooner. But it never rejoins by itself after a failed state transfer, or after the others have
-# evicted it for inconsistent data.
+# partition it rejoins before this limit is reached. But it never rejoins by itself after a failed state transfer, or
+# after the others have evicted it for inconsistent data.
 MAX_LEFT_OUT_CHECKS = 3
 _VARIABLES = (
     "wsrep_cluster_status",
@@ -74,13 +74,13 @@ _VARIABLES = (
     "wsrep_local_recv_queue",
 )
 _VARIABLE_NAMES = ", ".join(map(quoted, _VARIABLES))
-_STATUS = f"""SELECT JSON_SET(JSON_OBJECTAGG(LOWER(VARIABLE_NAME), VARIABLE_VALUE),
+_STATUS_QUERY = f"""SELECT JSON_SET(JSON_OBJECTAGG(LOWER(VARIABLE_NAME), VARIABLE_VALUE),
     '$.read_only', IF(@@read_only, 'ON', 'OFF'),
     '$.stands_aside', IF(@@wsrep_provider_options LIKE '%gcs.fc_limit = {NO_FC_LIMIT};%', 'ON', 'OFF'))
     FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_VARIABLE_NAMES})"""  # noqa: S608
 # The members are read from this table, and not from the variable wsrep_incoming_addresses. When two members join at
 # the same time, that variable on one of them may never list the other.
-_MEMBERS = "SELECT node_name FROM mysql.wsrep_cluster_members"
+_MEMBERS_QUERY = "SELECT node_name FROM mysql.wsrep_cluster_members"
 _CREATE_WRITER_TABLE = (
     "CREATE DATABASE IF NOT EXISTS holdfast",
     "CREATE TABLE IF NOT EXISTS holdfast.writer (id TINYINT PRIMARY KEY, name VARCHAR(255) NOT NULL) ENGINE=InnoDB",
@@ -89,7 +89,7 @@ _CREATE_WRITER_TABLE = (
 
 
 class MemberMonitor:
-    """This host's member. One thread polls its server, and other threads answer requests."""
+    """The monitor of this host's member. One thread polls the server, and other threads answer requests."""
 
     def __init__(self, facts: GaleraFacts, session: Session) -> None:
         self.facts, self.guard, self.survey = facts, StuckServerGuard(facts), ServerSurvey(facts.parameters_file)
@@ -99,7 +99,7 @@ class MemberMonitor:
         self._metrics: list[str] = []
         self._variables: dict[str, str] = {}
         self._certification: CertificationWait | None = None
-        self._served_s = self._donor_seen_s = self._donor_asked_s = time.monotonic()
+        self._quorum_wait_started_s = self._donor_seen_s = self._donor_asked_s = time.monotonic()
         self._down_reason = "does not run"
         self._left_out_checks = 0
         # While this member is corrupt: the replica that can take its clients, if there is one.
@@ -131,11 +131,11 @@ class MemberMonitor:
             self._watch_joiner()
             return
         if server.serves:
-            self._served_s, self._left_out_checks = time.monotonic(), 0
+            self._quorum_wait_started_s, self._left_out_checks = time.monotonic(), 0
             self._record_membership(server, view_id)
-        elif not server.is_primary and time.monotonic() - self._served_s > QUORUM_WAIT_S:
-            self._served_s = time.monotonic()
-            self._rejoin()
+        elif not server.is_primary and time.monotonic() - self._quorum_wait_started_s > QUORUM_WAIT_S:
+            self._quorum_wait_started_s = time.monotonic()
+            self._kill_if_unable_to_rejoin()
 
     def _read_variables(self) -> dict[str, str]:
         """Return the status variables. Raises HostError.
@@ -143,7 +143,7 @@ class MemberMonitor:
         They cannot be read while Galera certifies a large transaction. The previous values are returned meanwhile.
         """
         try:
-            self._variables = json.loads(self._session.query(_STATUS)[0])
+            self._variables = json.loads(self._session.query(_STATUS_QUERY)[0])
             self._certification = None
         except TimedOutError:
             # Reuse the old variables only if the server was serving. In that case the caller goes on to read tables,
@@ -157,18 +157,18 @@ class MemberMonitor:
         return self._variables
 
     def _query_status(self) -> ServerStatus:
-        status = self._read_variables()
+        variables = self._read_variables()
         writer, members = "", []
-        if status.get("wsrep_cluster_status") == "Primary" and status.get("wsrep_ready") == "ON":
+        if variables.get("wsrep_cluster_status") == "Primary" and variables.get("wsrep_ready") == "ON":
             try:
                 writer = "".join(self._session.query("SELECT name FROM holdfast.writer"))
-                members = self._session.query(_MEMBERS)
+                members = self._session.query(_MEMBERS_QUERY)
             except SqlError as error:
                 if error.code not in MISSING_OBJECT_ERRORS:
                     raise
                 for statement in _CREATE_WRITER_TABLE:
                     self._session.query(statement, timeout_s=10.0)
-        return parse_server_status(status, members, writer)
+        return parse_server_status(variables, members, writer)
 
     def _claim_writer_role(self, server: ServerStatus) -> None:
         """Become the writer, unless another member claimed first: all members apply only the first claim."""
@@ -189,8 +189,8 @@ class MemberMonitor:
         others = fetch_states(self.facts, [name for name in self.facts.other_members if name in server.members])
         return min(healthy_replicas(others), default="")
 
-    def _rejoin(self) -> None:
-        """Kill a server without a quorum that would never get one by itself; systemd starts it again."""
+    def _kill_if_unable_to_rejoin(self) -> None:
+        """Kill the server if it cannot regain a quorum by itself; systemd starts it again."""
         others = fetch_states(self.facts, self.facts.other_members).values()
         phases = [state.phase for state in others]
         self._left_out_checks = self._left_out_checks + 1 if is_left_out(self.facts.host, others) else 0
@@ -205,8 +205,8 @@ class MemberMonitor:
         A joining server never reports the phase `READY`. When the donors come back, they wait for that report before
         they bootstrap the cluster, so they would wait forever.
         """
-        starting, now_s = self._read_starting_state(), time.monotonic()
-        pid = starting.joiner_pid
+        starting_state, now_s = self._read_starting_state(), time.monotonic()
+        pid = starting_state.joiner_pid
         # A joiner that has received a complete SST needs no donor any more, and may have the last copy of the data.
         if pid in (None, server_pid()) or (SST_RECEIVED_FILE.exists() and (DATA / INCOMPLETE_MARKER_FOLDER).exists()):
             self._donor_seen_s = now_s
@@ -215,7 +215,7 @@ class MemberMonitor:
             self._donor_asked_s = now_s
             if RUNS in phases:
                 self._donor_seen_s = now_s
-            elif is_stranded(phases, now_s - max(self._donor_seen_s, starting.started_s or 0.0)):
+            elif is_stranded(phases, now_s - max(self._donor_seen_s, starting_state.started_s or 0.0)):
                 kill_server(pid, "waits for a state transfer, and no donor is left")
 
     def _read_starting_state(self) -> MemberState:
@@ -249,7 +249,7 @@ class MemberMonitor:
         """
         with suppress(HostError), closing(Session()) as session:
             session.query("SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1")
-            session.query(_MEMBERS, RECORD_MEMBERS_S)
+            session.query(_MEMBERS_QUERY, RECORD_MEMBERS_S)
             records.write(self.facts.membership_file, membership)
 
     def role(self) -> str:
@@ -294,11 +294,10 @@ class MemberMonitor:
 
     def _build_server_state(self, ended_histories: frozenset[str]) -> MemberState:
         starting_state, server = self._read_starting_state(), self._server
-        if starting_state.phase in (READY, RESTORES):
+        if starting_state.phase in (READY, RESTORING):
             return starting_state
         if server is None or time.monotonic() - self._status_at_s > STATUS_VALID_S:
-            # If the server has already joined the cluster, it is hanging, and the state that its start published is
-            # stale.
+            # If the server has already joined the cluster, it is hanging, and ``starting_state`` is stale.
             hang_reason = ", and ".join(filter(None, ("hangs: it does not answer", self.guard.describe_trouble())))
             return MemberState(BUSY, reason=hang_reason) if self.guard.is_member else starting_state
         return MemberState(
@@ -326,7 +325,7 @@ class StatusHandler(BaseHTTPRequestHandler):
 
     def __init__(self, member: MemberMonitor, connection: ssl.SSLSocket) -> None:
         self.member = member
-        # This answers the request. The handler needs neither the client's address nor a server.
+        # The base constructor answers the request. It needs neither the client's address nor an HTTP server object.
         super().__init__(connection, ("", 0), None)  # type: ignore[arg-type]
 
     def do_GET(self) -> None:
@@ -366,8 +365,8 @@ class StatusHandler(BaseHTTPRequestHandler):
 def main(facts: GaleraFacts) -> None:
     """Poll the server and answer requests, until systemd stops this daemon."""
     member = MemberMonitor(facts, Session())
-    server = peers.TlsServer(facts.tls_folder, partial(StatusHandler, member), REQUEST_TIMEOUT_S, mutual=False)
-    server.listen((facts.members[facts.host], facts.status_port))
+    https_server = peers.TlsServer(facts.tls_folder, partial(StatusHandler, member), REQUEST_TIMEOUT_S, mutual=False)
+    https_server.listen((facts.members[facts.host], facts.status_port))
     member.guard.start()
     peers.run_in_background(member.survey.watch)
     peers.run_in_background(CorruptionDetector().watch)

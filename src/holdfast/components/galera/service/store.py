@@ -57,5 +57,5 @@ def read_catalog(facts: GaleraFacts, folder: str | None = None) -> tuple[tuple[C
 
 
 def _folder_options(folder: str | None) -> tuple[str, ...]:
-    """Return the options that select another site's folder in the storages."""
+    """Return the options that select the folder of another site's backups."""
     return ("--from", folder) if folder else ()

@@ -1,7 +1,7 @@
 """Routines, views, triggers and events, which our dumps leave out.
 
-Applications control the text of these objects. The command-line client that loads a dump splits statements by other
-rules than the server does. So an application could hide a statement in a definition, and the client would run it.
+Applications control the text of these objects. The command-line client that loads a dump splits statements
+differently from the server. So an application could hide a statement in a definition, and the client would run it.
 This module copies the objects through a `Session` instead, which sends each definition whole, as one statement.
 """
 

@@ -1,7 +1,7 @@
 """Decide what a member does when it is alive but stuck.
 
-Galera evicts only silent members. A member that stays but applies nothing stops all writes by flow control. So it
-withdraws by itself, provided that the healthy members keep a quorum without it:
+Galera evicts only silent members. If a member stays connected but applies no changes, flow control pauses all writes.
+So such a member withdraws, provided that the healthy members keep a quorum without it:
 
 - If it cannot keep up, it *stands aside*: it lifts its own flow control limit, and serves no clients until it has
   caught up. ``wsrep_desync`` cannot be used for this, because flow control blocks that request too.
@@ -22,8 +22,9 @@ REPORT_PAUSING_AFTER_S, STAND_ASIDE_AFTER_S = 1.0, 3.0
 # The leaky bucket of `update_pausing` drains this many times faster than it fills. So its level rises only if the
 # member pauses the others for more than 3/4 of the time.
 LEAK_FACTOR = 3
-# A member that stands aside but still pauses the others is killed after this time. It is long, because the pause ends
-# only when the current change is applied, and a kill during a schema change makes an SST necessary.
+# A member that stands aside but still pauses the others is killed after this time. The wait is long, because the
+# pause ends only when the current change is applied, and a kill during a schema change makes a full state transfer
+# necessary.
 STILL_PAUSING_S = 30.0
 # How long the receive queue must stay short before the member serves again.
 CAUGHT_UP_S = 5.0

@@ -42,7 +42,7 @@ _COUNTERS = """SELECT SUM(IF(VARIABLE_NAME LIKE 'WSREP%', VARIABLE_VALUE, 0)),
 _APPLIERS = """SELECT CONCAT(ID, ' ', LEFT(INFO, 200)) FROM information_schema.PROCESSLIST
     WHERE USER = 'system user' AND INFO IS NOT NULL AND STATE NOT LIKE 'wsrep applier%'"""
 # Captures only the start of a statement, which contains no user data.
-_CHANGE = re.compile(
+_STATEMENT_START = re.compile(
     r"\d+ \s*((?:(?:ALTER|OPTIMIZE) TABLE|CREATE (?:UNIQUE )?INDEX|DELETE FROM|INSERT INTO|UPDATE) [\w$.`-]+)",
     re.IGNORECASE,
 )
@@ -59,7 +59,7 @@ def find_unsafe_tables(session: Session) -> list[tuple[str, str, str, str]]:
 
 
 def summarize_tables(tables: Sequence[tuple[str, str, str, str]]) -> UnsafeTables:
-    """Format the result of `find_unsafe_tables` for `status`."""
+    """Format the result of `find_unsafe_tables` for `holdfast status`."""
     unreplicated = [
         f"{database}.{name} ({engine}, {rows} rows here)"
         for database, name, engine, rows in tables
@@ -71,7 +71,7 @@ def summarize_tables(tables: Sequence[tuple[str, str, str, str]]) -> UnsafeTable
 
 def describe_long_change(appliers: Collection[str]) -> str:
     """Describe the change that is being applied; "" if none. ``appliers`` has "ID STATEMENT" for each thread."""
-    statements = (match[1] for applier in sorted(appliers) if (match := _CHANGE.match(applier)))
+    statements = (match[1] for applier in sorted(appliers) if (match := _STATEMENT_START.match(applier)))
     return next(statements, "a large change" if appliers else "")
 
 
@@ -82,14 +82,14 @@ def limit_temporary_files(session: Session, options: Mapping[str, str]) -> None:
     limit that the user has set in ``options`` is left alone. Raises HostError, OSError.
     """
     folder = Path(options.get("tmpdir", "/tmp").strip("'").partition(":")[0])  # noqa: S108
-    # This service has a private /tmp and /var/tmp, so the folder may not exist here. Its parents are on the same
-    # disk.
+    # This service has a private /tmp and /var/tmp, so the folder may not exist here. In that case, use the
+    # disk of its nearest existing parent.
     device = next(path for path in (folder, *folder.parents) if path.exists()).stat().st_dev
     if "max_tmp_total_space_usage" in options or device != DATA.stat().st_dev:
         return
     ((limit_bytes, used_bytes),) = session.rows(_TEMPORARY_SPACE, TIMEOUT_S)
-    share_bytes = (shutil.disk_usage(DATA).free + int(used_bytes)) // 2
-    new_limit_bytes = max(share_bytes // TEMPORARY_STEP_BYTES, 1) * TEMPORARY_STEP_BYTES
+    half_free_bytes = (shutil.disk_usage(DATA).free + int(used_bytes)) // 2
+    new_limit_bytes = max(half_free_bytes // TEMPORARY_STEP_BYTES, 1) * TEMPORARY_STEP_BYTES
     if new_limit_bytes != int(limit_bytes):
         session.query(f"SET GLOBAL max_tmp_total_space_usage = {new_limit_bytes}", TIMEOUT_S)
 
@@ -101,9 +101,9 @@ class ServerSurvey:
     - ``tables``: the unsafe tables that the last scan found.
     """
 
-    def __init__(self, parameters: Path) -> None:
+    def __init__(self, parameters_file: Path) -> None:
         self.slow_change, self.tables = "", NO_TABLES
-        self._session, self._parameters = Session(), parameters
+        self._session, self._parameters_file = Session(), parameters_file
         self._position = self._schema_change_count = ""
         self._appliers = set[str]()
         self._scanned_at_s = -math.inf
@@ -113,7 +113,7 @@ class ServerSurvey:
         for _ in polls(FOREVER, POLL_S):
             try:
                 self._poll()
-                limit_temporary_files(self._session, read_options(self._parameters))
+                limit_temporary_files(self._session, read_options(self._parameters_file))
             except (HostError, OSError):
                 # The server may come back with different data. Forgetting the count forces a new scan of the tables.
                 self.slow_change = self._schema_change_count = ""

@@ -64,7 +64,7 @@ def assess(facts: GaleraFacts) -> None:
 def compare_with_archive(
     catalog: Sequence[CatalogEntry], history: str, last_transaction: int, synced_at: float
 ) -> str:
-    """Describe whether the backups have later transactions of this member's ``history``, or a later history."""
+    """Describe whether the backups have newer data than this member, in its own ``history`` or in a later one."""
     if not catalog:
         return "there is no archived binlog to compare with"
     newer_times = []

@@ -22,7 +22,7 @@ from .state import MemberState
 
 TIMEOUT_S = 20.0
 # Every router notices a change within this time, as it checks three times a second.
-ROUTERS_S = 0.5
+ROUTER_NOTICE_S = 0.5
 # The time limit for draining. New sessions wait at the routers for at most 5 s. Both the draining and the next
 # writer's takeover must fit into those 5 s.
 DRAIN_S = 2.5
@@ -40,8 +40,8 @@ def switch_over(facts: GaleraFacts, session: Session, target: str) -> str:
     new_writer = choose_successor(fetch_states(facts, facts.other_members), target)
     try:
         persistent_ids = find_persistent_sessions(session)
-        records.write(facts.drain_file, DrainMarker(time.monotonic() + ROUTERS_S + 2 * DRAIN_S))
-        time.sleep(ROUTERS_S)
+        records.write(facts.drain_file, DrainMarker(time.monotonic() + ROUTER_NOTICE_S + 2 * DRAIN_S))
+        time.sleep(ROUTER_NOTICE_S)
         busy_count = drain(session, persistent_ids)
         change_writer(session, facts.host, new_writer)
     except HostError:
@@ -51,7 +51,7 @@ def switch_over(facts: GaleraFacts, session: Session, target: str) -> str:
         f"{new_writer} to become the writer", lambda: fetch_state(facts, new_writer).role == WRITER, TIMEOUT_S, 0.1
     )
     # Give the routers time to end the sessions that are still connected to this member.
-    time.sleep(3 * ROUTERS_S if busy_count else ROUTERS_S)
+    time.sleep(3 * ROUTER_NOTICE_S if busy_count else ROUTER_NOTICE_S)
     return f"{new_writer} is the writer now" + (f"; {busy_count} busy sessions were cut off" if busy_count else "")
 
 
@@ -100,7 +100,7 @@ def drain(session: Session, persistent_ids: set[str]) -> int:
 
 if __name__ == "__main__":
     try:
-        with closing(Session()) as connection:
-            print(switch_over(read_facts(sys.argv[1]), connection, "".join(sys.argv[2:3])))
+        with closing(Session()) as local_session:
+            print(switch_over(read_facts(sys.argv[1]), local_session, "".join(sys.argv[2:3])))
     except HostError as error:
         sys.exit(f"the switchover failed: {error}")

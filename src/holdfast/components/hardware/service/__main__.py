@@ -31,19 +31,19 @@ def read_stdout(*argv: str) -> str:
 
 
 def read_disks() -> Iterator[Device]:
-    """Yield every disk that smartctl finds, also behind MegaRAID controllers."""
+    """Yield every disk that smartctl finds, including those behind MegaRAID controllers."""
     try:
         scanned_disks = json.loads(read_stdout("smartctl", "--json", "--scan-open")).get("devices", ())
     except QUERY_ERRORS as error:
         yield Device("disk", unreadable=str(error))
         return
     for scanned_disk in scanned_disks:
-        path, kind = scanned_disk["name"], scanned_disk["type"]
+        path, device_type = scanned_disk["name"], scanned_disk["type"]
         # Disks behind a controller all have the controller's path. They differ in their type, such as "megaraid,3".
-        name = path.removeprefix("/dev/") + (f" {kind}" if "," in kind else "")
+        name = path.removeprefix("/dev/") + (f" {device_type}" if "," in device_type else "")
         try:
             yield smart.parse_disk(
-                name, json.loads(read_stdout("smartctl", "--json", "--all", "--device", kind, path))
+                name, json.loads(read_stdout("smartctl", "--json", "--all", "--device", device_type, path))
             )
         except QUERY_ERRORS as error:
             yield Device("disk", name, unreadable=str(error))

@@ -30,7 +30,7 @@ def take_snapshot(devices: Sequence[Device], now_s: float) -> Snapshot:
 
 def add_snapshot(history: Sequence[Snapshot], current: Snapshot) -> list[Snapshot]:
     """Return the history without expired snapshots, and with ``current`` added if the last one is a day old."""
-    retained_snapshots = [entry for entry in history if 0 <= current["at_s"] - entry["at_s"] <= RETENTION_S]
+    retained_snapshots = [snapshot for snapshot in history if 0 <= current["at_s"] - snapshot["at_s"] <= RETENTION_S]
     if retained_snapshots and current["at_s"] - retained_snapshots[-1]["at_s"] < DAY_S:
         return retained_snapshots
     return [*retained_snapshots, current]
@@ -44,8 +44,8 @@ def build_report(devices: Sequence[Device], history: Sequence[Snapshot], now_s: 
     readable now than earlier in that week.
     """
     snapshots = [*history, take_snapshot(devices, now_s)]
-    recent_snapshots = [entry for entry in snapshots if now_s - entry["at_s"] <= RECENT_S]
-    old_keys = {key for entry in snapshots if now_s - entry["at_s"] > RECENT_S for key in entry["values"]}
+    recent_snapshots = [snapshot for snapshot in snapshots if now_s - snapshot["at_s"] <= RECENT_S]
+    old_keys = {key for snapshot in snapshots if now_s - snapshot["at_s"] > RECENT_S for key in snapshot["values"]}
     device_reports = [
         asdict(device)
         | {"growth": {name: _growth(_series(recent_snapshots, device, name)) for name in device.counters}}
@@ -54,13 +54,13 @@ def build_report(devices: Sequence[Device], history: Sequence[Snapshot], now_s: 
     ]
     return {
         "at_s": now_s,
-        "disks_gone": max(entry["disks"] for entry in recent_snapshots) - snapshots[-1]["disks"],
+        "disks_gone": max(snapshot["disks"] for snapshot in recent_snapshots) - snapshots[-1]["disks"],
         "devices": device_reports,
     }
 
 
 def _series(history: Sequence[Snapshot], device: Device, name: str) -> list[tuple[float, float]]:
-    values = ((entry["at_s"], entry["values"].get(device.key, {})) for entry in history)
+    values = ((snapshot["at_s"], snapshot["values"].get(device.key, {})) for snapshot in history)
     return [(at_s, device_values[name]) for at_s, device_values in values if name in device_values]
 
 

@@ -40,7 +40,7 @@ def _read_memory(sysfs: Path) -> Iterator[Device]:
 
 
 def _read_sensors(sysfs: Path) -> Iterator[Device]:
-    """Yield for each chip only the sensor that is nearest to its limit. A processor has a sensor for every core."""
+    """Yield for each chip only the sensor that is nearest to its limit, because a processor has one per core."""
     for chip in sorted(sysfs.glob("class/hwmon/hwmon*")):
         if temperatures := list(_read_temperatures_c(chip)):
             temperature, critical_temperature = max(temperatures, key=lambda pair: pair[0] - pair[1])

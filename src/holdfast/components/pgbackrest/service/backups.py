@@ -48,7 +48,7 @@ from .wal import find_gaps, list_segments, set_archive_writable
 
 # LOCK allows one backup at a time. LAST_RUN_FILE holds the `LastRun` record that the probe reads.
 LOCK, LAST_RUN_FILE = SPOOL / "upkeep.lock", SPOOL / "note.json"
-# WAL that is still missing after this time counts as lost, because a returning repository catches up in a minute.
+# WAL that is still missing after this time counts as lost, because a repository needs only a minute to catch up.
 WAL_LOST_AFTER_S = 600.0
 # After this long without a backup, a backup may fill the disk beyond BACKUPS_REFUSED_PERCENT, up to the level at
 # which the repository refuses WAL (DISK_NEARLY_FULL_PERCENT).
@@ -87,7 +87,7 @@ class BackupState:
     - ``gaps_checked_at``, ``verified_at``: the last search for gaps in the WAL, and the last check of all files.
     - ``damaged_label``: the label of a backup in which the last check of all files found damage.
     - ``damaged_segments``: the number of damaged WAL segments that the same check found.
-    - ``fault``: why the latest backup cannot be relied on, or "".
+    - ``fault``: why the newest backup cannot be relied on, or "".
     """
 
     error: str = ""
@@ -128,7 +128,7 @@ def back_up_now() -> None:
 
 
 def run_due_backups(schedule: str, term_file: str = "") -> None:
-    """Make the backups that are due, unless one is running. ``term_file``: a file that changes at a site switch."""
+    """Make the backups that are due, unless one is running. ``term_file`` is modified at each site switch."""
     switched_at = Path(term_file).stat().st_mtime if Path(term_file).is_file() else 0.0
     limit_archives()
     with suppress(locks.LockBusyError), locks.hold_lock(LOCK, 0):
@@ -171,7 +171,7 @@ def local_folders() -> dict[int, Path]:
 def limit_archives() -> None:
     """Make local repositories refuse WAL while their disk is nearly full.
 
-    All repositories receive the same WAL, so that WAL would otherwise fill the disks of all their hosts at once.
+    All repositories receive the same WAL, which would otherwise fill the disks of all their hosts at once.
     """
     for folder in local_folders().values():
         set_archive_writable(folder, is_writable=disks.used_percent(folder) < DISK_NEARLY_FULL_PERCENT)
@@ -307,13 +307,13 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     keep_s = read_config(REPOSITORY_CONFIG).getint("global", option) * DAY_S
     # Normally a long pause between backups extends the retention period. On a full disk it must not, because backups
     # can resume only after old ones have expired.
-    start = retention_start(() if is_disk_full else clean_ends.values(), time.time(), keep_s)
+    cutoff = retention_start(() if is_disk_full else clean_ends.values(), time.time(), keep_s)
     full_labels = [backup["label"] for backup in backups if backup["type"] == "full"]
     # The oldest backup to keep is the last full one without a fault that ended before the retention period began.
-    early_indexes = [index for index, label in enumerate(full_labels) if clean_ends.get(label, inf) < start]
+    old_indexes = [index for index, label in enumerate(full_labels) if clean_ends.get(label, inf) < cutoff]
     # With a count above the number of full backups, pgBackRest removes only what aborted backups have left.
-    count = len(full_labels) - early_indexes[-1] if early_indexes else len(full_labels) + 1
-    retention = (f"--{option}-type=count", f"--{option}={count}")
+    keep_count = len(full_labels) - old_indexes[-1] if old_indexes else len(full_labels) + 1
+    retention = (f"--{option}-type=count", f"--{option}={keep_count}")
     pgbackrest(REPOSITORY_CONFIG, stanza, f"--repo={number}", *retention, "expire", timeout_s=DATA_STALL)
 
 
@@ -334,7 +334,7 @@ def run_within_disk_limit(config_path: Path, stanza: str, number: int, *argument
             limit_percent = DISK_NEARLY_FULL_PERCENT
 
     def check_disk() -> str:
-        # Normally the upkeep timer causes `limit_archives` to run, but that timer does not fire during a backup.
+        # `limit_archives` normally runs from a timer, but that timer does not fire during a backup.
         limit_archives()
         return disks.find_backup_obstacle(folder, limit_percent) if folder else ""
 
@@ -360,7 +360,7 @@ def back_up(stanza: str, number: int, kind: str) -> None:
         raise HostError(NO_PRIMARY)
     healthy_sources = [source for source in sources if is_known_uncorrupted(stanza, source)]
     suspect_sources = [source for source in sources if source not in healthy_sources]
-    # Resuming an aborted backup reuses its pages unchecked. So do not resume if they may be from a corrupt member.
+    # A resumed backup does not recheck the pages already copied, which may have come from a corrupt member.
     argv = (f"--repo={number}", f"--type={kind}", *(("--no-resume",) if suspect_sources else ()), "backup")
     with NamedTemporaryFile("w", dir=SPOOL) as file:
         config_path = Path(file.name)

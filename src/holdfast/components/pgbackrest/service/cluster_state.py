@@ -1,6 +1,6 @@
 """Copy the cluster's encrypted state into the backup repositories, so that it survives the loss of all servers.
 
-The state in a repository may contain the only remaining copy of the key that encrypts its backups. So only a cluster
+The state in a repository may contain the only remaining copy of the key to the backups there. So only a cluster
 that has the same backup key may replace that state. The backup key identifies the owner well, because it is never
 rotated. The recovery key cannot be used for this: it can change, and no server has it.
 """
@@ -63,7 +63,7 @@ def upload_state() -> None:
         return
     success = UploadResult((STATE / "current").stat().st_mtime_ns)
     previous_results = records.read_or(dict[int, UploadResult], UPLOAD_RESULTS_FILE, {})
-    # A file vanishes if an operator is changing the state right now. The next upkeep copies the new state.
+    # A file vanishes if an operator is changing the state right now. The next run copies the new state.
     with suppress(FileNotFoundError):
         results = {
             repo_number: success if previous_results.get(repo_number) == success else upload(repo_number, success)
@@ -87,7 +87,7 @@ def upload(repo_number: int, success: UploadResult) -> UploadResult:
 def claim_repository(repo_number: int) -> bool:
     """Claim a repository if it has no owner, and return whether this cluster owns it. Raises HostError.
 
-    A repository that has backups which were made with another key is not claimed.
+    A repository is not claimed if its backups were made with another key.
     """
     if OWNER_FILE in list_entries(repo_number):
         return can_decrypt(repo_number, OWNER_FILE)

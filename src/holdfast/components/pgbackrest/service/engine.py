@@ -82,7 +82,7 @@ def repository_identity(config_path: Path, repo_number: int) -> str:
 
 
 def read_restore_tests() -> dict[str, dict[str, RestoreTest]]:
-    """Return the last restore tests on this host, by stanza and `repository_identity` of the repository."""
+    """Return the last restore tests on this host, by stanza and then by `repository_identity`."""
     return records.read_or(dict[str, dict[str, RestoreTest]], RESTORE_TESTS_FILE, {})
 
 

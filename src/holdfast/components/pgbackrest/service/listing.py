@@ -64,7 +64,7 @@ class Listing:
 
 
 def list_repositories(thorough: bool = False, folder: str = "") -> list[Listing]:
-    """List every repository, in parallel because an unreachable one is slow to fail.
+    """List the backups in every repository. The queries run in parallel, because a failing one is slow.
 
     ``folder`` selects another site's off-site backups. For ``thorough``, see `list_repository`.
     """

@@ -8,7 +8,7 @@ from holdfast.host.collectors import Data, read_host_state, read_mtimes
 
 
 def collect(databases: Mapping[str, Mapping[str, Any]], standby_file: str, state: Mapping[str, Any]) -> Data:
-    """Return the state of each local database, and the result of `read_host_state` for the options in ``state``.
+    """Examine each local database, and call `read_host_state` with the keyword arguments in ``state``.
 
     ``standby_file`` exists at a standby site. Such a site makes no backups, so the result has only the current time.
     """
@@ -22,12 +22,12 @@ def _examine(data_folder: str, given_file: str, missed_files: Mapping[str, str])
 
     - ``copy``: when the restored copy for inspection was started.
     - ``given``: when the last partial restore ended. Such a restore touches ``given_file``.
-    - ``waits``: since when the oldest segment has been waiting to be archived.
+    - ``waits``: when the oldest unarchived segment became ready for archiving.
     - ``misses``: for each repository that lacks some WAL, when its marker in ``missed_files`` was written.
     """
     patterns = {"copy": f"{data_folder}-copy/postmaster.pid", "given": given_file}
     misses = {}
-    # Only a leader archives WAL. Segments that wait on a replica date from when it was the leader.
+    # Only a leader archives WAL. A replica's unarchived segments are left over from its time as leader.
     if Path(data_folder, "postmaster.pid").exists() and not Path(data_folder, "standby.signal").exists():
         patterns["waits"] = f"{data_folder}/pg_wal/archive_status/*.ready"
         # A marker's content is not read, because a marker that was created on a full disk is empty.

@@ -26,7 +26,7 @@ from .listing import NO_BACKUP_ERRORS, Listing, list_repositories, list_reposito
 from .restored_copy import copy_of, read_copy_settings, restore_into
 
 UNIT = "pgbackrest-proof.service"
-# How long to wait for the WAL of commits from before the test to reach the repository.
+# How long a test waits for the repository to receive the WAL of all earlier commits.
 ARCHIVE_TIMEOUT_S = 180.0
 SQL_TIMEOUT_S = 300.0
 
@@ -39,8 +39,8 @@ def last_test_results() -> list[tuple[str, RestoreTest]]:
 def run_restore_tests() -> None:
     """Test one repository of each database on this host, and record the result. A leader with replicas is skipped."""
     started_at, tests = time.time(), read_restore_tests()
-    for stanza, database in read_copy_settings().items():
-        if database.host_count > 1 and is_leader(stanza):
+    for stanza, settings in read_copy_settings().items():
+        if settings.host_count > 1 and is_leader(stanza):
             print(f"{stanza}: {restore_tests.ON_LEADER_MESSAGE}")
             continue
         listings = [listing for listing in list_repositories() if listing.stanza == stanza]
@@ -69,8 +69,8 @@ def restore_and_read(stanza: str, number: int) -> str:
     """Restore a repository's newest state, read all tables, and return a summary. Raises HostError."""
     committed_at = last_commit_time(stanza)
     backups = wait_for_wal(stanza, number, committed_at).backups
-    database = read_copy_settings()[stanza]
-    check_arguments = [argument for pair in database.check_queries.items() for argument in pair]
+    settings = read_copy_settings()[stanza]
+    check_arguments = [argument for pair in settings.check_queries.items() for argument in pair]
     publish_result = partial(record_test_result, stanza, number, backups[-1]["label"])
     copy = copy_of(stanza, "proof")
     with (
@@ -78,7 +78,7 @@ def restore_and_read(stanza: str, number: int) -> str:
         restore_tests.publishing_result(publish_result),
     ):
         restore_into(folder, stanza, "latest", "--repo", str(number))
-        report = json.loads(run(database.program, "check", str(folder), *check_arguments))
+        report = json.loads(run(settings.program, "check", str(folder), *check_arguments))
     data_end = restored_until(report["until"], backups)
     if data_end < committed_at:
         raise HostError(

@@ -38,7 +38,7 @@ def read_copy_settings() -> dict[str, CopySettings]:
 
 
 def copy_of(stanza: str, purpose: str) -> RestoredCopy:
-    """Return a copy of a database. Its folder, DATA_DIRECTORY-``purpose``, is on the disk of the data directory."""
+    """Return the `RestoredCopy` in DATA_DIRECTORY-``purpose``, which is on the same disk as the data directory."""
 
     def stop(folder: Path) -> None:
         if (folder / "PG_VERSION").exists():

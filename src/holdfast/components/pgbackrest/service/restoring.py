@@ -30,7 +30,7 @@ from .engine import (
 )
 from .flags import faults_of, read_test_results
 from .listing import no_backup_reason
-from .wal import LAST_SEGMENT, STORED_SEGMENT, WAL_FOLDER, find_gaps, list_folders, list_segments
+from .wal import MAX_SEGMENT_NAME, SEGMENT_FOLDER, STORED_SEGMENT, find_gaps, list_folders, list_segments
 
 # The status codes of a healthy repository without a backup of a database: no such stanza, or only WAL.
 NO_BACKUP_CODES = (1, 2)
@@ -46,7 +46,7 @@ class TimelineHistory:
     """The ancestry of a ``timeline``. ``text`` is the content of its history file.
 
     The history applies only to backups that started before ``valid_until``. A later backup on another timeline shows
-    that this timeline was abandoned, and a restore must then fail instead of reaching it from an older backup.
+    that this timeline was abandoned. A restore must then fail, rather than follow this timeline from an older backup.
     """
 
     timeline: int = 0
@@ -82,7 +82,7 @@ def restore(
     - ``repository``: the only repository to use, for a restore test. Its newest backup is then used even if it is
       flagged as bad.
     - ``require_all``: fail unless every repository answers.
-    - ``lineage``: JSON that is only copied into `ARCHIVE_END_FILE`. The program that replays the WAL uses it to
+    - ``lineage``: JSON that is copied unread into `ARCHIVE_END_FILE`. The program that replays the WAL uses it to
       check that it has followed no abandoned timeline.
     """
     if bool(target) != (target_type in ("time", "xid", "lsn")):
@@ -116,7 +116,7 @@ def restore(
     if folder and target_type == "time":
         # The other site may have written WAL that it never archived. So record the highest possible segment name:
         # a replay that runs out of WAL before the target time then counts as incomplete.
-        segment = LAST_SEGMENT
+        segment = MAX_SEGMENT_NAME
     # Recovery to the end of the WAL is pgBackRest's default, and needs no target action.
     recovery_options = [] if target_type == "latest" else [f"--type={target_type}", "--target-action=promote"]
     recovery_options += [f"--target={target}"] if target else []
@@ -162,7 +162,7 @@ def restore_first(
     timeline: int | None,
     config_path: Path,
 ) -> Info:
-    """Try the backups in order and return the first one that restores. Raises HostError if every one fails."""
+    """Try the backups in order until one is restored, and return that one. Raises HostError if all fail."""
     errors = []
     for number, backup in backups:
         arguments = [f"--pg1-path={data_dir}", "--delta", f"--repo={number}", f"--set={backup['label']}"]
@@ -190,7 +190,7 @@ def candidate_backups(
     timeline: int | None,
     histories: Mapping[int, TimelineHistory],
 ) -> dict[int, Info]:
-    """Return each repository's last backup before a target, newest first, because the newest needs the least WAL.
+    """Return each repository's last backup before a target, newest first: the newest needs the least WAL.
 
     pgBackRest itself would take the first repository's backup, however old.
     """
@@ -277,7 +277,9 @@ def newest_segment(
     archive_folder = f"archive/{stanza}/{archive['id']}"
     list_names = partial(list_folders, config_path, stanza, number)
     folders = (
-        name for name in list_names([archive_folder]) if WAL_FOLDER.fullmatch(name) and timeline_of(name) == timeline
+        name
+        for name in list_names([archive_folder])
+        if SEGMENT_FOLDER.fullmatch(name) and timeline_of(name) == timeline
     )
     for folder in sorted(folders, reverse=True):
         matches = map(STORED_SEGMENT.fullmatch, list_names([f"{archive_folder}/{folder}"]))
@@ -292,7 +294,7 @@ def restore_command(data_dir: str, stanza: str, numbers: Iterable[int], config_p
 
     pgBackRest's own command queries all repositories, and waits half a minute per file for an unreachable one. The
     returned command exits with 1 if the file does not exist. After any other error it retries, and finally exits with
-    200, which aborts the recovery. The server would take a status below 126 for the end of the WAL.
+    200, which aborts the recovery. The server would mistake an exit code below 126 for the end of the WAL.
     """
     options = f"--config={config_path} --pg1-path={data_dir} --stanza={stanza}"
     archive_get = f'{PGBACKREST} {options} --repo=$repo archive-get %f "%p"'
@@ -370,7 +372,7 @@ def timelines_in(data_dir: str, folder: str) -> list[int]:
     for number, stanza_info in infos.items():
         if archive := archive_of(stanza_info):
             names += list_folders(config_path, stanza, number, [f"archive/{stanza}/{archive['id']}"])
-    return sorted({timeline_of(name) for name in names if WAL_FOLDER.fullmatch(name)})
+    return sorted({timeline_of(name) for name in names if SEGMENT_FOLDER.fullmatch(name)})
 
 
 def last_backup_s(infos: Mapping[int, Info]) -> float:

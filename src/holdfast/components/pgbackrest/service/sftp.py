@@ -1,8 +1,8 @@
-"""List the directories of an SFTP repository through ssh.
+"""List the folders of an SFTP repository through ssh.
 
 pgBackRest's `repo-ls` queries each file separately, which costs one round trip for every WAL segment. The `sftp`
-command lists a folder at once, but rounds times to minutes. So this module implements the small part of SFTP version
-3 that a listing needs.
+command lists a whole folder in one go, but rounds times to minutes. So this module implements the small part of
+SFTP version 3 that a listing needs.
 """
 
 import struct
@@ -17,8 +17,8 @@ from holdfast.host.errors import HostError
 INIT, CLOSE, OPENDIR, READDIR, STATUS = 1, 4, 11, 12, 101
 OK, END_OF_FILE, NO_SUCH_FILE = 0, 1, 2
 VERSION = 3
-# Flags that say which attributes an entry has. SKIPPED_ATTRIBUTES maps the flag of each attribute that precedes the
-# times to the size of that attribute in bytes.
+# Flags that say which attributes an entry has. The size, owner and permissions come before the times and are
+# skipped. SKIPPED_ATTRIBUTES maps their flags to their lengths in bytes.
 SKIPPED_ATTRIBUTES, TIMES, EXTENDED = {0x1: 8, 0x2: 8, 0x4: 4}, 0x8, 0x80000000
 # Text that a login shell prints would be misread as the length of a huge packet, so the length is limited.
 MAX_PACKET_BYTES = 1 << 24
@@ -34,7 +34,7 @@ SSH_OPTIONS = (
 
 
 def list_folders(options: Mapping[str, str], folders: Sequence[str], timeout_s: float) -> dict[str, float]:
-    """Return the modification time of every entry in folders of a repository, by name. Raises HostError.
+    """Return the modification time of every entry in a repository's ``folders``, by name. Raises HostError.
 
     ``options`` are the repository's settings without the "repoN-" prefix. A missing folder counts as empty.
     """
@@ -58,23 +58,23 @@ def list_folders(options: Mapping[str, str], folders: Sequence[str], timeout_s: 
 class SftpSession:
     """An SFTP session with one request at a time. Raises OSError or struct.error when the connection is lost."""
 
-    def __init__(self, requests: IO[bytes], answers: IO[bytes]) -> None:
-        self._requests, self._answers = requests, answers
+    def __init__(self, requests: IO[bytes], replies: IO[bytes]) -> None:
+        self._requests, self._replies = requests, replies
 
     def request(self, packet_type: int, argument: bytes | None = None, number: int = 0) -> BytesIO | None:
         """Send a request; return the reply's body, or None for the statuses OK, END_OF_FILE and NO_SUCH_FILE.
 
         ``number`` is the request's ID, or for INIT the protocol version. Raises HostError for any other status.
         """
-        packet = struct.pack(">BI", packet_type, number) + (b"" if argument is None else _frame(argument))
-        self._requests.write(_frame(packet))
+        packet = struct.pack(">BI", packet_type, number) + (b"" if argument is None else _prefix_length(argument))
+        self._requests.write(_prefix_length(packet))
         self._requests.flush()
-        answer = BytesIO(_read_string(self._answers))
-        if struct.unpack(">BI", answer.read(5))[0] != STATUS:
-            return answer
-        if _read_uint32(answer) not in (OK, END_OF_FILE, NO_SUCH_FILE):
+        reply = BytesIO(_read_string(self._replies))
+        if struct.unpack(">BI", reply.read(5))[0] != STATUS:
+            return reply
+        if _read_uint32(reply) not in (OK, END_OF_FILE, NO_SUCH_FILE):
             raise HostError(
-                f"the SFTP server refuses to list the archive: {_read_string(answer).decode(errors='replace')}"
+                f"the SFTP server refuses to list the archive: {_read_string(reply).decode(errors='replace')}"
             )
         return None
 
@@ -82,23 +82,23 @@ class SftpSession:
         """Yield the name and modification time of each entry in a folder."""
         if open_reply := self.request(OPENDIR, folder.encode()):
             handle = _read_string(open_reply)
-            while answer := self.request(READDIR, handle):
-                yield from (_read_entry(answer) for _ in range(_read_uint32(answer)))
+            while reply := self.request(READDIR, handle):
+                yield from (_read_entry(reply) for _ in range(_read_uint32(reply)))
             self.request(CLOSE, handle)
 
 
-def _read_entry(answer: IO[bytes]) -> tuple[str, float]:
-    name, _long_name, flags = _read_string(answer), _read_string(answer), _read_uint32(answer)
-    answer.read(sum(size_bytes for flag, size_bytes in SKIPPED_ATTRIBUTES.items() if flags & flag))
-    _atime, mtime = (_read_uint32(answer), _read_uint32(answer)) if flags & TIMES else (0, 0)
+def _read_entry(reply: IO[bytes]) -> tuple[str, float]:
+    name, _long_name, flags = _read_string(reply), _read_string(reply), _read_uint32(reply)
+    reply.read(sum(size_bytes for flag, size_bytes in SKIPPED_ATTRIBUTES.items() if flags & flag))
+    _atime, mtime = (_read_uint32(reply), _read_uint32(reply)) if flags & TIMES else (0, 0)
     if flags & EXTENDED:
         # Each extension is a name and a value.
-        for _ in range(2 * _read_uint32(answer)):
-            _read_string(answer)
+        for _ in range(2 * _read_uint32(reply)):
+            _read_string(reply)
     return name.decode(errors="replace"), float(mtime)
 
 
-def _frame(data: bytes) -> bytes:
+def _prefix_length(data: bytes) -> bytes:
     return struct.pack(">I", len(data)) + data
 
 

@@ -31,7 +31,7 @@ PAGE_ERROR = re.compile(
 
 
 def reachable_sources(stanza: str) -> list[Source]:
-    """Return the members of a database, except those whose host is off: pgBackRest would wait minutes for each."""
+    """Return the members of a database, except unreachable ones, for which pgBackRest would wait minutes."""
     sources = dict[str, dict[str, str]]()
     for name, value in read_config(REPOSITORY_CONFIG)[stanza].items():
         prefix, _, option = name.partition("-")
@@ -71,7 +71,7 @@ def is_known_uncorrupted(stanza: str, source: Source) -> bool:
 
 
 def mark_corrupt_sources(stanza: str, sources: Sequence[Source], backup_output: str) -> str:
-    """Mark the members in whose files a backup has found damaged pages.
+    """Mark a member as corrupt if the backup found damaged pages in its files.
 
     Returns a description with the hosts and the first files, or "" if the output names none.
     """
@@ -96,7 +96,7 @@ def _marker_name(source: Source) -> str:
 def _run_repo_command(stanza: str, source: Source, *command: str, stdin_text: str = "") -> str:
     options = [f"--repo1-{option}={value}" for option, value in source.items() if option.startswith("host")]
     if options:
-        # The other host must ignore its own configuration, or it would apply the encryption of its first repository.
+        # The member's host must ignore its own configuration, or it would encrypt the marker like a backup.
         options.append("--repo1-host-config=/dev/null")
     options.append(f"--repo1-path={Path(source['path']).parent}")
     argv = (PGBACKREST, "--no-config", f"--stanza={stanza}", *options, *command)

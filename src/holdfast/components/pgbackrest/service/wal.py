@@ -17,13 +17,13 @@ from holdfast.host.waiting import FOREVER, polls
 from . import sftp
 from .engine import CONFIG_FOLDER, DATABASE_CONFIG, QUERY_TIMEOUT_S, SPOOL, is_leader, pgbackrest, read_config
 
-SEGMENT, LAST_SEGMENT = re.compile("[0-9A-F]{24}"), "F" * 24
-# The path of a segment in an archive is ARCHIVE_ID/WAL_FOLDER/STORED_SEGMENT. The same folders also contain backup
+SEGMENT, MAX_SEGMENT_NAME = re.compile("[0-9A-F]{24}"), "F" * 24
+# The path of a segment in an archive is ARCHIVE_ID/SEGMENT_FOLDER/STORED_SEGMENT. The same folders also hold backup
 # labels, partial segments, and files that are still being written.
-ARCHIVE_ID, WAL_FOLDER = re.compile(r"[\d.]+-\d+"), re.compile("[0-9A-F]{16}")
+ARCHIVE_ID, SEGMENT_FOLDER = re.compile(r"[\d.]+-\d+"), re.compile("[0-9A-F]{16}")
 STORED_SEGMENT = re.compile(r"([0-9A-F]{24})-[0-9a-f]{40}(\.\w+)?")
 PARALLEL_LISTINGS = 4
-# `pgbackrest-push` leaves a file STANZA.NUMBER here for each repository that has missed WAL.
+# `pgbackrest-push` leaves a marker file STANZA.REPO_NUMBER here for each repository that has missed WAL.
 MISSED_FOLDER = SPOOL / "missed"
 REFILL_INTERVAL_S = 10
 
@@ -71,7 +71,7 @@ def archive_again(marker: Path, stanza: str, repo_number: int) -> None:
     # Remove the marker before listing again, so that WAL archived from now on also goes to this repository.
     marker.unlink()
     for status_file in find_missing_wal(wal_folder, stanza, repo_number):
-        # The probe takes the status file's mtime as the time since which the segment has waited to be archived.
+        # The probe uses the status file's mtime to tell how long the segment has been waiting.
         status_file.touch()
         files.move(status_file, status_file.with_suffix(".ready"))
 
@@ -80,7 +80,7 @@ def find_missing_wal(wal_folder: Path, stanza: str, repo_number: int) -> list[Pa
     """Return the status files of segments and history files that count as archived, but are not in a repository."""
     done_files = sorted(path for path in wal_folder.glob("archive_status/*.done") if SEGMENT.fullmatch(path.stem))
     # Query the repository even if there are no ".done" files, to verify that it answers.
-    first_segment = done_files[0].stem if done_files else LAST_SEGMENT
+    first_segment = done_files[0].stem if done_files else MAX_SEGMENT_NAME
     stored_names = list_segments(DATABASE_CONFIG, stanza, repo_number, first_segment)
     # History files lie directly in the archive's folder.
     archive_folders = current_archive(DATABASE_CONFIG, stanza, repo_number)
@@ -110,7 +110,7 @@ def current_archive(config_path: Path, stanza: str, repo_number: int) -> list[st
 
 
 def list_segments(config_path: Path, stanza: str, repo_number: int, first_segment: str = "") -> dict[str, float]:
-    """Return the arrival time of each of a database's segments in a repository, by name and in WAL order.
+    """Return the arrival time of each segment in a repository, by name and in WAL order.
 
     Segments before ``first_segment`` are left out, and their folders are not read. Raises HostError.
     """
@@ -119,7 +119,7 @@ def list_segments(config_path: Path, stanza: str, repo_number: int, first_segmen
         f"{archive}/{name}"
         for archive in current_archive(config_path, stanza, repo_number)
         for name in list_in_repository([archive])
-        if WAL_FOLDER.fullmatch(name) and name >= first_segment[:16]
+        if SEGMENT_FOLDER.fullmatch(name) and name >= first_segment[:16]
     ]
     arrival_times = {
         match[1]: written_at
@@ -130,7 +130,7 @@ def list_segments(config_path: Path, stanza: str, repo_number: int, first_segmen
 
 
 def list_folders(config_path: Path, stanza: str, repo_number: int, folders: Sequence[str]) -> dict[str, float]:
-    """Return the modification time of every entry in folders of a repository, by name. Raises HostError.
+    """Return the modification time of every entry in a repository's ``folders``, by name. Raises HostError.
 
     The timeout applies to each folder separately, because a folder holds at most 4 GB of WAL, whereas the whole
     archive grows with the retention.
@@ -163,14 +163,14 @@ def find_gaps(names: Iterable[str]) -> list[tuple[str, str]]:
 
 def are_contiguous(earlier_segment: str, later_segment: str) -> bool:
     """Return whether two segments have no gap between them. A new timeline may fork anywhere on the previous one."""
-    timeline, log, segment = parse_segment_name(earlier_segment)
-    later_timeline, *position = parse_segment_name(later_segment)
-    successors = [[log, segment + 1]]
+    timeline, logical_file, segment = parse_segment_name(earlier_segment)
+    later_timeline, *later_position = parse_segment_name(later_segment)
+    successors = [[logical_file, segment + 1]]
     # The number of segments in a logical WAL file depends on their size, but is always a power of two. So a segment
     # may be the last one of its file if its number plus one is a power of two.
     if segment > 2 and (segment + 1).bit_count() == 1:
-        successors.append([log + 1, 0])
-    return position in successors or (later_timeline != timeline and position <= max(successors))
+        successors.append([logical_file + 1, 0])
+    return later_position in successors or (later_timeline != timeline and later_position <= max(successors))
 
 
 def parse_segment_name(name: str) -> tuple[int, int, int]:

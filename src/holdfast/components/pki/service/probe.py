@@ -10,14 +10,14 @@ from holdfast.host.collectors import Data, parse_validity, read_text
 
 
 def collect(required: Sequence[str], optional: Sequence[str], failure_file: str) -> Data:
-    """Return the time, the expiry of each certificate file, and the last renewal's error. Raises HostError.
+    """Return the current time, each certificate's expiry, and the last renewal's error. Raises HostError.
 
     An ``optional`` certificate is skipped until an apply has issued it. That apply waits for the host to be healthy,
     so a missing certificate must not count as an error.
     """
-    issued = (path for path in optional if Path(path).with_suffix(".issuer.pem").exists())
+    issued_files = (path for path in optional if Path(path).with_suffix(".issuer.pem").exists())
     expiry_times: dict[str, str] = {}
-    for path in (*required, *issued):
+    for path in (*required, *issued_files):
         first_block = read_pem_blocks(Path(path), private_keys=False).partition("-----END")[0]
         _, expiry_times[path] = parse_validity(base64.b64decode(first_block.partition("\n")[2]))
     return {"now": time.time(), "expiry_times": expiry_times, "failure": read_text(failure_file)}

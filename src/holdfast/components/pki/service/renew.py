@@ -1,8 +1,9 @@
 """pki-renew: renew this host's certificates without an operator.
 
-Each certificate is stored with an issuing CA that can sign only for its names. A certificate that expires soon is
-renewed. The ledger, which is the host's record of what an apply has written, lists the files that contain a copy of
-the certificate. These files are rewritten, and the units that read them are reloaded, as after an apply.
+Each certificate has its own issuing CA, which can sign only for that certificate's names.
+
+The ledger is the host's record of what an apply has written. It lists the files that contain a copy of each
+certificate. After a renewal, these files are rewritten, and the units that read them are reloaded.
 """
 
 import grp
@@ -115,7 +116,7 @@ def is_outdated(part: FilePart, recorded_digest: str) -> bool:
 
 
 def pending_reloads(ledger: Ledger) -> list[str]:
-    """Return the units that still have to reload a certificate. The ledger lists such effects under "owed"."""
+    """Return the units that still have to reload a certificate. The ledger lists them under "owed"."""
     units = sorted({part["unit"] for part in certificate_files(ledger)})
     return [unit for unit in units if ledger["owed"].get(unit) == "reload"]
 

@@ -1,4 +1,4 @@
-"""Bootstrap a cluster that has backups: postgres-tool bootstrap FACTS OPTION…, with the options of `initdb`.
+"""Bootstrap a cluster with a backup layer: postgres-tool bootstrap FACTS OPTION…, with the options of `initdb`.
 
 Patroni runs this on one member when there is no database yet. If backups of this cluster exist, the cluster must
 have lost all its servers, so this program restores the latest state. It creates an empty database only if
@@ -20,16 +20,16 @@ from .recovery import Recovery
 from .sessions import run
 
 RETRY_S = 10.0
-# The timeout for initdb, and for the query whether a backup exists. The backup program has its own, shorter timeouts.
+# The timeout for initdb, and for checking whether a backup exists. The backup program has its own, shorter timeouts.
 TIMEOUT_S = 3600.0
 
 
-def main(path: str, *options: str) -> None:
+def main(facts_path: str, *initdb_options: str) -> None:
     """Retry the bootstrap until it succeeds, since the cluster cannot start any other way."""
-    facts = read_facts(path)
+    facts = read_facts(facts_path)
     for _ in polls(FOREVER, RETRY_S):
         try:
-            bootstrap(facts, options)
+            bootstrap(facts, initdb_options)
             return
         except (HostError, OSError) as error:
             print(error, flush=True)
@@ -49,8 +49,8 @@ def skip_unreachable_marker(facts: MemberFacts) -> Path:
     return Path(f"{facts.data}.skip-unreachable")
 
 
-def bootstrap(facts: MemberFacts, options: Sequence[str]) -> None:
-    """Restore the data directory from a backup, or run initdb with ``options`` if there is none. Raises HostError."""
+def bootstrap(facts: MemberFacts, initdb_options: Sequence[str]) -> None:
+    """Restore the data directory from a backup, or run initdb if there is none. Raises HostError."""
     archive_options = () if skip_unreachable_marker(facts).exists() else ("--require-all",)
     has_backup = not no_backups_marker(facts).exists() and is_backed_up(facts, *archive_options)
     # If a power cut interrupts the bootstrap, `start.py` finds this marker and removes the incomplete data.
@@ -59,15 +59,15 @@ def bootstrap(facts: MemberFacts, options: Sequence[str]) -> None:
     data.mkdir(mode=0o700, exist_ok=True)
     if has_backup:
         print("this database has backups: restoring its latest state", flush=True)
-        # An empty time tells the probe that the restore is in progress.
+        # An empty ``restored_to`` tells the probe that the restore is in progress.
         write_progress(facts, restored_to="")
         # Accept a gap in the WAL: nothing after it can be recovered anyway, and no operator may be present to decide.
         recovery = Recovery(facts.bin_dir, data, Path(facts.runtime_dir), facts.archive_program)
-        recovery_end = recovery.run("latest", *archive_options, up_to_gap=True)
-        print(recovery_end)
-        write_progress(facts, restored_to=recovery_end.rpartition("at log time ")[2])
+        end_message = recovery.run("latest", *archive_options, up_to_gap=True)
+        print(end_message)
+        write_progress(facts, restored_to=end_message.rpartition("at log time ")[2])
     else:
-        initdb_argv = (f"{facts.bin_dir}/initdb", "-D", facts.data, "--username=postgres", *options)
+        initdb_argv = (f"{facts.bin_dir}/initdb", "-D", facts.data, "--username=postgres", *initdb_options)
         run(*initdb_argv, timeout_s=TIMEOUT_S).stdout_or_raise()
         Path(facts.bootstrap_file).unlink(missing_ok=True)
         files.remove(no_backups_marker(facts))
@@ -78,9 +78,9 @@ def bootstrap(facts: MemberFacts, options: Sequence[str]) -> None:
     files.remove(skip_unreachable_marker(facts))
 
 
-def is_backed_up(facts: MemberFacts, *options: str) -> bool:
+def is_backed_up(facts: MemberFacts, *archive_options: str) -> bool:
     """Return whether there is a backup. Raises HostError while that is unknown."""
-    result = commands.run((facts.archive_program, "has-backup", facts.data, *options), TIMEOUT_S)
+    result = commands.run((facts.archive_program, "has-backup", facts.data, *archive_options), TIMEOUT_S)
     if not result.ok:
         reason = (result.stderr or result.stdout).strip()
         if result.exit_code == OutdatedError.EXIT_CODE:

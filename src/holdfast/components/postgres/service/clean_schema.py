@@ -1,11 +1,11 @@
-"""Run an extension's script as the superuser, so that the application cannot inject code into it.
+"""Run an extension's script as the superuser, without letting the application inject code into it.
 
-When a script calls a function, PostgreSQL picks the best match in the extension's schema, usually public. But a
+When a script calls a function, PostgreSQL picks the best match in the extension's schema, usually ``public``. But a
 database's owner may create any function there, which would then run as the superuser. So these steps run in one
 transaction, where no other session sees them:
 
-1. The schema public is renamed.
-2. The script runs in a new and empty schema public.
+1. The schema ``public`` is renamed.
+2. The script runs in a new, empty schema named ``public``.
 3. The extension is moved into the original schema, which gets its name back.
 """
 
@@ -80,6 +80,6 @@ COMMIT;
 
 
 def in_clean_schema(extension: str, statement: str) -> str:
-    """Return a transaction that runs a CREATE or ALTER EXTENSION statement in an empty schema public."""
+    """Return a transaction that runs a CREATE or ALTER EXTENSION statement in an empty ``public`` schema."""
     preparation = f"CALL pg_temp.prepare({quote_literal(extension)}); SET LOCAL search_path = public;"
     return f"{_PROLOGUE}{preparation} {statement}{_EPILOGUE}"

@@ -1,6 +1,6 @@
 """Test parameters before any member gets them: postgres-tool configtest FACTS FILE…
 
-The program starts a throw-away server with the parameters in the FILEs, and opens a session. That server has its own
+The program starts a test server with the parameters in the FILEs, and opens a session. That server has its own
 folder and listens on no TCP port. If either step fails, the program exits with PostgreSQL's error.
 """
 
@@ -20,7 +20,7 @@ INITDB_OPTIONS = ("--no-sync", "--no-instructions", "--locale=C.UTF-8")
 ISOLATION_OPTIONS = "-c listen_addresses='' -c archive_mode=off -c logging_collector=off -c log_destination=stderr"
 # The test server must start beside the real one. The real server may hold all huge pages and, if the kernel does not
 # overcommit, most of the memory.
-NO_HUGE_PAGES, LITTLE_MEMORY = "-c huge_pages=try", "-c shared_buffers=16MB"
+OPTIONAL_HUGE_PAGES, LITTLE_MEMORY = "-c huge_pages=try", "-c shared_buffers=16MB"
 
 
 def read_parameters(paths: Iterable[str]) -> dict[str, str]:
@@ -34,13 +34,13 @@ def quote_value(value: str) -> str:
 
 
 def isolation_options(folder: Path) -> str:
-    """Return the options that isolate the throw-away server from the real one."""
+    """Return the options that isolate the test server from the real one."""
     # In mode 2, the kernel never overcommits memory.
     no_overcommit = Path("/proc/sys/vm/overcommit_memory").read_text().strip() == "2"
-    return f"{ISOLATION_OPTIONS} {NO_HUGE_PAGES} -k {folder} {LITTLE_MEMORY if no_overcommit else ''}"
+    return f"{ISOLATION_OPTIONS} {OPTIONAL_HUGE_PAGES} -k {folder} {LITTLE_MEMORY if no_overcommit else ''}"
 
 
-def try_parameters(facts: MemberFacts, folder: Path, settings: Mapping[str, str]) -> str:
+def try_parameters(facts: MemberFacts, folder: Path, parameters: Mapping[str, str]) -> str:
     """Return why a server does not start or accept a session with these parameters; "" if it does both."""
     data, log, bin_dir = folder / "data", folder / "log", facts.bin_dir
     # Use the WAL segment size of the real members, because the valid range of some parameters depends on it.
@@ -48,7 +48,7 @@ def try_parameters(facts: MemberFacts, folder: Path, settings: Mapping[str, str]
     if not initdb.ok:
         return f"cannot test the parameters: {initdb.failure}"
     # Write and read files as the folder's owner, not as root: the owner could have put a symbolic link there.
-    config_text = "".join(f"{name} = {quote_value(value)}\n" for name, value in settings.items())
+    config_text = "".join(f"{name} = {quote_value(value)}\n" for name, value in parameters.items())
     run("tee", data / "postgresql.conf", stdin_text=config_text)
     server_options = isolation_options(folder)
     start_result = run(f"{bin_dir}/pg_ctl", "start", "-s", "-w", "-D", data, "-l", log, "-o", server_options)
@@ -62,12 +62,12 @@ def try_parameters(facts: MemberFacts, folder: Path, settings: Mapping[str, str]
     return f"PostgreSQL does not {action} with these parameters: {reason}"
 
 
-def main(path: str, *files: str) -> None:
+def main(facts_path: str, *config_paths: str) -> None:
     """Try the parameters in a folder that is removed afterwards."""
     folder = Path(tempfile.mkdtemp(prefix="holdfast-"))
     try:
         shutil.chown(folder, "postgres", "postgres")
-        sys.exit(try_parameters(read_facts(path), folder, read_parameters(files)) or 0)
+        sys.exit(try_parameters(read_facts(facts_path), folder, read_parameters(config_paths)) or 0)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
 

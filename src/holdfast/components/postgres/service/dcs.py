@@ -1,4 +1,4 @@
-"""Access to the database's keys in the dcs: Patroni's, and Holdfast's keys for restores."""
+"""Read and write a database's keys in the dcs, Patroni's distributed configuration store."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -29,7 +29,7 @@ class Dcs:
         )
 
     def read_keys(self, *names: str) -> dict[str, str]:
-        """Return the values of the named keys that exist, all from one revision. Raises DcsError."""
+        """Return the values of the keys, all from one revision. Missing keys are left out. Raises DcsError."""
         result = self._txn([{"request_range": {"key": self._key(name)}} for name in names])
         ranges = [response["response_range"].get("kvs", []) for response in result["responses"]]
         return {name: decode_base64(kvs[0].get("value", "")) for name, kvs in zip(names, ranges, strict=True) if kvs}
@@ -74,7 +74,7 @@ class Dcs:
     def leader(self) -> str:
         """Return the leader; "" while there is none, or while it is still being promoted. Raises DcsError.
 
-        Replicas wait for this result before they start. A replica that started during the promotion would not be
+        Replicas start only once this returns a name. A replica that started during the promotion would not be
         rewound, and might wait forever for WAL of an abandoned timeline.
         """
         name = self.read(LEADER)

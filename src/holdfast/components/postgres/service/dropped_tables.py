@@ -1,8 +1,7 @@
 """Find the last DROP or TRUNCATE of a table or database in the WAL that is still on this server.
 
-WAL names objects by number only. The catalogue row with the name of a dropped object is dead, and is soon
-pruned. So the name is read from the catalogue's page if the row is still there, or else from a full-page image in the
-WAL.
+WAL names objects by number only. A dropped object's name is in a dead catalogue row, which is soon pruned.
+So the name is read from the catalogue's page if the row is still there, or else from a full-page image in the WAL.
 """
 
 import os
@@ -29,7 +28,7 @@ PG_DATABASE_OID, PG_CLASS_OID, PG_TYPE_OID = 1262, 1259, 1247
 PAGE_BYTES, PD_LOWER_OFFSET, LINE_POINTERS_OFFSET, LP_NORMAL = 8192, 12, 24, 1
 # The offset of t_hoff in a row's header, and the offset of pg_class.relkind in the row's column data.
 T_HOFF_OFFSET, RELKIND_OFFSET = 22, 115
-# The values of relkind for relations that hold data. b"" is included because a relation of unknown kind may be one.
+# The values of relkind for relations that hold data. b"" means an unknown kind, which may hold data too.
 TABLE_KINDS = (b"r", b"m", b"p", b"")
 # The name of a database while a partial restore loads it. Dropping it is not a loss.
 LOADING_DATABASE = "holdfast_loading"
@@ -56,20 +55,20 @@ TableNameLookup = Callable[[str, Iterable[str]], list[str]]
 WalDump = Callable[..., Iterator[str]]
 
 
-def find_last_drop(data: Path, waldump: str, table_names: TableNameLookup) -> Drop | None:
+def find_last_drop(data: Path, waldump_path: str, look_up_tables: TableNameLookup) -> Drop | None:
     """Return the last drop or truncation of a table or database; None if the WAL on this server has none."""
     folder = data / "pg_wal"
     for first_segment, last_segment, end_lsn in list_timeline_spans(folder):
 
-        def dump(*options: str, span: tuple[str, str] = (first_segment, last_segment)) -> Iterator[str]:
-            return stream_output_lines((waldump, "--path", str(folder), *options, *span))
+        def run_waldump(*options: str, span: tuple[str, str] = (first_segment, last_segment)) -> Iterator[str]:
+            return stream_output_lines((waldump_path, "--path", str(folder), *options, *span))
 
         candidate_lines = [
-            line for line in dump("--rmgr=Transaction") if "; rels:" in line or "; dropped stats:" in line
+            line for line in run_waldump("--rmgr=Transaction") if "; rels:" in line or "; dropped stats:" in line
         ]
         for commit in filter(None, map(COMMIT.search, reversed(candidate_lines))):
             _, lsn, previous_lsn, committed_at, _ = commit.groups()
-            if parse_lsn(lsn) < end_lsn and (description := describe_loss(data, commit, dump, table_names)):
+            if parse_lsn(lsn) < end_lsn and (description := describe_loss(data, commit, run_waldump, look_up_tables)):
                 return Drop(description, committed_at, previous_lsn)
     return None
 
@@ -97,12 +96,12 @@ def list_timeline_spans(folder: Path) -> list[tuple[str, str, float]]:
 def stream_output_lines(argv: tuple[str, ...]) -> Iterator[str]:
     """Yield a command's stdout lines. The exit code is ignored: pg_waldump always fails at the end of the WAL."""
     env = os.environ | {"TZ": "UTC", "LC_ALL": "C"}
-    # The duration depends on the amount of WAL; the operator's side has a timeout.
+    # The duration depends on the amount of WAL; the operator's command enforces a timeout.
     with commands.spawn(argv, FOREVER, stderr=commands.DEVNULL, env=env) as process:
         yield from (line.decode(errors="replace") for line in process.stdout or ())
 
 
-def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names: TableNameLookup) -> str:
+def describe_loss(data: Path, commit: re.Match[str], run_waldump: WalDump, look_up_tables: TableNameLookup) -> str:
     """Describe what a transaction dropped or truncated; "" if it removed no permanent data.
 
     ``commit`` is the match of `COMMIT` on the transaction's commit record. In that record, "rels" lists the files
@@ -111,7 +110,7 @@ def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names:
     top_xid, details = commit[1], commit[5]
     subxacts = re.search(r"; subxacts: ([\d ]+)", details)
     xids = (top_xid, *(subxacts[1].split() if subxacts else ()))
-    records = [line for xid in xids for line in dump(f"--xid={xid}")]
+    records = [line for xid in xids for line in run_waldump(f"--xid={xid}")]
     rows = [match.groups() for line in records if (match := ROW_CHANGE.search(line))]
     deleted_rows, inserted_rows = (
         [RowLocation(*map(int, location)) for row_action, *location in rows if row_action == action]
@@ -120,7 +119,9 @@ def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names:
     oids = {int(oid) for stats in DROPPED_OBJECTS.findall(details) for oid in re.findall(r"\d+", stats)}
 
     def read_rows_deleted_from(catalogue: int) -> list[bytes]:
-        return read_deleted_rows([row for row in deleted_rows if row.catalogue(data) == catalogue], oids, data, dump)
+        return read_deleted_rows(
+            [row for row in deleted_rows if row.catalogue(data) == catalogue], oids, data, run_waldump
+        )
 
     if database_names := [parse_row_name(columns) for columns in read_rows_deleted_from(PG_DATABASE_OID)]:
         is_temporary = database_names[0] == LOADING_DATABASE or database_names[0].endswith(TRIAL_SUFFIX)
@@ -146,7 +147,7 @@ def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names:
         truncated_tables: list[str] = []
         for database in sorted({database for database, _ in locked_relations}):
             relation_oids = [oid for lock_database, oid in locked_relations if lock_database == database]
-            truncated_tables += table_names(database, relation_oids)
+            truncated_tables += look_up_tables(database, relation_oids)
         return describe_tables(truncated_tables, "emptied")
     return ""
 
@@ -170,10 +171,10 @@ def describe_tables(names: list[str], action: str) -> str:
 class RowLocation:
     """The physical location of a catalogue row.
 
-    ``offset`` is the number of the row's line pointer in its page. ``database`` is 0 for the shared catalogues.
+    ``item_number`` is the number of the row's line pointer in its page. ``database`` is 0 for the shared catalogues.
     """
 
-    offset: int
+    item_number: int
     tablespace: int
     database: int
     file: int
@@ -204,17 +205,17 @@ class RowLocation:
             yield image.read_bytes()
 
     def columns_on(self, page: bytes) -> bytes:
-        """Return the column data of the row at this offset in ``page``; b"" if there is none."""
-        pointer = LINE_POINTERS_OFFSET + 4 * (self.offset - 1)
-        if pointer >= struct.unpack_from("=H", page, PD_LOWER_OFFSET)[0]:
+        """Return the column data of the row at this location in ``page``; b"" if there is none."""
+        pointer_offset = LINE_POINTERS_OFFSET + 4 * (self.item_number - 1)
+        if pointer_offset >= struct.unpack_from("=H", page, PD_LOWER_OFFSET)[0]:
             return b""
-        (item,) = struct.unpack_from("=I", page, pointer)
+        (line_pointer,) = struct.unpack_from("=I", page, pointer_offset)
         # A line pointer has 15 bits for the row's offset, 2 bits of flags, and 15 bits for the row's length.
-        start, flags, length = item & 0x7FFF, item >> 15 & 3, item >> 17
+        start, flags, length = line_pointer & 0x7FFF, line_pointer >> 15 & 3, line_pointer >> 17
         return page[start + page[start + T_HOFF_OFFSET] : start + length] if flags == LP_NORMAL else b""
 
 
-def read_deleted_rows(rows: list[RowLocation], oids: set[int], data: Path, dump: WalDump) -> list[bytes]:
+def read_deleted_rows(rows: list[RowLocation], oids: set[int], data: Path, run_waldump: WalDump) -> list[bytes]:
     """Return the column data of deleted rows of one catalogue; b"" for a row that cannot be recovered.
 
     The same location may hold different rows in different versions of its page, because locations are reused. The
@@ -224,7 +225,7 @@ def read_deleted_rows(rows: list[RowLocation], oids: set[int], data: Path, dump:
         return []
     relation = f"{rows[0].tablespace}/{rows[0].database}/{rows[0].file}"
     with TemporaryDirectory() as images:
-        list(dump("--quiet", f"--relation={relation}", f"--save-fullpage={images}"))
+        list(run_waldump("--quiet", f"--relation={relation}", f"--save-fullpage={images}"))
         versions = (map(row.columns_on, row.pages(data, Path(images))) for row in rows)
         return [
             next((columns for columns in row_versions if parse_row_oid(columns) in oids), b"")

@@ -120,7 +120,7 @@ def try_store_config(api: PatroniApi, new_config: Config) -> bool:
         current_config = api.request("/config")
         stored_config = omit_keys(current_config, PAUSE_KEY, STANDBY_KEY, FORMER_KEY)
         if new_config != stored_config:
-            # Only a configuration that a server runs with is a safe rollback target.
+            # A configuration is a safe rollback target only if the server is running with it.
             is_in_use = is_running(api) and not has_pending_restart(api)
             former_config = stored_config if is_in_use else current_config.get(FORMER_KEY)
             rollback_keys = {FORMER_KEY: former_config} if former_config else {}
@@ -133,7 +133,7 @@ def try_store_config(api: PatroniApi, new_config: Config) -> bool:
 
 
 def add_runtime_keys(config: Config, current_config: Config) -> Config:
-    """Return ``config`` plus the operator's pause and the standby site's upstream from ``current_config``, if set."""
+    """Return ``config`` with `PAUSE_KEY` and `STANDBY_KEY` copied from ``current_config``, if they are set."""
     return config | {key: current_config[key] for key in (PAUSE_KEY, STANDBY_KEY) if key in current_config}
 
 
@@ -150,7 +150,7 @@ def restart(facts: MemberFacts, api: PatroniApi, path: str) -> None:
     except (HostError, OSError):
         errors = read_start_errors(facts, started_at)
         if is_running(api) or not errors:
-            # The server runs or has logged no fatal error, so the parameters are not the cause. It may only be slow.
+            # The server runs or has logged no fatal error, so the parameters are not the cause. It may just be slow.
             raise
         former_config = roll_back(api)
         if not former_config:
@@ -167,16 +167,16 @@ def restart(facts: MemberFacts, api: PatroniApi, path: str) -> None:
 
 def list_changed_parameters(new_config: Config, former_config: Config) -> list[str]:
     """Return "name = value" for each parameter that differs from the previous configuration."""
-    old_parameters = former_config["postgresql"]["parameters"]
+    former_parameters = former_config["postgresql"]["parameters"]
     return [
         f"{name} = {value}"
         for name, value in new_config["postgresql"]["parameters"].items()
-        if old_parameters.get(name) != value
+        if former_parameters.get(name) != value
     ]
 
 
 def restart_in_order(api: PatroniApi) -> None:
-    """Restart this member, and the leader before it if necessary. Raises HostError, OSError."""
+    """Restart this member, and also the leader if the change requires that. Raises HostError, OSError."""
     restart_member(api)
     if has_pending_restart(api):
         # A replica cannot run with a lower limit (such as max_connections) than its leader. So if the restart is

@@ -18,7 +18,7 @@ from holdfast.model.stored_keys import stored_keys
 
 from .clean_schema import in_clean_schema
 from .facts import MemberFacts, read_facts
-from .pinned import SAFE_SESSION
+from .pinned import SUPERUSER_SESSION
 from .roles import SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S, quote_identifier
 from .sessions import CONNECTABLE, NO_TEMPLATE, SUPERUSER, psql
 
@@ -29,7 +29,7 @@ SERVER_STATE_SQL = f"""SELECT json_build_object('replica', pg_is_in_recovery(),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database
         WHERE {CONNECTABLE} AND {NO_TEMPLATE}));"""  # noqa: S608
 # Returns an `ExtensionStatus` for each extension. If the superuser has created an extension, the database's owner
-# needs privileges to use it and to dump its configuration tables. The query lists those that are missing. Write
+# needs privileges to use it and to dump its configuration tables. The query lists the missing privileges. Write
 # access to the tables is safe only if no code reads them as the superuser, so it is granted only for PostGIS.
 EXTENSION_STATUS_SQL = """
 WITH member AS (SELECT extname, extnamespace, classid, objid, objid = ANY (extconfig) AS is_config FROM pg_extension
@@ -104,18 +104,18 @@ class Change(NamedTuple):
     sql: str
 
 
-def query_as_superuser(facts: MemberFacts, database: str, text: str, **values: str) -> str:
+def query_as_superuser(facts: MemberFacts, database: str, sql: str, **values: str) -> str:
     """Run SQL as the superuser and return the output. Raises HostError."""
     # The database is not passed with -d, because psql would read a name that contains = as a connection string.
-    env = {"PGDATABASE": database, "PGOPTIONS": SAFE_SESSION}
-    return psql(facts.bin_dir, ("-p", str(facts.port), "-U", SUPERUSER), text, SQL_TIMEOUT_S, env, **values)
+    env = {"PGDATABASE": database, "PGOPTIONS": SUPERUSER_SESSION}
+    return psql(facts.bin_dir, ("-p", str(facts.port), "-U", SUPERUSER), sql, SQL_TIMEOUT_S, env, **values)
 
 
 def apply_change(facts: MemberFacts, database: str, change: Change) -> None:
     """Run the statements of a change in a database. Raises HostError."""
-    # Extensions go into public unless they name a schema. The lock timeout is short, because a change that waits for
+    # Extensions go into the schema `public` by default. The lock timeout is short, because a change that waits for
     # a lock blocks other sessions.
-    env = {"PGDATABASE": database, "PGOPTIONS": f"{SAFE_SESSION} -c search_path=public -c lock_timeout=10s"}
+    env = {"PGDATABASE": database, "PGOPTIONS": f"{SUPERUSER_SESSION} -c search_path=public -c lock_timeout=10s"}
     try:
         psql(facts.bin_dir, ("-p", str(facts.port), "-U", change.role), change.sql, CHANGE_TIMEOUT_S, env)
     except HostError as error:

@@ -1,4 +1,4 @@
-"""A member's *facts*: the settings that the programs in this folder read. `build.py` generates their file."""
+"""A member's *facts*: the settings that the programs in this folder read. `build.py` generates the facts file."""
 
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -35,9 +35,8 @@ class MemberFacts:
     - ``hold_file``: exists while a restore keeps this member stopped, and describes that restore.
     - ``bootstrap_file``: records the progress of a new cluster's bootstrap.
     - ``bootstrap_marker``: exists until the bootstrap has ended.
-    - ``strict_marker``: exists while a restore has switched ``synchronous_mode_strict`` on, and holds the earlier
-      value.
-    - ``dcs_endpoints``: host:port of each dcs member, the nearest first.
+    - ``strict_marker``: saves the previous value of ``synchronous_mode_strict`` while a restore forces it on.
+    - ``dcs_endpoints``: host:port of each member of the dcs (Patroni's configuration store), the nearest first.
     - ``dcs_gateway``, ``dcs_prefix``: the URL path of the dcs's JSON gateway, and the prefix of this database's keys.
     - ``archive_program``: the program that restores backups; "" without backups.
     - ``roles_file``: the file with the roles and their passwords.
@@ -83,7 +82,7 @@ class MemberFacts:
 
     @property
     def rebuild_reason_file(self) -> Path:
-        """A file with the reason why this member is being rebuilt, shown by `status`."""
+        """A file with the reason why this member is being rebuilt, shown by `holdfast status`."""
         return Path(self.maintenance_dir, "reason")
 
     @property

@@ -1,7 +1,7 @@
-"""Keep the leader's old data during a restore on its host, until the cluster has accepted the restored data.
+"""When a restore runs on the leader, keep the former data until the cluster has accepted the restored data.
 
-The old data is moved to a folder that is named after the restore. The dcs records which restores were accepted, so
-after a crash the member can tell whether to start with the old data or with the restored data.
+The former data is moved to a folder that is named after the restore. The dcs records which restores were accepted,
+so after a crash the member can tell whether to start with the former data or with the restored data.
 """
 
 from pathlib import Path
@@ -16,12 +16,12 @@ from .sessions import run
 
 
 def former_data_path(data: Path, restore: RestoreRecord) -> Path:
-    """Return the folder that holds the old data during a restore."""
+    """Return the folder that holds the former data during a restore."""
     return data.with_name(f"{data.name}.before-{restore.planned_at}")
 
 
 def list_former_data(data: Path) -> list[Path]:
-    """Return the folders with old data that have been set aside."""
+    """Return the folders that hold former data."""
     return list(data.parent.glob(f"{data.name}.before-*"))
 
 
@@ -33,7 +33,7 @@ def set_aside(data: Path, restore: RestoreRecord) -> None:
 
 
 def settle_former_data(data: Path, dcs: Dcs) -> None:
-    """Delete the old data if the cluster has accepted the restore, and otherwise move the old data back.
+    """Delete the former data if the cluster has accepted the restore, and otherwise move the former data back.
 
     Raises DcsError, OSError.
     """

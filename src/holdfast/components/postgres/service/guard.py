@@ -1,11 +1,11 @@
 """Make the leader step down if its disk is full or stalled, or its postmaster hangs: postgres-tool guard FACTS
 
 Patroni renews the leader key as long as the postmaster runs, whether or not anything commits. So this program, the
-guard, stops Patroni, which releases the key. systemd then starts Patroni again, and `start.py` delays that start
+guard, stops Patroni to release the key. systemd then starts Patroni again, and `start.py` delays that start
 until the disk has free space. A replica is never stopped, because commits do not wait for it as long as enough other
 replicas are healthy.
 
-Before temporary files fill the disk, the guard terminates the session that uses the most space for them.
+If temporary files are about to fill the disk, the guard terminates the session with the largest ones.
 """
 
 import os
@@ -36,10 +36,10 @@ POLL_S, RETRY_S = 0.5, 1.0
 # The time that the server gets for a clean shutdown, which avoids a rewind later. A server that takes longer is
 # waiting for the disk, and is killed.
 SHUTDOWN_S = 2.0
-# The dcs key with the Unix time at which a leader last stepped down for a stall (of its disk or its postmaster).
+# The dcs key with the Unix time at which a leader last stepped down because of a stalled disk or postmaster.
 STEPPED_DOWN_KEY = "stepped-down"
-# No leader steps down for a stall within this time of the previous step-down. If the next leader stalls as well, the
-# load is the cause, and another failover would not help.
+# The minimum time between two such step-downs. If the next leader stalls as well, the load is the cause, and
+# another failover would not help.
 STEP_DOWN_INTERVAL_S = 300.0
 # A replica reports a disk fault by writing the time to the dcs key DISK_FAULT_PREFIX + its name. The report is valid
 # for DISK_FAULT_VALID_S.
@@ -70,7 +70,7 @@ def find_failover_obstacle(cluster: Json, config: Json, faulty_members: Collecti
         if member["state"] == "streaming" and member["name"] not in faulty_members
     ]
     max_lag_bytes = config.get("maximum_lag_on_failover", 2**20)
-    # A synchronous standby can take over whatever its lag is. Patroni reports an unknown lag as a string.
+    # A synchronous standby can take over regardless of its lag. Patroni reports an unknown lag as a string.
     if not any(
         member["role"] != "replica" or member.get("lag") in range(max_lag_bytes + 1) for member in healthy_replicas
     ):
@@ -92,7 +92,7 @@ def list_faulty_members(dcs: Dcs, names: Iterable[str]) -> list[str]:
 def try_record_step_down(dcs: Dcs) -> str:
     """Record in the dcs that the leader steps down because of a stall, and return "".
 
-    If a leader has done so too recently, nothing is recorded, and that reason is returned instead.
+    If a leader has done so too recently, nothing is recorded, and the result is a message that says so.
     The write also serves as a test: it succeeds only if a majority of the dcs members have working disks, which shows
     that the stall is not cluster-wide. Raises DcsError.
     """

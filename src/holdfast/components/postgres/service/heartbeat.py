@@ -21,7 +21,7 @@ from .wal import SEGMENT, segment_start_lsn
 SLOT = "other_site"
 # A report describes the history of at most this many timelines, the newest ones.
 MAX_TIMELINES = 64
-# The statements have their own timeout; this one covers a server that hangs.
+# The statements have their own timeout; this timeout is for a server that hangs.
 TIMEOUT_S = 30.0
 # Writes a heartbeat on a leader, and returns the member's state as JSON. The script needs a replication connection,
 # because only IDENTIFY_SYSTEM reports the timeline that a standby replays.
@@ -56,7 +56,7 @@ FROM (SELECT * FROM public.holdfast_heartbeat ORDER BY timeline DESC LIMIT :time
 def save_heartbeats(path: Path, heartbeats: list[object]) -> None:
     """Save the heartbeats to a file if a timeline has ended since they were last saved.
 
-    ``heartbeats`` has the last heartbeat of each timeline, the current timeline last. A restore reads the file if the
+    ``heartbeats`` has the latest heartbeat of each timeline, in timeline order. A restore reads the file if the
     server is down. Errors are ignored, because a full disk must not keep this member from reporting.
     """
     with suppress(OSError):
@@ -69,18 +69,18 @@ def beat_and_report(facts: MemberFacts, term: int) -> Report:
 
     Raises HostError or OSError while the server is down.
     """
-    session = ("-d", f"port={facts.port} dbname=postgres replication=database connect_timeout=2")
+    connection_args = ("-d", f"port={facts.port} dbname=postgres replication=database connect_timeout=2")
     variables = {"host": facts.name, "slot": SLOT, "timelines": str(MAX_TIMELINES)}
-    row = json.loads(psql(facts.bin_dir, session, HEARTBEAT_SQL, TIMEOUT_S, {}, **variables))
+    row = json.loads(psql(facts.bin_dir, connection_args, HEARTBEAT_SQL, TIMEOUT_S, {}, **variables))
     save_heartbeats(Path(facts.data, SAVED_HEARTBEATS), sorted(row["heartbeats"] or []))
     wal_dir = Path(facts.data, "pg_wal")
     names = sorted(path.name for path in wal_dir.iterdir())
     # An empty history file only reserves its timeline number (`recovery.py`).
-    all_histories = [name for name in names if name.endswith(".history") and (wal_dir / name).stat().st_size]
-    histories = all_histories[-MAX_TIMELINES:]
+    history_files = [name for name in names if name.endswith(".history") and (wal_dir / name).stat().st_size]
+    recent_history_files = history_files[-MAX_TIMELINES:]
     # The last line of a timeline's history file has the parent timeline, and the LSN of the fork from that parent.
     # The text is stripped because after a restore the file ends with an empty line.
-    fork_lines = {name: (wal_dir / name).read_text().strip().splitlines()[-1] for name in histories}
+    fork_lines = {name: (wal_dir / name).read_text().strip().splitlines()[-1] for name in recent_history_files}
     forks = {str(int(name[:8], 16)): line.split()[:2] for name, line in fork_lines.items()}
     oldest_lsn = min(segment_start_lsn(name, facts) for name in names if SEGMENT.fullmatch(name))
     details = records.dump(History(row["system"], row["authors"] or {}, forks, oldest_lsn))

@@ -1,4 +1,4 @@
-"""Manage the temporary role that test-loads a dump: postgres-tool import_account FACTS create|drop NAME
+"""Manage the temporary role for a trial import: postgres-tool import_account FACTS create|drop NAME
 
 The role owns a database of the same name, and cannot connect to any other. `create` reads the password from stdin.
 """
@@ -34,7 +34,7 @@ DROP ROLE IF EXISTS :"name";
 
 
 def create(facts: MemberFacts, name: str, password: str) -> None:
-    """Create the role and its database, with the extensions of the cluster file. Raises HostError, OSError."""
+    """Create the role and its database, with the extensions listed in the cluster file. Raises HostError, OSError."""
     drop(facts, name)
     verifier = make_verifier(password, secrets.token_bytes(16))
     member_sql(facts, CREATE_SQL.format(quote_literal(verifier)), TIMEOUT_S, name=name)

@@ -44,7 +44,7 @@ def parse_heartbeats(text: str) -> list[Heartbeat]:
 def lineage_options(heartbeats: Iterable[Heartbeat], target_s: float) -> tuple[str, ...]:
     """Return the command-line options that pass a `Lineage` to a restore.
 
-    ``target_s`` is the recovery target as a Unix time. Returns () if no timeline ended before it.
+    ``target_s`` is the recovery target as a Unix time. Returns () if no timeline ended before that time.
     """
     for heartbeat, (next_timeline, next_host, _) in reversed(list(pairwise(sorted(heartbeats)))):
         _, _, timeline_end_s = heartbeat

@@ -1,9 +1,9 @@
-"""Routine maintenance of a member, run by the timer postgres-upkeep: postgres-tool maintenance FACTS TURN
+"""Routine maintenance of a member, run by the timer postgres-upkeep: postgres-tool maintenance FACTS INDEX
 
 1. Sets the parameters that depend on this host's memory and free disk space (`sizing.py`).
 2. Switches strict synchronous mode off again, if an interrupted restore has left it on.
-3. Rebuilds a replica that can no longer follow the leader. TURN is the member's index; it staggers the rebuilds.
-4. Records for `status` which installed extensions have no package on this host.
+3. Rebuilds a replica that can no longer follow the leader. INDEX is the member's index; it staggers the rebuilds.
+4. Records which installed extensions have no package on this host, for `holdfast status`.
 5. Switches over to a healthy replica if this member leads and its data is corrupt.
 """
 
@@ -26,15 +26,15 @@ from .sessions import member_sql, run
 from .sizing import memory_parameters_mb, slot_limit_mb, temp_limit_mb, wal_size_mb
 from .switchover import choose_candidate
 
-# A member delays its rebuild by its index times TURN_S. That gives it time to notice that another member is already
-# being rebuilt, so only one member is rebuilt at a time.
-TURN_S = 4.0
+# A member delays its rebuild by its index times STAGGER_S. That gives it time to notice that another member is
+# already being rebuilt, so only one member is rebuilt at a time.
+STAGGER_S = 4.0
 TIMEOUT_S = 30.0
 # A restore that is still running switches strict mode off by itself within this time.
 STRICT_MODE_TIMEOUT_S = 120.0
 
 
-def main(facts_path: str, turn: str) -> None:
+def main(facts_path: str, member_index: str) -> None:
     """Check the member once, and perform the maintenance that it needs."""
     facts = read_facts(facts_path)
     with log_and_continue():
@@ -55,7 +55,7 @@ def main(facts_path: str, turn: str) -> None:
             report = {"unavailable": list_unavailable_extensions(facts)}
             files.replace(Path(facts.maintenance_dir, "extensions"), json.dumps(report) + "\n")
         elif is_rebuild_candidate(facts, status):
-            rebuild_if_stuck(facts, api, float(turn) * TURN_S)
+            rebuild_if_stuck(facts, api, float(member_index) * STAGGER_S)
 
 
 @contextmanager
@@ -71,7 +71,7 @@ def log_and_continue() -> Iterator[None]:
 
 
 def set_limits(facts: MemberFacts) -> None:
-    """Update the limits that depend on this member's disk and memory, if they differ. Raises HostError, OSError."""
+    """Update the limits that depend on this member's disk and memory, where necessary. Raises HostError, OSError."""
     wal_dir = Path(facts.data, "pg_wal")
     free_bytes, wal_bytes = shutil.disk_usage(wal_dir).free, sum(path.stat().st_size for path in wal_dir.iterdir())
     limits_mb = {

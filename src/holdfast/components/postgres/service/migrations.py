@@ -30,7 +30,7 @@ POLL_S = 0.5
 # The exit codes of `watch`.
 NO_CONFLICT, CANCELLED_FOR_LOCK, BLOCKED_TOO_LONG = 0, 3, 4
 # With this search_path, the application's objects cannot shadow the functions that are called here.
-SESSION = "-c search_path=pg_catalog -c statement_timeout=10s -c lock_timeout=2s"
+SESSION_OPTIONS = "-c search_path=pg_catalog -c statement_timeout=10s -c lock_timeout=2s"
 LIST_RELEASES_SQL = """SELECT to_regclass('holdfast.releases') IS NOT NULL AS known \\gset
 \\if :known
 SELECT coalesce(json_object_agg(release, extract(epoch FROM at)), '{}') FROM holdfast.releases
@@ -47,8 +47,8 @@ INSERT INTO holdfast.releases (application, release) VALUES (:'name', :'release'
 COMMIT;
 """
 # The parts of the query:
-# migrating: the migration's sessions, that is, those from this host that began after the migration started.
-# strong_locks: their table locks of the modes that block writes or reads.
+# migrating: the migration's sessions, that is, those opened from this host since the migration started.
+# strong_locks: those sessions' table locks, in modes that block writes or reads.
 # waits: the strong locks that are not granted yet.
 # holds: the strong locks that are granted, and that other clients wait for.
 LOCKS_SQL = """
@@ -81,18 +81,18 @@ JsonObject = dict[str, Any]
 
 def main(environment_path: str, user: str, verb: str, *args: str) -> None:
     """Run a verb, as the application's user."""
-    login = build_login_env(Path(environment_path).read_text())
+    login_env = build_login_env(Path(environment_path).read_text())
     commands.become_user(user)
     os.chdir("/")
     if verb == "list":
-        print(query(login, LIST_RELEASES_SQL, name=args[0]))
+        print(query(login_env, LIST_RELEASES_SQL, name=args[0]))
     elif verb == "note":
-        query(login, RECORD_RELEASE_SQL, name=args[0], release=args[1])
+        query(login_env, RECORD_RELEASE_SQL, name=args[0], release=args[1])
     elif verb == "now":
-        print(query(login, "SELECT now();"))
+        print(query(login_env, "SELECT now();"))
     elif verb == "watch":
         with ExitStack() as processes:
-            sys.exit(watch(Session(login, processes), args[0], float(args[1])))
+            sys.exit(watch(Session(login_env, processes), args[0], float(args[1])))
     else:
         sys.exit(__doc__)
 
@@ -107,18 +107,22 @@ def build_login_env(environment: str) -> dict[str, str]:
         "PGUSER": url.username,
         "PGDATABASE": url.path[1:],
     }
-    query_variables = {f"PG{name.upper()}": value for name, value in parse_qsl(url.query)}
+    option_variables = {f"PG{name.upper()}": value for name, value in parse_qsl(url.query)}
     variables = {name: unquote(value) for name, value in url_variables.items() if value}
     # Otherwise psql looks for certificates in the user's home, and fails if that directory belongs to a container.
     variables["HOME"] = "/nonexistent"
-    variables |= query_variables
-    return variables | {"PGPASSWORD": unquote(url.password or ""), "PGOPTIONS": SESSION, "PGCONNECT_TIMEOUT": "5"}
+    variables |= option_variables
+    return variables | {
+        "PGPASSWORD": unquote(url.password or ""),
+        "PGOPTIONS": SESSION_OPTIONS,
+        "PGCONNECT_TIMEOUT": "5",
+    }
 
 
-def query(login: dict[str, str], text: str, **values: str) -> str:
+def query(login_env: dict[str, str], sql: str, **values: str) -> str:
     """Run SQL and return the output; exit with the server's error if it fails."""
     variables = [f"-v{name}={value}" for name, value in values.items()]
-    result = commands.run((*PSQL, *variables), QUERY_TIMEOUT_S, stdin_data=text, env=login)
+    result = commands.run((*PSQL, *variables), QUERY_TIMEOUT_S, stdin_data=sql, env=login_env)
     if not result.ok:
         sys.exit(f"cannot query the database: {result.failure}")
     return result.stdout.strip()
@@ -127,15 +131,15 @@ def query(login: dict[str, str], text: str, **values: str) -> str:
 class Session:
     """A persistent psql session that reconnects after losing its server. It ends when ``processes`` is closed."""
 
-    def __init__(self, login: dict[str, str], processes: ExitStack) -> None:
-        self.login, self.processes = login, processes
+    def __init__(self, login_env: dict[str, str], processes: ExitStack) -> None:
+        self.login_env, self.processes = login_env, processes
         self.pipes: tuple[IO[bytes], IO[bytes]] | None = None
 
-    def ask(self, text: str) -> str:
+    def ask(self, sql: str) -> str:
         """Run a statement and return its one line of output; "" if the server does not answer."""
         if self.pipes is None:
             # No timeout: the session lasts as long as the migration.
-            process = commands.spawn(PSQL, FOREVER, stdin=commands.PIPE, stderr=commands.DEVNULL, env=self.login)
+            process = commands.spawn(PSQL, FOREVER, stdin=commands.PIPE, stderr=commands.DEVNULL, env=self.login_env)
             psql = self.processes.enter_context(process)
             assert psql.stdin
             assert psql.stdout
@@ -143,7 +147,7 @@ class Session:
         statements, output = self.pipes
         line = b""
         with suppress(BrokenPipeError):
-            statements.write(text.encode())
+            statements.write(sql.encode())
             statements.flush()
             line = output.readline()
         if not line:
@@ -163,7 +167,7 @@ def watch(session: Session, started_at: str, longest_lock_s: float) -> int:
     - `BLOCKED_TOO_LONG`: clients waited ``longest_lock_s`` for a lock that the migration held, so the migration's
       statement was cancelled.
 
-    `lock_timeout` cannot replace this. It would cover only the first case, and only if the migration's driver
+    `lock_timeout` is no substitute. It would cover only the first case, and only if the migration's driver
     takes settings from its environment. It would also cancel harmless waits, such as that of CREATE INDEX
     CONCURRENTLY, which then leaves an invalid index.
     """
@@ -189,13 +193,13 @@ def cancel_statement(session: Session, lock: JsonObject) -> bool:
     return session.ask(f"SELECT pg_cancel_backend({int(lock['pid'])});\n") == "t"
 
 
-def describe_session(session: JsonObject) -> str:
-    """Describe a session: its process, client, start time, state and statement."""
-    name = session["application"] or session["user"] or "a prepared transaction"
-    statement = " ".join((session["query"] or "").split())[:200]
-    state = f", {session['state']}" if session["state"] not in (None, "active") else ""
-    start_text = f" since {session['since']} UTC" if session["since"] else ""
-    return f"process {session['pid']} ({name}{start_text}{state}): {statement}".rstrip(": ")
+def describe_session(blocker: JsonObject) -> str:
+    """Describe a blocking session: its process, client, start time, state and statement."""
+    name = blocker["application"] or blocker["user"] or "a prepared transaction"
+    statement = " ".join((blocker["query"] or "").split())[:200]
+    state = f", {blocker['state']}" if blocker["state"] not in (None, "active") else ""
+    start_text = f" since {blocker['since']} UTC" if blocker["since"] else ""
+    return f"process {blocker['pid']} ({name}{start_text}{state}): {statement}".rstrip(": ")
 
 
 if __name__ == "__main__":

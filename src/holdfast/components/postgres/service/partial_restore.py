@@ -31,8 +31,8 @@ from .sessions import (
     sql,
 )
 
-# A restored table goes into this schema if its name is taken in production. A restored database whose name is taken
-# gets this suffix.
+# Used when the original name is taken in production: as the schema of a restored table, or as the suffix of a
+# restored database.
 RESTORED = "restored"
 QUOTED_NAME = r'"(?:[^"]|"")+"'
 # The objects that a table depends on. Columns: the catalogue's OID, the object's OID, its kind, its qualified name.
@@ -74,7 +74,7 @@ FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
 WHERE relkind IN ('r', 'p') AND nspname <> 'information_schema' AND nspname !~ '^pg_'
 ORDER BY nspname <> 'public', nspname;
 """
-# The extensions that a superuser has created, and those that they require, in dependency order.
+# The extensions that a superuser has created, and their dependencies, in dependency order.
 # Columns: the extension's name, its schema, and whether that schema is neither public nor pg_catalog.
 EXTENSIONS_SQL = """
 WITH superusers AS (SELECT oid FROM pg_roles WHERE rolsuper)
@@ -110,7 +110,7 @@ def restore_database(copy_data: Path, production_data: Path, name: str) -> str:
     if target in existing_names:
         raise HostError(f"database {target} exists already: drop or rename it first")
     owner = query_database_owner(copy_data, name)
-    # The database gets its name only when it is complete. Otherwise, after a power cut, an empty database could be
+    # The database gets its final name only after the load. Otherwise, after a power cut, an empty database could be
     # mistaken for the restored one.
     variables = {"loading": LOADING_DATABASE, "target": target, "owner": owner}
     sql(production_data, "postgres", 'DROP DATABASE IF EXISTS :"loading"', **variables)
@@ -162,7 +162,7 @@ def restore_table(copy_data: Path, production_data: Path, database: str, table: 
         raise HostError(f"the backup has no table {table} in {database}")
     name, owner = original_name, query_database_owner(production_data, database)
     if relation_exists(production_data, database, original_name):
-        # The copy is disposable, so the table is moved to the other schema in the copy, before it is dumped.
+        # The copy is disposable, so the table's schema is changed there, before the dump.
         move_sql = 'CREATE SCHEMA IF NOT EXISTS :"schema"; ALTER TABLE :table SET SCHEMA :"schema"'
         sql(copy_data, database, move_sql, schema=RESTORED, table=original_name)
         name = f"{RESTORED}.{original_name[len(extract_schema(original_name)) + 1 :]}"
@@ -242,7 +242,7 @@ def query_rows(data: Path, database: str, query: str, **values: str) -> list[lis
 def dump_missing_dependencies(
     copy_data: Path, production_data: Path, database: str, table: str, folder: Path
 ) -> Iterator[tuple[str, ...]]:
-    """Yield commands that dump the types, functions and sequences that a table needs and production lacks."""
+    """Yield commands that dump a table's dependencies (types, functions, sequences) if production lacks them."""
     existing_objects = {tuple(row) for row in query_rows(production_data, database, USER_OBJECTS_SQL)}
     missing_objects = [
         row
@@ -289,7 +289,7 @@ def load(production_data: Path, database: str, owner: str, dump_commands: Sequen
             ):
                 statements.write(b"COMMIT;\n")
             else:
-                # A dump has failed. Kill psql, or it would take the end of its input for the end of the data.
+                # A dump has failed. Kill psql, or it would mistake the end of its input for the end of the data.
                 loader.kill()
         if loader.wait():
             errors.seek(0)

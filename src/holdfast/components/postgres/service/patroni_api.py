@@ -13,7 +13,7 @@ Json = Mapping[str, Any]
 # The body of a PATCH request that only wakes Patroni's loop. Any PATCH of the configuration wakes the loop, and this
 # one changes nothing, because it removes a key that does not exist.
 WAKE_UP = {"holdfast": None}
-# After a wake-up, Patroni's loop finishes within this time. It then sleeps for its loop_wait of 1 s.
+# After a wake-up, one pass of Patroni's loop takes at most this long. Patroni then sleeps for its loop_wait of 1 s.
 LOOP_RUN_S = 0.25
 
 

@@ -47,6 +47,5 @@ _SUPERUSER_SETTINGS = (
     "jit=off",
     "debug_parallel_query=off",
 )
-# OWNER_SESSION is for sessions of a database's owner, and SAFE_SESSION is for sessions of the superuser.
 OWNER_SESSION = " ".join(f"-c {setting}" for setting in _COMMON_SETTINGS)
-SAFE_SESSION = " ".join(f"-c {setting}" for setting in (*_COMMON_SETTINGS, *_SUPERUSER_SETTINGS))
+SUPERUSER_SESSION = " ".join(f"-c {setting}" for setting in (*_COMMON_SETTINGS, *_SUPERUSER_SETTINGS))

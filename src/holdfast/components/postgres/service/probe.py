@@ -1,4 +1,4 @@
-"""Collect a member's health: Patroni's status, the state files of our programs, and the server's own findings."""
+"""Collect a member's health: Patroni's status, Holdfast's state files, and the result of an SQL query."""
 
 import json
 import os
@@ -22,8 +22,8 @@ def collect(url: str, paths: Mapping[str, str], psql_argv: Sequence[str], query:
 
     While a restore keeps the member stopped, Patroni does not run, and the result is the record of that restore.
     """
-    if held := read_json(paths["hold"]):
-        return dict(held)
+    if restore_record := read_json(paths["hold"]):
+        return dict(restore_record)
     request = partial(request_http, ca_file=f"{paths['tls']}/ca.crt", identity=f"{paths['tls']}/api/host")
     status, cluster = json.loads(request(f"{url}/patroni")["body"]), Data()
     # Skip /cluster if the dcs may be unreachable. Patroni would wait for the dcs, and the whole probe would time out.

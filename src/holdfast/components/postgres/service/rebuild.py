@@ -1,7 +1,7 @@
 """Give a member a new copy of the data: postgres-tool rebuild FACTS requested | after-rewind CONNINFO
 
 The old data directory is moved into quarantine, which makes Patroni clone the leader. `maintenance.py` does the same
-automatically for a member that can no longer follow the leader. That decision never relies on the journal, because
+automatically for a member that can no longer follow the leader. That decision never relies on the log, because
 clients can make PostgreSQL log any text.
 """
 
@@ -69,22 +69,22 @@ def find_donor(facts: MemberFacts, api: PatroniApi) -> Donor:
 
 
 def is_rebuild_candidate(facts: MemberFacts, status: Json) -> bool:
-    """Return whether a member has data but does not follow, and neither Patroni nor an operator is working on it."""
+    """Return whether a member has data but neither leads nor streams, and is not paused, rewinding or cloning."""
     if not status or is_leading_or_streaming(status) or status.get("xlog", {}).get("paused"):
         return False
     is_rewinding = Path(f"{facts.data}.rewinding").exists() and not Path(facts.data, "postmaster.opts").exists()
     return not is_rewinding and status["state"] != "creating replica" and any(Path(facts.data).glob("*"))
 
 
-def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, turn_s: float) -> str:
+def find_rebuild_reason(facts: MemberFacts, api: PatroniApi, donor: Donor, stagger_s: float) -> str:
     """Observe this member, and return why it can never follow the donor; "" if it still might.
 
-    ``turn_s`` is added to the observation time. Each member has a different value, so that two members never begin
-    a rebuild at the same moment. Raises HostError, OSError.
+    ``stagger_s`` is added to the observation time. Each member has a different value, so that two members never
+    begin a rebuild at the same moment. Raises HostError, OSError.
     """
     control = wal.read_control(facts)
     replayed_lsns, segments = set(), []
-    for _ in polls(turn_s + (STUCK_S if control else POLL_S), POLL_S):
+    for _ in polls(stagger_s + (STUCK_S if control else POLL_S), POLL_S):
         status = api.try_get("/patroni")
         if not is_rebuild_candidate(facts, status):
             return ""
@@ -116,10 +116,10 @@ def is_stalled(awaited_segments: list[str]) -> bool:
     return early_segment != "" and early_segment == max(awaited_segments[-third:])
 
 
-def rebuild_if_stuck(facts: MemberFacts, api: PatroniApi, turn_s: float) -> None:
+def rebuild_if_stuck(facts: MemberFacts, api: PatroniApi, stagger_s: float) -> None:
     """Rebuild this member if it is beyond repair. Raises HostError or OSError if that is not known to be safe."""
     donor = find_donor(facts, api)
-    reason = find_rebuild_reason(facts, api, donor, turn_s)
+    reason = find_rebuild_reason(facts, api, donor, stagger_s)
     # If the leader's timeline has changed meanwhile, there was a failover, and the member gets another chance.
     if reason and find_donor(facts, api).position[0] == donor.position[0]:
         quarantine_data(facts, reason)

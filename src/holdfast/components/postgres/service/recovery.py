@@ -81,9 +81,9 @@ def recovery_limits(parameters: Mapping[str, object]) -> dict[str, str]:
     return {name: limit for name, limit in limits.items() if limit != "0"}
 
 
-def read_fork_line(history: Path) -> str:
+def read_fork_line(history_file: Path) -> str:
     """Return the last line of a history file, which records where its timeline began; "" if there is none."""
-    return run("cat", history).stdout.strip().rpartition("\n")[2]
+    return run("cat", history_file).stdout.strip().rpartition("\n")[2]
 
 
 @dataclass(frozen=True)
@@ -140,7 +140,7 @@ class Recovery:
         self._fetch_histories()
 
     def archive_wal(self) -> None:
-        """Have a stopped primary archive the WAL that a crash or a recovery has left behind. Raises HostError."""
+        """Archive the WAL that a crash or a recovery has left on a stopped primary. Raises HostError."""
         is_in_recovery = any((self.data / name).exists() for name in RECOVERY_MARKER_FILES)
         if is_in_recovery or not (self.data / "global/pg_control").exists():
             return
@@ -158,7 +158,7 @@ class Recovery:
 
         For the new timeline, PostgreSQL takes the first number after the target timeline that has no history file in
         the archive or in pg_wal. The archive lacks the other site's history files, so empty files are created in
-        their place. They are kept after the recovery, because replicas request them.
+        their place. These are kept after the recovery, because replicas request them.
         """
         numbers = range(record.timeline, max(record.timeline, record.former_timeline or 0) + 1)
         target_file, *later_files = (self.data / "pg_wal" / f"{number:08X}.history" for number in numbers)
@@ -222,7 +222,7 @@ class Recovery:
                 run("touch", folder / name).stdout_or_raise()
 
     def _fetch(self, name: str, path: Path) -> None:
-        """Fetch a file with the server's restore_command, if the archive has it."""
+        """Fetch a file from the archive with the server's restore_command. A missing file is not an error."""
         command = run(f"{self.bin_dir}/postgres", "-D", self.data, "-C", "restore_command").stdout_or_raise().strip()
         argv = as_postgres("sh", "-c", command.replace("%f", name).replace("%p", str(path)))
         commands.run(argv, FETCH_TIMEOUT_S, stdout=None, stderr=None, cwd=self.data)
@@ -234,9 +234,9 @@ class Recovery:
             self._sql(name, "SELECT count(relname) FROM pg_class")
         print(f"opened {len(names)} databases")
 
-    def _sql(self, database: str, text: str) -> str:
+    def _sql(self, database: str, statement: str) -> str:
         connection_args = ("-h", str(self.private_dir), "-p", PORT, "-d", database)
-        return psql(self.bin_dir, connection_args, text, FOREVER, session_env(SUPERUSER))
+        return psql(self.bin_dir, connection_args, statement, FOREVER, session_env(SUPERUSER))
 
     def _read_log(self) -> str:
         return run("cat", self.private_dir / "log").stdout_or_raise()

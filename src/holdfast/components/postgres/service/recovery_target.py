@@ -1,7 +1,7 @@
 """Find the recovery target: postgres-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601) HOST…
 
 The HOST arguments are the members at this site. The targets latest@FOLDER and TIME@FOLDER lie in the backups that
-another site keeps in FOLDER. The target undo cancels an unfinished restore. If no restore is unfinished, undo stands
+another site keeps in FOLDER. The target `undo` cancels an unfinished restore. If there is none, `undo` stands
 for the time at which the last restore was accepted.
 
 The program prints a JSON list of `RestoreRecord`. If a restore was already begun with the same target, its record
@@ -131,8 +131,8 @@ def plan_restore(
     if hosts and not timeline:
         # The timeline must be named. PostgreSQL's search for the latest timeline ends at the first number that is
         # missing from this site's archive, and every number that the other site has used is missing there.
-        local_ends_s = {number: until_s for number, host, until_s in live_heartbeats if host in hosts}
-        timeline = find_timeline_at(target_time.timestamp(), local_ends_s)
+        this_site_ends_s = {number: end_s for number, host, end_s in live_heartbeats if host in hosts}
+        timeline = find_timeline_at(target_time.timestamp(), this_site_ends_s)
     record = with_time_target(record, target_time)
     is_discarded = any(has_discarded(restore, target_time) for restore in past_restores)
     lineage = () if is_discarded else lineage_options_at(target_time.timestamp())
@@ -170,16 +170,16 @@ def with_other_site_target(facts: MemberFacts, record: RestoreRecord, hosts: Seq
     timelines_argv = (facts.archive_program, "timelines", facts.data, "--from", folder)
     archived_timelines = commands.output(timelines_argv, FOREVER).split()
     timeline_heartbeats = query_heartbeats(facts)
-    remote_ends_s = find_other_site_timelines(timeline_heartbeats, hosts, set(map(int, archived_timelines)))
-    if not remote_ends_s:
+    other_site_ends_s = find_other_site_timelines(timeline_heartbeats, hosts, set(map(int, archived_timelines)))
+    if not other_site_ends_s:
         remedy = "if the database is down, bring it back first: holdfast restore --latest"
         raise HostError(f"the database has no record that the site of {folder} was ever in charge; {remedy}")
     target_time = None if target == "latest" else datetime.fromisoformat(target).astimezone(UTC)
     record = with_time_target(record, target_time) if target_time else replace(record, target_args=("latest",))
     target_s = target_time.timestamp() if target_time else math.inf
-    timeline = find_timeline_at(target_s, remote_ends_s) or max(remote_ends_s)
+    timeline = find_timeline_at(target_s, other_site_ends_s) or max(other_site_ends_s)
     fork_line = read_fork_line(Path(facts.data, "pg_wal", f"{timeline:08X}.history"))
-    lineage = lineage_options(timeline_heartbeats, min(target_s, remote_ends_s[timeline]))
+    lineage = lineage_options(timeline_heartbeats, min(target_s, other_site_ends_s[timeline]))
     target_args = (*record.target_args, "--from", folder, *lineage)
     return replace(record, target_args=target_args, timeline=timeline, fork_line=fork_line)
 
@@ -194,14 +194,14 @@ def find_other_site_timelines(
     removed from this site since, or may belong to a third site.
     """
     return {
-        number: until_s
-        for number, host, until_s in timeline_heartbeats
+        number: end_s
+        for number, host, end_s in timeline_heartbeats
         if host not in hosts and number in archived_timelines
     }
 
 
 def query_heartbeats(facts: MemberFacts) -> list[Heartbeat]:
-    """Return the last heartbeat of each timeline that led to the current data; [] without two sites.
+    """Return the last heartbeat of each timeline that led to the current data; [] if there is only one site.
 
     A heartbeat is a row in which the leader regularly records its timeline, its host and the time (`heartbeat.py`).
     """
@@ -236,11 +236,11 @@ def query_table_names(facts: MemberFacts, database: str, relations: Iterable[str
     return try_sql(facts, name or "postgres", query).splitlines()
 
 
-def try_sql(facts: MemberFacts, database: str, text: str) -> str:
+def try_sql(facts: MemberFacts, database: str, sql: str) -> str:
     """Run a statement as the superuser and return the output; "" if it fails."""
     with suppress(HostError):
-        # A checkpoint may be long; the operator's side has a timeout.
-        return psql(facts.bin_dir, ("-p", str(facts.port), "-d", database), text, FOREVER, session_env(SUPERUSER))
+        # A checkpoint may take a long time. The command on the operator's machine has its own timeout.
+        return psql(facts.bin_dir, ("-p", str(facts.port), "-d", database), sql, FOREVER, session_env(SUPERUSER))
     return ""
 
 

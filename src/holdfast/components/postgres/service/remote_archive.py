@@ -1,7 +1,7 @@
 """Fetch WAL from the other site's archive, when that site's leader can no longer stream it.
 
-That leader serves the WAL through an SQL session of `rewinder`, a role that may read all the leader's files anyway.
-This way no host needs the key to the other site's backups, which would also allow it to delete them.
+That leader serves the WAL over SQL to the role `rewinder`, which may read all the leader's files anyway.
+This way no host needs the key to the other site's backups, which would also allow a host to delete those backups.
 """
 
 import base64
@@ -64,6 +64,6 @@ def fetch(facts: MemberFacts, address: str, name: str, path: Path) -> None:
     """
     conninfo, env = build_login(facts, address, "rewinder")
     query = "SELECT public.holdfast_segment(:'name');"
-    if not (text := psql(facts.bin_dir, ("-d", conninfo), query, FETCH_TIMEOUT_S, env, name=name)):
+    if not (segment_base64 := psql(facts.bin_dir, ("-d", conninfo), query, FETCH_TIMEOUT_S, env, name=name)):
         raise HostError(f"the other site could not fetch {name} from its archive")
-    path.write_bytes(base64.b64decode(text))
+    path.write_bytes(base64.b64decode(segment_base64))

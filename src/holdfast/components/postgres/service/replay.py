@@ -63,8 +63,8 @@ def replay_to_target(
         raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(log)}")
     if (gap_message := describe_missing_wal(log, archive_end)) and not up_to_gap:
         raise HostError(gap_message)
-    # PostgreSQL exits if the WAL ends before the first commit after the target, as it does if nothing was written
-    # since. In that case replay again, with the last WAL record as the target.
+    # PostgreSQL exits if it finds no commit after the target. That happens when nothing has been written since.
+    # In that case, replay again, with the last WAL record as the target.
     if not is_up and not start_server(**stop_at_last_record(log)):
         raise HostError(f"the WAL cannot be replayed: {describe_replay_failure(read_log())}")
     return log
@@ -78,16 +78,16 @@ def describe_missing_wal(log: str, archive_end: ArchiveEnd) -> str:
     if "LOG:  recovery stopping " in log:
         return ""
     last_segment = max(FETCHED_SEGMENT.findall(log), default="")
-    until_s = max(parse_last_commit_time(log), archive_end.backup_s)
+    end_s = max(parse_last_commit_time(log), archive_end.backup_s)
     if target := TARGET_TIME.search(log):
         # A target time may lie after the last commit, so not reaching it is no error by itself. But a target
         # transaction or LSN must be in the WAL; if the replay does not reach it, WAL is missing.
-        is_complete = last_segment >= archive_end.segment or datetime.fromisoformat(target[1]).timestamp() <= until_s
+        is_complete = last_segment >= archive_end.segment or datetime.fromisoformat(target[1]).timestamp() <= end_s
     else:
         is_complete = last_segment >= archive_end.segment and ENDED_TOO_EARLY not in log
     if is_complete:
         return ""
-    remedy = f"--to '{datetime.fromtimestamp(until_s, UTC)}' restores everything before the gap"
+    remedy = f"--to '{datetime.fromtimestamp(end_s, UTC)}' restores everything before the gap"
     return f"no reachable repository has the WAL after segment {last_segment}: {remedy}"
 
 

@@ -5,7 +5,7 @@ restore RECORD  restores the data on this member, which then leads; the others f
 undo RECORD     cancels an unfinished restore: the former leader leads again, with all its data
 
 RECORD is a `RestoreRecord` as JSON. It stays in the dcs until the restore has ended, and every member reads it
-before it starts. So any host may be cut off, lose power or come back in the middle.
+before it starts. So any host may be cut off, lose power or come back during the restore.
 """
 
 import json
@@ -35,16 +35,16 @@ from .sessions import run
 
 # The private folder for the server's socket and log during a restore.
 PRIVATE_DIR = Path("/run/postgres-restore")
-# Patroni's keys that describe the old data. `initialize`, `config` and `history` remain valid.
+# Patroni's keys that describe the former data. `initialize`, `config` and `history` remain valid.
 OUTDATED_KEYS = ("leader", "status", "sync", "failover", "failsafe")
-# How long commits wait for a replica that has the restored data too. Rebuilding a replica may take hours.
+# How long commits wait for a replica to receive the restored data. Rebuilding a replica may take hours.
 REPLICA_TIMEOUT_S = 60.0
 # How long to wait for a member to stop. It must be shorter than the timeout on the operator's side
 # (`HOLD_TIMEOUT_S` in `operations.py`).
 STOP_TIMEOUT_S = 600.0
 # If a leader could not be stopped, the restore waits this long for that leader's lease to expire.
 LEASE_TIMEOUT_S = 30.0
-# How long to wait for the restored member to lead, and for the former leader after a rollback.
+# How long to wait for a leader after a restore, and after a rollback.
 LEADER_TIMEOUT_S, ROLLBACK_TIMEOUT_S = 120.0, 90.0
 STRICT_KEY = "synchronous_mode_strict"
 
@@ -200,23 +200,23 @@ def recover(facts: MemberFacts, record: RestoreRecord, limits: Mapping[str, str]
     """Bring this member's data to the recovery target. Raises HostError, OSError."""
     stop_server(facts)
     print("restoring the backup and replaying WAL", flush=True)
-    timeline = ("--timeline", str(record.timeline)) if record.timeline else ()
+    timeline_args = ("--timeline", str(record.timeline)) if record.timeline else ()
     former_timeline = record.former_timeline or read_timeline_on_disk(Path(facts.data))
     recovery = replace(prepare_recovery(facts), parameters=limits)
-    print(recovery.run(*record.target_args, *timeline, record=replace(record, former_timeline=former_timeline)))
+    print(recovery.run(*record.target_args, *timeline_args, record=replace(record, former_timeline=former_timeline)))
 
 
 def read_timeline_on_disk(data: Path) -> int:
-    """Return the newest timeline in the old data's history files; 0 if there are none.
+    """Return the newest timeline in the former data's history files; 0 if there are none.
 
     It stands in for the former timeline if no server was running to report that timeline.
     """
     folders = (data, *former_data.list_former_data(data))
-    histories = (path for folder in folders for path in folder.glob("pg_wal/????????.history"))
-    return max((int(path.stem, 16) for path in histories), default=0)
+    history_files = (path for folder in folders for path in folder.glob("pg_wal/????????.history"))
+    return max((int(path.stem, 16) for path in history_files), default=0)
 
 
-# Afterwards
+# Accepting the restored data
 
 
 def prepare_acceptance(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> dict[str, str]:
@@ -224,8 +224,8 @@ def prepare_acceptance(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> d
     config = json.loads(dcs.read_keys(CONFIG)[CONFIG])
     if config.get("synchronous_mode") and not record.is_only_member:
         # In strict mode, commits wait until a replica has the restored data too. The marker file keeps the earlier
-        # value of that setting. It is written as the owner of its folder, not as root, because the owner could have
-        # put a symbolic link there.
+        # value of that setting. Root must not write the file, because the owner of the folder could have put a
+        # symbolic link there.
         run("tee", facts.strict_marker, stdin_text=json.dumps({STRICT_KEY: config.get(STRICT_KEY)})).stdout_or_raise()
         config[STRICT_KEY] = True
     # The dcs must not refer to data or a marker that a power cut could still lose.
@@ -246,7 +246,7 @@ def build_acceptance_keys(
 
 
 def set_passwords(facts: MemberFacts) -> None:
-    """Set the current passwords: data from before a rotation would reject replicas and clients. Raises HostError."""
+    """Set the current passwords: data from before a rotation still has the old ones. Raises HostError."""
     try:
         roles.apply(facts, roles.read_roles(facts.roles_file), local_commit=True)
     except HostError as error:
@@ -288,7 +288,7 @@ def roll_back(facts: MemberFacts, dcs: Dcs, record: RestoreRecord) -> str:
     """Let the former leader lead again, with all its data; return the outcome as a sentence."""
     if former_data.list_former_data(Path(facts.data)):
         stop_server(facts)
-        # `start.py` would move the old data back too, but it would first wait for space on a disk that the restore
+        # `start.py` would move the former data back too, but it would first wait for space on a disk that the restore
         # has filled.
         former_data.settle_former_data(Path(facts.data), dcs)
     if not record.former_leader:

@@ -79,7 +79,7 @@ class RestoreRecord:
     def must_wait(self, name: str, leader: str) -> bool:
         """Return whether the member ``name`` must not start yet; ``leader`` is the current leader, or "".
 
-        A member that started before ``next_leader`` leads might become the leader with the wrong data.
+        Until ``next_leader`` is the leader, any other member that starts might be elected with the wrong data.
         """
         if not self.next_leader:
             return True

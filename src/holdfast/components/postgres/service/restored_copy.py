@@ -51,7 +51,7 @@ COPY_SETTINGS = {
     "archive_command": "/bin/false",
     "primary_conninfo": "",
     "ssl": "off",
-    # The copy must not run the jobs of extensions or the subscriptions, because production runs them.
+    # The copy must not run subscriptions or the jobs of extensions, because production runs them.
     "max_worker_processes": "0",
 }
 # The copy uses little memory. It needs no fsync, because it can be restored again after a power cut.
@@ -73,9 +73,9 @@ STOP_TIMEOUT_S = 300
 FALSE_OUTPUTS = ("", "0", "f")
 # The role that runs the user's queries if the database's owner cannot log in or is a superuser.
 READER_ROLE = "holdfast_reader"
-# A staging copy runs no scheduled jobs, and pg_cron could not be created there.
+# The dump is for a staging database, which runs no scheduled jobs and cannot create pg_cron.
 EXCLUDE_CRON = "--exclude-extension=pg_cron"
-# An owner can disallow connections to its database, which would then go untested or fail the whole test.
+# A database's owner can disallow connections. The restore test would then skip that database, or fail.
 REOPEN_DATABASES_SQL = r"""SET synchronous_commit = local;
 SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS true CONNECTION LIMIT -1', datname) FROM pg_database
 WHERE datname <> 'template0' AND datconnlimit <> -2 AND (NOT datallowconn OR datconnlimit >= 0) \gexec"""
@@ -110,9 +110,9 @@ def main(verb: str, folder: str, *args: str) -> None:
 
 def become_data_owner(data: Path) -> None:
     """Switch to the user who owns the data; a server refuses to run as root."""
-    if not (owner := data.lstat().st_uid):
+    if not (owner_uid := data.lstat().st_uid):
         sys.exit(f"{data} belongs to root: it is not a restored copy of a database")
-    commands.become_user(pwd.getpwuid(owner).pw_name)
+    commands.become_user(pwd.getpwuid(owner_uid).pw_name)
     os.chdir("/")
 
 
@@ -139,39 +139,39 @@ def start(data: Path, hba: str = HBA_INTERACTIVE) -> None:
     """Start the copy, and wait until it has replayed its WAL. Raises HostError."""
     folder = socket_folder(data)
     folder.mkdir(mode=0o755, exist_ok=True)
-    hba_file, ident_file, log = folder / "entry.conf", folder / "names.conf", folder / "log"
+    hba_file, ident_file, log_file = folder / "entry.conf", folder / "names.conf", folder / "log"
     hba_file.write_text(hba)
     ident_file.write_text(IDENT)
     paths = {"unix_socket_directories": str(folder), "hba_file": str(hba_file), "ident_file": str(ident_file)}
     settings = COPY_SETTINGS | LOW_RESOURCE_SETTINGS | paths
     archive_end = take_archive_end(data)
-    start_server = partial(try_start, data, log, **settings)
+    start_server = partial(try_start, data, log_file, **settings)
     try:
-        replay_to_target(start_server, lambda: log.read_text(errors="replace"), archive_end)
+        replay_to_target(start_server, lambda: log_file.read_text(errors="replace"), archive_end)
         check_lineage(archive_end.lineage, partial(sql, data, "postgres"))
     except HostError:
         stop(data)
         raise
 
 
-def try_start(data: Path, log: Path, /, **settings: str) -> bool:
+def try_start(data: Path, log_file: Path, /, **settings: str) -> bool:
     """Start the server with these settings; return True once it accepts connections, False if it exits.
 
     If the server exits because max_prepared_transactions is too low, it is started again with a higher value.
     """
     # pg_ctl passes the options through a shell, so an empty value needs quotes.
     options = " ".join(f"-c {name}=" + (value or "''") for name, value in settings.items())
-    log.unlink(missing_ok=True)
+    log_file.unlink(missing_ok=True)
     # The exit code is ignored: pg_ctl stops waiting when the replay begins, or after a minute.
-    run(f"{find_bin_dir(data)}/pg_ctl", "start", "-s", "-D", data, "-l", log, "-o", options, timeout_s=FOREVER)
+    run(f"{find_bin_dir(data)}/pg_ctl", "start", "-s", "-D", data, "-l", log_file, "-o", options, timeout_s=FOREVER)
     # No timeout: the duration of the replay depends on the amount of WAL.
     for _ in polls(FOREVER, 0.5):
         if run(f"{find_bin_dir(data)}/pg_isready", "-q", "-h", socket_folder(data)).ok:
             return True
         if not (data / "postmaster.pid").exists():
             break
-    higher_limit = increase_prepared_limit(log.read_text(errors="replace"))
-    return bool(higher_limit) and try_start(data, log, **(settings | higher_limit))
+    higher_limit = increase_prepared_limit(log_file.read_text(errors="replace"))
+    return bool(higher_limit) and try_start(data, log_file, **(settings | higher_limit))
 
 
 def stop(data: Path) -> None:
@@ -192,7 +192,7 @@ def verify(data: Path, queries: dict[str, str]) -> VerificationResult:
     """
     with running_copy(data):
         names = sql(data, "postgres", f"SELECT datname FROM pg_database WHERE {CONNECTABLE} ORDER BY datname")  # noqa: S608
-        tables = sum(read_tables(data, name) for name in names.split("\n"))
+        table_count = sum(read_tables(data, name) for name in names.split("\n"))
         run_pg_tool(data, "pg_amcheck", *connection_options(data), "--all", "--install-missing")
         for name, query in queries.items():
             output = sql(data, name, query, choose_query_role(data, name))
@@ -200,7 +200,7 @@ def verify(data: Path, queries: dict[str, str]) -> VerificationResult:
                 raise HostError(f"the query that checks database {name} returned {output or 'nothing'!r}: {query}")
         log = (socket_folder(data) / "log").read_text(errors="replace")
     run_pg_tool(data, "pg_checksums", "--check", "-D", str(data))
-    return VerificationResult(tables, parse_last_commit_time(log))
+    return VerificationResult(table_count, parse_last_commit_time(log))
 
 
 def choose_query_role(data: Path, database: str) -> str:

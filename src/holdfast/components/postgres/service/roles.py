@@ -1,10 +1,10 @@
 """Create roles and databases: postgres-tool roles FACTS check|apply FILE
 
-The leader creates them, and replicas receive them. Passwords leave this process only as SCRAM verifiers, so they
-never reach the server, its log or the process list.
+The leader creates them, and replicas receive them. Passwords are set as SCRAM verifiers, so their plain text
+never reaches the server, its log or the process list.
 
 A role can have only one password. So while its password is being rotated, its clients log in as a second role, the
-*stand-in*. The sessions of a stand-in act as the original role, which is called its *owner*.
+*stand-in*. The sessions of a stand-in act as the *original* role.
 """
 
 import base64
@@ -28,7 +28,7 @@ from .sessions import member_sql
 # as lib/pq for Go) refuse fewer.
 ITERATIONS = 4096
 SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S = 60.0, 30.0
-# The privileges that pg_rewind needs. Patroni grants them at the end of a bootstrap, unless that was interrupted.
+# The role and the functions that pg_rewind uses. Patroni grants access to them only if its bootstrap completes.
 REWINDER = "rewinder"
 REWIND_FUNCTIONS = [
     "pg_ls_dir(text, boolean, boolean)",
@@ -127,7 +127,7 @@ def make_verifier(password: str, salt: bytes, iterations: int = ITERATIONS) -> s
 
 
 def matches_verifier(password: str, stored_verifier: str) -> bool:
-    """Return whether a verifier belongs to a password and uses `ITERATIONS` rounds."""
+    """Return whether a verifier belongs to a password and uses the iteration count `ITERATIONS`."""
     try:
         _, salt = stored_verifier.split("$")[1].split(":")
         return hmac.compare_digest(make_verifier(password, base64.b64decode(salt)), stored_verifier)
@@ -172,7 +172,7 @@ def has_limit(role: Role, catalogue: Catalogue) -> bool:
     return catalogue.connection_limits.get(role.name, -1) == role.connection_limit
 
 
-def list_obsolete_stand_in_owners(roles: Sequence[Role], catalogue: Catalogue) -> list[str]:
+def list_roles_with_obsolete_stand_in(roles: Sequence[Role], catalogue: Catalogue) -> list[str]:
     """Return the roles whose stand-in exists but is no longer configured."""
     configured_names = {role.name for role in roles}
     obsolete_names = catalogue.verifiers.keys() - configured_names
@@ -184,31 +184,31 @@ def is_up_to_date(roles: Sequence[Role], catalogue: Catalogue) -> bool:
     return catalogue.is_replica or not plan_changes(roles, catalogue)
 
 
-def build_stand_in_sql(stand_in: str, owner: str) -> str:
-    """Return SQL that gives a stand-in the privileges and settings of the role ``owner``.
+def build_stand_in_sql(stand_in: str, original: str) -> str:
+    """Return SQL that gives a stand-in the privileges and settings of the role ``original``.
 
     Everything that the stand-in creates belongs to that role.
     """
-    stand_in_oid, owner_oid = (
-        f"{quote_literal(quote_identifier(role_name))}::regrole" for role_name in (stand_in, owner)
+    stand_in_oid, original_oid = (
+        f"{quote_literal(quote_identifier(role_name))}::regrole" for role_name in (stand_in, original)
     )
     # Settings such as search_path are not inherited, and no statement copies them.
-    return f"""GRANT {quote_identifier(owner)} TO {quote_identifier(stand_in)};
+    return f"""GRANT {quote_identifier(original)} TO {quote_identifier(stand_in)};
         INSERT INTO pg_db_role_setting
-            SELECT setdatabase, {stand_in_oid}, setconfig FROM pg_db_role_setting WHERE setrole = {owner_oid};
-        ALTER ROLE {quote_identifier(stand_in)} SET role = {quote_literal(owner)};"""  # noqa: S608
+            SELECT setdatabase, {stand_in_oid}, setconfig FROM pg_db_role_setting WHERE setrole = {original_oid};
+        ALTER ROLE {quote_identifier(stand_in)} SET role = {quote_literal(original)};"""  # noqa: S608
 
 
-def build_stand_in_removal_sql(owner: str, catalogue: Catalogue) -> str:
-    """Return SQL that ends the sessions of an owner's stand-in and drops it."""
-    role = owner + STAND_IN_SUFFIX
-    return f"""\\connect {quote_identifier(owner if owner in catalogue.database_owners else "postgres")}
+def build_stand_in_removal_sql(original: str, catalogue: Catalogue) -> str:
+    """Return SQL that drops the stand-in of the role ``original``, after ending the stand-in's sessions."""
+    stand_in = original + STAND_IN_SUFFIX
+    return f"""\\connect {quote_identifier(original if original in catalogue.database_owners else "postgres")}
         SET search_path = pg_catalog;
         SET ROLE NONE;
-        SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = {quote_literal(role)};
-        REASSIGN OWNED BY {quote_identifier(role)} TO {quote_identifier(owner)};
-        DROP OWNED BY {quote_identifier(role)};
-        DROP ROLE {quote_identifier(role)};"""  # noqa: S608
+        SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = {quote_literal(stand_in)};
+        REASSIGN OWNED BY {quote_identifier(stand_in)} TO {quote_identifier(original)};
+        DROP OWNED BY {quote_identifier(stand_in)};
+        DROP ROLE {quote_identifier(stand_in)};"""  # noqa: S608
 
 
 def plan_role_statements(role: Role, catalogue: Catalogue) -> list[str]:
@@ -249,8 +249,8 @@ def plan_changes(roles: Sequence[Role], catalogue: Catalogue) -> list[tuple[str,
     for role in roles:
         is_used_by_replicas = not role.database and role.acts_as not in database_owners
         changes += [(statement, is_used_by_replicas) for statement in plan_role_statements(role, catalogue)]
-    for owner in list_obsolete_stand_in_owners(roles, catalogue):
-        changes.append((build_stand_in_removal_sql(owner, catalogue), False))
+    for original in list_roles_with_obsolete_stand_in(roles, catalogue):
+        changes.append((build_stand_in_removal_sql(original, catalogue), False))
     return changes
 
 

@@ -13,11 +13,11 @@ from holdfast.host import commands
 from holdfast.host.waiting import FOREVER
 
 from .facts import MemberFacts
-from .pinned import AS_POSTGRES, OWNER_SESSION, SAFE_SESSION
+from .pinned import AS_POSTGRES, OWNER_SESSION, SUPERUSER_SESSION
 
 SUPERUSER = "postgres"
 PSQL_OPTIONS = ("-XqAt", "-vON_ERROR_STOP=1")
-# The rows of pg_database that accept connections. An interrupted DROP DATABASE leaves a connection limit of -2.
+# Selects the databases that accept connections. An interrupted DROP DATABASE leaves a connection limit of -2.
 CONNECTABLE = "datallowconn AND datconnlimit <> -2"
 # Templates are recognised by name, because the owner of any database can set datistemplate.
 NO_TEMPLATE = "datname NOT IN ('template0', 'template1')"
@@ -26,7 +26,7 @@ COMMAND_TIMEOUT_S = 120.0
 
 
 def as_postgres(*argv: str | Path) -> tuple[str | Path, ...]:
-    """Return a command line that runs as the server's system user. The caller is root, or that user already."""
+    """Return a command line that runs as the server's system user. The caller must be root or that user."""
     return (*AS_POSTGRES, *argv) if os.geteuid() == 0 else argv
 
 
@@ -64,7 +64,7 @@ def psql(
 
 def member_sql(facts: MemberFacts, text: str, timeout_s: float, options: str = "", **values: str) -> str:
     """Run statements as the superuser on this member; ``options`` as in PGOPTIONS. Raises HostError."""
-    env = {"PGOPTIONS": f"{SAFE_SESSION} {options}"}
+    env = {"PGOPTIONS": f"{SUPERUSER_SESSION} {options}"}
     return psql(facts.bin_dir, ("-d", facts.conninfo), text, timeout_s, env, **values)
 
 
@@ -91,13 +91,13 @@ def sql(data: Path, database: str, text: str, role: str = SUPERUSER, **values: s
 
 def session_env(role: str) -> dict[str, str]:
     """Return the environment variables for a session of a role."""
-    return {"PGOPTIONS": SAFE_SESSION if role == SUPERUSER else OWNER_SESSION}
+    return {"PGOPTIONS": SUPERUSER_SESSION if role == SUPERUSER else OWNER_SESSION}
 
 
 def connection_options(data: Path, role: str = SUPERUSER) -> tuple[str, ...]:
     """Return the options by which a role connects to the server. Raises OSError if the server is not running."""
-    _, _, _, port, folder, *_ = (data / "postmaster.pid").read_text().splitlines()
-    return "-h", folder, "-p", port, "-U", role
+    _, _, _, port, socket_folder, *_ = (data / "postmaster.pid").read_text().splitlines()
+    return "-h", socket_folder, "-p", port, "-U", role
 
 
 def list_databases(data: Path) -> list[str]:
@@ -109,7 +109,7 @@ def list_databases(data: Path) -> list[str]:
 def dump_options(data: Path, database: str) -> tuple[str, ...]:
     """Return the options by which pg_dump reads a database in that database's own encoding.
 
-    Text in SQL_ASCII need not be valid UTF8, so converting it could fail. The database's encoding is safe to use: its
+    Text in SQL_ASCII need not be valid UTF8, so converting it could fail. The database's encoding is safe to use: the
     owner cannot change it, and no server encoding can hide a quote inside a multibyte character.
     """
     return *connection_options(data), "-d", database, f"--encoding={sql(data, database, 'SHOW server_encoding')}"

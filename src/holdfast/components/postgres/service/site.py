@@ -49,7 +49,7 @@ IDLE_INTERVAL_S, FAST_INTERVAL_S, FAST_PERIOD_S = 1.0, 0.2, 60.0
 CLEAN_STOP_TIMEOUT_S = 30.0
 # This must be shorter than the start timeout of Patroni's unit.
 PREPARE_TIMEOUT_S = 25.0
-# A diverged server that started more recently than this is left to Patroni, which may be about to rewind it.
+# A diverged server is left alone for this long after its start, because Patroni may be about to rewind it.
 REWIND_AFTER_S = 25.0
 RECONCILE_ERRORS = (DcsError, HostError, OSError, ValueError, LookupError, TypeError, AttributeError)
 
@@ -84,14 +84,14 @@ class SiteMember:
     catch_up: standby.CatchUp = field(default_factory=standby.CatchUp)
 
 
-def set_standby_cluster(member: SiteMember, old_text: str, standby_config: Config | None) -> None:
+def set_standby_cluster(member: SiteMember, old_json: str, standby_config: Config | None) -> None:
     """Set ``standby_cluster`` in Patroni's dynamic configuration, or remove it if ``standby_config`` is None.
 
-    ``old_text`` is the configuration as it was read from the dcs. Nothing is written if it has changed since.
+    ``old_json`` is the configuration as it was read from the dcs. Nothing is written if it has changed since.
     """
-    config = json.loads(old_text) if old_text else read_config_files(member.config_files)
+    config = json.loads(old_json) if old_json else read_config_files(member.config_files)
     new_config = omit_keys(config, STANDBY_KEY) | ({STANDBY_KEY: standby_config} if standby_config else {})
-    if new_config != config and Dcs(member.facts).swap(CONFIG, old_text, json.dumps(new_config)):
+    if new_config != config and Dcs(member.facts).swap(CONFIG, old_json, json.dumps(new_config)):
         upstream = (standby_config or {}).get("host", "nobody")
         print(f"this site follows {upstream}" if standby_config else "this site may write")
 
@@ -109,23 +109,25 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
     """
     facts, remote_reports = member.facts, view.reports(member.layer, member.remote_addresses)
     keys = Dcs(facts).read_keys(CONFIG, LEADER)
-    config, leader = keys.get(CONFIG, ""), keys.get(LEADER, "")
-    is_standby = STANDBY_KEY in json.loads(config or "{}")
+    config_json, leader = keys.get(CONFIG, ""), keys.get(LEADER, "")
+    is_standby = STANDBY_KEY in json.loads(config_json or "{}")
     if view.term.site == member.site:
         if is_standby and view.in_charge and own_report:
-            take_over(member, view, own_report, config)
+            take_over(member, view, own_report, config_json)
         return False
     if not is_standby:
         if own_report and own_report.accepts_writes and not view.term.lost:
             stop_cleanly(facts)
         if view.term.lost or leader in ("", facts.name) or waited_s > CLEAN_STOP_TIMEOUT_S:
-            set_standby_cluster(member, config, FENCED_CONFIG)
+            set_standby_cluster(member, config_json, FENCED_CONFIG)
         return False
     if not own_report or own_report.accepts_writes:
         return False
     if writer := standby.find_writer(view.term, remote_reports):
         if can_follow(member, own_report, remote_reports[writer]):
-            set_standby_cluster(member, config, build_standby_config(member, writer) | {"primary_slot_name": SLOT})
+            set_standby_cluster(
+                member, config_json, build_standby_config(member, writer) | {"primary_slot_name": SLOT}
+            )
             if not own_report.is_following and standby.has_diverged(own_report, remote_reports[writer]):
                 stop_for_rewind(facts)
         if not leader:
@@ -138,23 +140,23 @@ def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None
     return leader != facts.name or PatroniApi(facts.url, facts.tls).request("/patroni")["role"] == "standby_leader"
 
 
-def take_over(member: SiteMember, view: SiteView, own_report: Report, config: str) -> None:
+def take_over(member: SiteMember, view: SiteView, own_report: Report, config_json: str) -> None:
     """Have Patroni promote this site, or first stream the missing WAL from the other site.
 
-    ``config`` is Patroni's dynamic configuration as it was read from the dcs.
+    ``config_json`` is Patroni's dynamic configuration as it was read from the dcs.
     """
     reports = view.reports(member.layer, (*member.local_hosts, *member.remote_addresses))
     reports = {**reports, member.facts.name: own_report}
     if standby.may_write(view.term, member.local_hosts, member.remote_addresses, reports):
-        set_standby_cluster(member, config, None)
+        set_standby_cluster(member, config_json, None)
     elif host := standby.find_member_ahead(own_report, view.reports(member.layer, member.remote_addresses)):
-        set_standby_cluster(member, config, build_standby_config(member, host))
+        set_standby_cluster(member, config_json, build_standby_config(member, host))
 
 
 def stop_cleanly(facts: MemberFacts) -> None:
     """Stop the leader cleanly, so that its last WAL reaches all replicas.
 
-    Patroni 4.0 would demote it with an immediate shutdown, as in a crash.
+    Patroni 4.0 would demote the leader with an immediate shutdown, as in a crash.
     """
     # Errors are harmless: the fence comes next, and the other site waits for all WAL in any case.
     with suppress(HostError, OSError):
@@ -171,20 +173,21 @@ def stop_server(facts: MemberFacts, wait_option: str) -> None:
     run(f"{facts.bin_dir}/pg_ctl", "stop", "--mode=fast", wait_option, "-D", facts.data).stdout_or_raise()
 
 
-def can_follow(member: SiteMember, own_report: Report, writer: Report) -> bool:
+def can_follow(member: SiteMember, own_report: Report, writer_report: Report) -> bool:
     """Return whether this member can follow the other site's writer, if necessary through the archive or a rewind.
 
-    ``writer`` is the report of the member that accepts writes. If this member cannot follow it, this member's data is
-    moved into quarantine, which starts a rebuild.
+    If not, this member's data is moved into quarantine, which starts a rebuild.
     """
     facts = member.facts
-    if standby.parse_history(own_report).system_id != standby.parse_history(writer).system_id:
+    if standby.parse_history(own_report).system_id != standby.parse_history(writer_report).system_id:
         raise HostError("the other site has a different database, perhaps an empty one: this site keeps its data")
-    if timeline := standby.find_timeline_collision(own_report, writer):
+    if timeline := standby.find_timeline_collision(own_report, writer_report):
         quarantine_data(facts, f"both sites have written a timeline {timeline}")
         return False
-    can_catch_up = member.remote_fetch_command and member.catch_up.can_continue(own_report, writer, time.monotonic())
-    if standby.lacks_wal(own_report, writer) and not can_catch_up:
+    can_catch_up = member.remote_fetch_command and member.catch_up.can_continue(
+        own_report, writer_report, time.monotonic()
+    )
+    if standby.lacks_wal(own_report, writer_report) and not can_catch_up:
         quarantine_data(facts, "the other site no longer has the WAL that this member needs")
         return False
     return True
@@ -234,7 +237,7 @@ def reconcile_forever(member: SiteMember) -> None:
             has_writer = standby.find_writer(view.term, view.reports(member.layer, hosts_in_charge))
             is_switching = now - term_started_s < FAST_PERIOD_S and not has_writer
             if is_switching or now >= due_s:
-                # Half a poll is subtracted, so that a poll that comes slightly early does not skip the step.
+                # Half an interval is subtracted, so that a poll that comes slightly early does not skip the step.
                 due_s = now + IDLE_INTERVAL_S - FAST_INTERVAL_S / 2
                 accepts_writes = reconcile(member, view, now - term_started_s)
                 if accepts_writes and member.fetch_command and not is_function_installed:
@@ -255,11 +258,11 @@ def is_prepared(member: SiteMember) -> bool:
     """
     if Path(site_state.IN_CHARGE).exists():
         return True
-    config = Dcs(member.facts).read(CONFIG)
-    if STANDBY_KEY in json.loads(config or "{}"):
+    config_json = Dcs(member.facts).read(CONFIG)
+    if STANDBY_KEY in json.loads(config_json or "{}"):
         return True
     if Path(site_state.STANDBY).exists():
-        set_standby_cluster(member, config, FENCED_CONFIG)
+        set_standby_cluster(member, config_json, FENCED_CONFIG)
     return False
 
 
@@ -271,8 +274,8 @@ def clone(member: SiteMember) -> None:
         if (view := sites.read_view()).term.site == member.site:
             break
         if writer := standby.find_writer(view.term, view.reports(member.layer, member.remote_addresses)):
-            config = Dcs(facts).read(CONFIG)
-            set_standby_cluster(member, config, build_standby_config(member, writer))
+            config_json = Dcs(facts).read(CONFIG)
+            set_standby_cluster(member, config_json, build_standby_config(member, writer))
             conninfo, environment = build_login(facts, member.remote_addresses[writer], "replicator")
             argv = [f"{facts.bin_dir}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", conninfo]
             files.remove(facts.corrupt_marker)

@@ -1,7 +1,7 @@
 """Patches to Patroni. Python loads this module before Patroni, but not in the processes that Patroni starts.
 
 The patches rely on Patroni's private names, which an update may change, so each first checks the names it uses.
-A patch that does not fit is skipped: Patroni starts without it, and `holdfast status` shows the consequence.
+An incompatible patch is skipped: Patroni starts without it, and `holdfast status` shows the consequence.
 
 If one of `SAFETY_PATCHES` is skipped, the member is degraded, which stops `holdfast host patch`. The unsafe
 operation is then prevented in another way:
@@ -74,10 +74,10 @@ def skip_dcs_version() -> None:
 
 
 def reload_certificates() -> None:
-    """Make a reload of the API detect a new CA for clients.
+    """Make the API notice a new CA for client certificates when it reloads.
 
     Unpatched, Patroni checks only whether its own certificate is new, and it skips even that check if its
-    configuration has changed too. Patroni would notice a new name of the CA file. But the file cannot be renamed for
+    configuration has changed too. Patroni would notice if the CA file had a new name. But it cannot be renamed for
     each new CA, because a Design does not know when the CA changes.
     """
     server = import_module("patroni.api").RestApiServer
@@ -100,11 +100,11 @@ def reload_certificates() -> None:
 
 
 def accept_new_dcs() -> None:
-    """Let Patroni use a dcs that has lost all its data. Such a dcs keeps its cluster id, but its Raft terms restart.
+    """Let Patroni use a dcs that has lost all its data. Such a dcs keeps its cluster id, but resets its Raft term.
 
-    Patroni rejects a response with a lower term than it has seen before, because the sender may be cut off.
+    Patroni rejects responses with a lower term than it has seen before, because the sender may be cut off.
     Unpatched, it keeps rejecting them until it is restarted. With this patch, each rejection starts a check in the
-    background: if a quorum has the lower term too, Patroni adopts it.
+    background: if a quorum has the lower term too, Patroni adopts that term.
 
     A new cluster id would also solve the problem, but dcs members that start empty cannot agree on one.
     """
@@ -119,7 +119,7 @@ def accept_new_dcs() -> None:
         try:
             original_check(self, cluster_id, value)
         except Exception:
-            # The check runs in the background, so that a member that is cut off cannot delay renewing the lease.
+            # The check runs in the background, so that an unreachable dcs member cannot delay renewing the lease.
             if not refresh_thread.is_alive():
                 refresh_thread = threading.Thread(target=adopt_quorum_term, args=(self,), daemon=True)
                 refresh_thread.start()
@@ -133,9 +133,9 @@ def adopt_quorum_term(client: Any) -> None:
     # Note the known term before the read. An election during the request could raise it, and the response's lower
     # term would then wrongly suggest a loss of data.
     known_term, request_body = client._raft_term, json.dumps({"key": "AA==", "serializable": False})
-    for member in client.machines_cache:
+    for dcs_url in client.machines_cache:
         with suppress(Exception):
-            url = f"{member}{os.environ['DCS_GATEWAY']}/kv/range"
+            url = f"{dcs_url}{os.environ['DCS_GATEWAY']}/kv/range"
             response = client.http.urlopen("POST", url, body=request_body, timeout=REQUEST_TIMEOUT_S, retries=0)
             if (term := int(json.loads(response.data)["header"]["raft_term"])) < known_term:
                 client._raft_term = term
@@ -177,7 +177,7 @@ def restrict_first_election() -> None:
 def find_reason_not_to_lead(client: Any, facts: dict[str, Any]) -> str:
     """Return why this member must not become the first leader in an empty dcs, or "".
 
-    It may lead if all members that have data answer as replicas, and none of them is ahead of it.
+    This member may lead if every member with data answers as a replica, and none is ahead of this one.
     """
     positions: dict[str, tuple[int, int]] = {}
     # Query this member last, and only if another member has data. After an interrupted bootstrap this member cannot
@@ -197,14 +197,14 @@ def find_reason_not_to_lead(client: Any, facts: dict[str, Any]) -> str:
 
 
 def tag_member() -> None:
-    """Make each status request update this member's tags, which Patroni otherwise takes from its file.
+    """Make each status request update this member's tags, which Patroni otherwise reads from its config file.
 
     - ``readable``: routers may send reads to this replica. It must have caught up once since it started; a small lag
       in bytes is not enough, because even last week's disk snapshot can be within the permitted lag.
     - ``corrupt``: this member has had a checksum failure, and loses every tie in an election. It does not get
       ``nofailover``, because it must still vote, and must win if it alone has the last commits.
 
-    Patroni's own way to change tags, editing its file and reloading, is too slow: after a restart of the server, the
+    Patroni's own way to change tags, editing that file and reloading, is too slow: after a restart of the server, the
     old tag would let reads through until the reload.
     """
     handler = import_module("patroni.api").RestApiHandler
@@ -216,17 +216,17 @@ def tag_member() -> None:
     original_get_status = handler.get_postgresql_status
     # The postmaster's start time when this member was last seen to have caught up with the leader. The initial value
     # is unequal to every start time, and to None.
-    caught_up_start = object()
+    caught_up_start_time = object()
 
     def get_postgresql_status(self: Any, retry: bool = False) -> Any:
-        nonlocal caught_up_start
+        nonlocal caught_up_start_time
         status, patroni = original_get_status(self, retry), self.server.patroni
         start_time, cluster = status.get("postmaster_start_time"), patroni.dcs.cluster
         is_streaming = status.get("replication_state") == "streaming"
         if is_streaming and cluster and 0 < cluster.status.last_lsn <= status["xlog"]["replayed_location"]:
-            caught_up_start = start_time
+            caught_up_start_time = start_time
         is_corrupt = corrupt_marker.exists()
-        is_readable = start_time == caught_up_start and not is_corrupt
+        is_readable = start_time == caught_up_start_time and not is_corrupt
         patroni.tags.update(readable=is_readable, corrupt=is_corrupt, failover_priority=1 if is_corrupt else 2)
         return status
 
@@ -246,7 +246,7 @@ SAFETY_PATCHES = (restrict_first_election, tag_member)
 
 
 def apply_patches() -> None:
-    """Apply each patch that fits, and report the others to the journal and to the probe."""
+    """Apply each compatible patch, and report the others to the journal and to the probe."""
     failures, lacks_safety_patch = [], False
     for patch, consequence in PATCHES.items():
         try:

@@ -63,8 +63,8 @@ def write_local_config(facts: MemberFacts) -> None:
     Unlike the other parameters, ``shared_buffers`` is not set by ALTER SYSTEM, because a clone or a restore could
     then carry the value to a host with less memory.
     """
-    # A facts file from Holdfast 1.0.0 does not name Patroni's configuration file. That version's unit does not read
-    # the folder either.
+    # A facts file from Holdfast 1.0.0 does not name Patroni's configuration file. That version's systemd unit does
+    # not use the folder either.
     if not facts.patroni_file:
         return
     folder = Path(facts.runtime_dir, "config")

@@ -25,7 +25,7 @@ class History:
     """The history of a member's WAL, which is sent as the ``details`` of its report.
 
     - ``system_id``: the database's system identifier.
-    - ``authors``: for each timeline, the host that led on it, according to the heartbeats (`heartbeat.py`).
+    - ``authors``: for each timeline, the host that wrote it, according to the heartbeats (`heartbeat.py`).
     - ``forks``: for each timeline, its parent timeline and the LSN at which it forked off.
     - ``oldest_lsn``: the first LSN that the member can still stream.
     """
@@ -59,11 +59,9 @@ def may_write(term: Term, local_hosts: Collection[str], remote_hosts: Collection
     return min(term_reports[host].position for host in local_hosts) >= last_remote_position
 
 
-def find_writer(term: Term, remote_reports: Reports) -> str:
-    """Return the member of the other site that writes in a term, "" unless there is exactly one."""
-    writers = [
-        host for host, report in remote_reports.items() if report.accepts_writes and report.term == term.number
-    ]
+def find_writer(term: Term, reports: Reports) -> str:
+    """Return the member that accepts writes in a term; "" unless there is exactly one."""
+    writers = [host for host, report in reports.items() if report.accepts_writes and report.term == term.number]
     return writers[0] if len(writers) == 1 else ""
 
 
@@ -92,20 +90,20 @@ def find_timeline_collision(own_report: Report, other_report: Report) -> str:
 
 
 def lacks_wal(own_report: Report, other_report: Report) -> bool:
-    """Return whether the WAL that a member needs next is gone from the member that it should follow."""
+    """Return whether this member needs WAL that the other member can no longer stream."""
     return not own_report.is_following and own_report.position[1] < parse_history(other_report).oldest_lsn
 
 
 def has_diverged(own_report: Report, other_report: Report) -> bool:
-    """Return whether a member has replayed WAL that is not in the other member's history."""
+    """Return whether this member has replayed WAL that is not in the other member's history."""
     (timeline, lsn) = own_report.position
     other_timeline = other_report.position[0]
     forks = parse_history(other_report).forks
     # Follow the other member's history backwards, to the point where it left this member's timeline.
     while other_timeline > timeline and str(other_timeline) in forks:
-        parent, fork = forks[str(other_timeline)]
+        parent, fork_lsn = forks[str(other_timeline)]
         if int(parent) == timeline:
-            return lsn > parse_lsn(fork)
+            return lsn > parse_lsn(fork_lsn)
         # min() ensures that the loop ends even if the history is damaged.
         other_timeline = min(int(parent), other_timeline - 1)
     return other_timeline < timeline
@@ -122,14 +120,14 @@ class CatchUp:
     smallest_gap_bytes: int = 0
     progressed_at_s: float = 0.0
 
-    def can_continue(self, own_report: Report, writer: Report, now_s: float) -> bool:
+    def can_continue(self, own_report: Report, writer_report: Report, now_s: float) -> bool:
         """Record the current gap; return whether the member needs the archive and can still catch up from it.
 
         Returns False if the member needs a rewind. A rewound server cannot start without the WAL before the fork,
         which is not in the other site's archive.
         """
-        gap_bytes = parse_history(writer).oldest_lsn - own_report.position[1]
-        if gap_bytes <= 0 or has_diverged(own_report, writer):
+        gap_bytes = parse_history(writer_report).oldest_lsn - own_report.position[1]
+        if gap_bytes <= 0 or has_diverged(own_report, writer_report):
             self.smallest_gap_bytes = 0
             return False
         if not self.smallest_gap_bytes or gap_bytes < self.smallest_gap_bytes:

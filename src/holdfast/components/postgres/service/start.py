@@ -14,7 +14,7 @@ The program does the following, in this order:
 - It holds back a former leader whose disk was reverted to an earlier state, until another member leads. The former
   leader is then rebuilt.
 - It writes this host's ``shared_buffers``.
-- It sets VARIABLE in Patroni's environment file to the dcs members (HOST:PORT…). A member that answers comes first,
+- It sets VARIABLE in Patroni's environment file to the dcs members (HOST:PORT…). One that answers is put first,
   because a starting Patroni contacts only the first one.
 """
 
@@ -38,8 +38,8 @@ from .facts import MemberFacts, read_facts
 from .postmaster import remove_stale_pid_file
 from .sizing import write_local_config
 
-# The limit of each wait, which must be shorter than the unit's start timeout. When a wait reaches it, this program
-# fails, and systemd starts it again.
+# The timeout of each wait. It must be shorter than the unit's start timeout. After a timeout, this program
+# fails, and systemd restarts it.
 TIMEOUT_S = 25.0
 # At first only the nearest dcs member, which is the first in the list, is asked. After this time all are asked.
 NEAREST_ONLY_S = 8.0
@@ -81,10 +81,10 @@ def disable_interrupted_rewind(data: Path) -> None:
     The wrapper of pg_rewind creates the marker file and deletes postmaster.opts. So if postmaster.opts exists, a
     server has run since, and the marker is outdated.
     """
-    marker, control = Path(f"{data}.rewinding"), data / "global" / "pg_control"
-    if marker.exists() and control.exists() and not (data / "postmaster.opts").exists():
-        print(f"a rewind was interrupted: moving {control} away, so that this member is rebuilt")
-        files.move(control, control.with_suffix(".disabled"))
+    marker, control_file = Path(f"{data}.rewinding"), data / "global" / "pg_control"
+    if marker.exists() and control_file.exists() and not (data / "postmaster.opts").exists():
+        print(f"a rewind was interrupted: moving {control_file} away, so that this member is rebuilt")
+        files.move(control_file, control_file.with_suffix(".disabled"))
     files.remove(marker)
 
 
@@ -93,9 +93,9 @@ def find_written_lsn(facts: MemberFacts, dcs: Dcs, control: wal.ControlData) -> 
 
     Returns 0 if the dcs has no such record, and None if a successor has not yet recorded where it took over.
     """
-    texts = dcs.read_keys(CONFIG, LEADER, "sync", "status", "history")
-    leader = texts.pop(LEADER, "")
-    keys = {name: json.loads(text) for name, text in texts.items() if text}
+    raw_values = dcs.read_keys(CONFIG, LEADER, "sync", "status", "history")
+    leader = raw_values.pop(LEADER, "")
+    keys = {name: json.loads(text) for name, text in raw_values.items() if text}
     if "standby_cluster" in keys.get(CONFIG, {}):
         return 0
     if (leader or keys.get("sync", {}).get("leader")) == facts.name:
@@ -107,7 +107,7 @@ def find_written_lsn(facts: MemberFacts, dcs: Dcs, control: wal.ControlData) -> 
 
 
 def disable_reverted_leader(facts: MemberFacts, dcs: Dcs) -> None:
-    """Disable the data of a former leader that has lost WAL that it once wrote. Raises DcsError, HostError.
+    """Disable the data of a former leader if some of its own WAL is missing. Raises DcsError, HostError.
 
     This happens when its disk is reverted to a snapshot. Such a member lacks committed rows, but crash recovery would
     hide that by writing new WAL at the same positions. The data is disabled only once another member leads. Until

@@ -61,7 +61,7 @@ def list_written_segments(facts: MemberFacts) -> list[Path]:
 
 
 def find_last_commit_time(facts: MemberFacts, segments: list[Path]) -> str:
-    """Return the time of the last commit in segments that are given newest first; "" if they have none."""
+    """Return the time of the last commit in ``segments`` (newest first); "" if they have none."""
     for segment in segments:
         if times := COMMIT.findall(dump_wal(facts, segment, "--rmgr=Transaction")):
             return str(times[-1])

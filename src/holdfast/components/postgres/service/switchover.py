@@ -36,8 +36,8 @@ MAX_LAG_BYTES = 16 * 2**20
 FAST_STOP_TIMEOUT_S, IMMEDIATE_STOP_TIMEOUT_S = 10.0, 5.0
 # How long to wait for systemd to reap the postmaster after it has exited.
 REAP_TIMEOUT_S = 0.5
-# Pages that are flushed before the stop need not be flushed during it, while clients wait. The first checkpoint may
-# take long, so a second one flushes the pages that have changed meanwhile.
+# A checkpoint before the stop leaves fewer pages to flush while clients wait. The first checkpoint may take a long
+# time, so a second one flushes the pages that have changed meanwhile.
 CHECKPOINTS_SQL = "SET statement_timeout = '30s'; CHECKPOINT; CHECKPOINT;"
 SQL_TIMEOUT_S = 75.0
 # The WAL senders of all replicas but the candidate. They are ended early, so that only the candidate receives the
@@ -100,8 +100,8 @@ def try_sql(facts: MemberFacts, text: str, **values: str) -> str:
 def stop_archiver(facts: MemberFacts) -> None:
     """Stop archiving here. The next leader has the same WAL, and archives the rest.
 
-    The archiver finishes its current segment. Should the server not stop after all, it starts another archiver within
-    a minute.
+    The archiver finishes its current segment. If the server keeps running after all, it starts another archiver
+    within a minute.
     """
     for pid in map(int, try_sql(facts, ARCHIVER_SQL).split()):
         with suppress(FileNotFoundError, ProcessLookupError):
@@ -152,21 +152,21 @@ def stop_for_election(facts: MemberFacts, api: PatroniApi, candidate: str | None
     api.request("/config", "PATCH", WAKE_UP)
 
 
-def stop(data: Path, senders: Sequence[int] = ()) -> float:
-    """Stop PostgreSQL, ending the WAL ``senders`` first; return the duration in seconds. Raises HostError."""
+def stop(data: Path, sender_pids: Sequence[int] = ()) -> float:
+    """Stop PostgreSQL, ending the given WAL senders first; return the duration in seconds. Raises HostError."""
     started_s = time.monotonic()
     # If the server has died meanwhile, the election proceeds the same way.
     with suppress(FileNotFoundError, ProcessLookupError):
         pid = read_pid_file_number(data, PID_LINE)
-        postmaster = open_pidfd(pid, data)
+        pidfd = open_pidfd(pid, data)
         with refusing_connections(read_pid_file_number(data, PORT_LINE)):
             for stop_signal, timeout_s in (
                 (signal.SIGINT, FAST_STOP_TIMEOUT_S),
                 (signal.SIGQUIT, IMMEDIATE_STOP_TIMEOUT_S),
             ):
-                signal.pidfd_send_signal(postmaster, stop_signal)
-                end_senders(data, senders)
-                if select.select([postmaster], [], [], timeout_s)[0]:
+                signal.pidfd_send_signal(pidfd, stop_signal)
+                end_senders(data, sender_pids)
+                if select.select([pidfd], [], [], timeout_s)[0]:
                     break
             else:
                 raise TimedOutError("PostgreSQL does not stop")
@@ -191,10 +191,10 @@ def apply_nft_rules(text: str) -> None:
         print(result.failure)
 
 
-def end_senders(data: Path, senders: Sequence[int]) -> None:
+def end_senders(data: Path, sender_pids: Sequence[int]) -> None:
     """End WAL senders, but only once the postmaster refuses new connections, so that replicas cannot reconnect."""
-    holds_within(lambda: not senders or is_stopping(data), FAST_STOP_TIMEOUT_S, 0.002)
-    for pid in senders:
+    holds_within(lambda: not sender_pids or is_stopping(data), FAST_STOP_TIMEOUT_S, 0.002)
+    for pid in sender_pids:
         with suppress(FileNotFoundError, ProcessLookupError):
             send_signal(pid, data, signal.SIGTERM)
 

@@ -90,7 +90,7 @@ def find_segments(facts: MemberFacts, lsn: int, timeline_pattern: str = "???????
 
 
 def dump_wal(facts: MemberFacts, segment: Path, *options: str) -> str:
-    """Return the records and errors that pg_waldump prints. Raises HostError if it did not run to its end."""
+    """Run pg_waldump, and return the records and errors that it prints. Raises HostError if it is aborted."""
     result = run(f"{facts.bin_dir}/pg_waldump", *options, segment, env=C_LOCALE_ENV)
     if result.exit_code not in (0, 1):
         raise HostError(result.failure)
@@ -106,7 +106,7 @@ def ends_before(facts: MemberFacts, control: ControlData, lsn: int) -> bool:
 
 
 def has_checkpoint(facts: MemberFacts, control: ControlData) -> bool:
-    """Return whether the WAL has the checkpoint that recovery starts from, and its redo point. Raises HostError."""
+    """Return whether the WAL has the starting checkpoint for recovery, and its redo point. Raises HostError."""
     lsn, label = control.checkpoint_lsn, Path(facts.data, "backup_label")
     if label.exists():
         if not (location := re.search(r"CHECKPOINT LOCATION: (\w+/\w+)\n", label.read_text(errors="replace"))):

@@ -49,19 +49,19 @@ def format_sample(name: str, labels: Mapping[str, str], value: int | str = 1) ->
 
 def list_problems(member_readings: Mapping[str, Reading]) -> list[str]:
     """Return one sentence for every member that is degraded or down."""
-    states = (State.DEGRADED, State.DOWN)
+    problem_states = (State.DEGRADED, State.DOWN)
     return [
         f"{member} is {reading.state}: {reading.reason}"
         for member, reading in member_readings.items()
-        if reading.state in states
+        if reading.state in problem_states
     ]
 
 
 def main(probes_path: str, textfile_path: str) -> None:
     """Probe once and write the metrics. Problems that are new since the last run also go to the journal."""
-    settings = json.loads(Path(probes_path).read_text())
-    member_readings = collect_readings(settings)
-    is_vital = {entry["member"]: entry["vital"] for entry in settings}
+    probe_entries = json.loads(Path(probes_path).read_text())
+    member_readings = collect_readings(probe_entries)
+    is_vital = {entry["member"]: entry["vital"] for entry in probe_entries}
     files.replace(Path(textfile_path), "".join(format_metrics(member_readings, is_vital)))
     problems_file = Path(f"{textfile_path}.complaints")
     previous_problems = problems_file.read_text().splitlines() if problems_file.exists() else []
@@ -72,6 +72,6 @@ def main(probes_path: str, textfile_path: str) -> None:
 
 
 if __name__ == "__main__":
-    # TEXTFILE is taken from the end, because the unit of Holdfast 1.0 passes another argument before it. That unit
+    # Use the last argument, because the unit of Holdfast 1.0 passes another one before TEXTFILE. That unit
     # stays in use until systemd has loaded the new one.
     main(PROBES_FILE, sys.argv[-1])

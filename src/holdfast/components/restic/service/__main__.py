@@ -56,19 +56,19 @@ ARGUMENTS = {
 def parse_arguments(argv: list[str]) -> argparse.Namespace:
     """Parse the command line. ``command`` in the result holds everything after ``--``."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    verbs = parser.add_subparsers(dest="verb", required=True)
+    subparsers = parser.add_subparsers(dest="verb", required=True)
     for name, arguments in ARGUMENTS.items():
-        verb = verbs.add_parser(name)
+        subparser = subparsers.add_parser(name)
         for argument in arguments:
-            verb.add_argument(argument)
-    verbs.choices["run"].add_argument("--shared", action="store_true")
-    verbs.choices["first"].add_argument("--empty", action="store_true")
-    verbs.choices["restore"].add_argument("--missing", action="store_true")
-    verbs.choices["keep"].add_argument("tags", nargs="*")
+            subparser.add_argument(argument)
+    subparsers.choices["run"].add_argument("--shared", action="store_true")
+    subparsers.choices["first"].add_argument("--empty", action="store_true")
+    subparsers.choices["restore"].add_argument("--missing", action="store_true")
+    subparsers.choices["keep"].add_argument("tags", nargs="*")
     for name in ("list", "kept", "bring"):
-        verbs.choices[name].add_argument("--from", dest="folder", default="")
-    end = argv.index("--") if "--" in argv else len(argv)
-    return parser.parse_args(argv[:end], argparse.Namespace(command=argv[end + 1 :]))
+        subparsers.choices[name].add_argument("--from", dest="folder", default="")
+    separator_index = argv.index("--") if "--" in argv else len(argv)
+    return parser.parse_args(argv[:separator_index], argparse.Namespace(command=argv[separator_index + 1 :]))
 
 
 def main(args: argparse.Namespace) -> None:

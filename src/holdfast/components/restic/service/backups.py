@@ -40,9 +40,9 @@ STOP_TIMEOUT_S = 600.0
 # must not write to the state file of `progress.py`.
 CHECKS = ROOT / "checks.json"
 # The tag that holds a backup's `inode_fingerprint`.
-INODES = "inodes"
+INODES_TAG = "inodes"
 # Subfolders that backups exclude. They hold files that a restore or an import has not put in place yet.
-STAGING = (BULK_LOAD_FOLDER, ".import-new")
+STAGING_FOLDERS = (BULK_LOAD_FOLDER, ".import-new")
 # Runs a command with symlinks disabled in some folders. Arguments: FOLDER… -- COMMAND…
 NO_SYMLINKS_SCRIPT = (
     'until [ "$1" = -- ]; do mount --rbind -o nosymfollow=recursive "$1" "$1"; shift; done; shift; exec "$@"'
@@ -98,17 +98,17 @@ def back_up_one(
         return
     tag_list = ",".join(tags)
     if application.shared_folders:
-        tag_list += f",{INODES}={inode_fingerprint(application)}"
+        tag_list += f",{INODES_TAG}={inode_fingerprint(application)}"
     # restic's initial scan of the folders is skipped, because it only feeds a progress bar.
     options = ("--no-scan", f"--exclude-larger-than={largest_disk_bytes(folders)}", "--host", host, "--tag", tag_list)
-    excludes = [f"--exclude={folder}/{name}" for folder in folders for name in STAGING]
+    excludes = [f"--exclude={folder}/{subfolder}" for folder in folders for subfolder in STAGING_FOLDERS]
     arguments = (lock_wait, "backup", "--json", "--quiet", *options, *excludes, *folders)
     parent_id_file = parent_file(repository, tags[0], host)
     # Shared folders are network mounts. If this host stores a copy of them on its own disk, the backup reads that
     # copy, which is faster. One backup a day reads the mount instead, so that backups do not depend on a single disk.
-    may_read_copy = application.shared_folders and not local_copy.is_mount_due(parent_id_file)
+    may_read_copy = application.shared_folders and not local_copy.must_read_mount(parent_id_file)
     if may_read_copy and (copy := current_copy(application)):
-        # The local copy has other inodes and times than the mount, so its snapshots need their own parent snapshot.
+        # The local copy and the mount differ in inodes and times, so each needs its own parent snapshot.
         started_at, local_parent_id_file = time.time(), parent_file(repository, tags[0], f"{host} local")
         wrapper = local_copy.bind_mount_wrapper(copy, no_symlinks_wrapper(application))
         result, snapshot_id = make_snapshot(repository, arguments, wrapper, local_parent_id_file)
@@ -131,7 +131,7 @@ def is_complete_read(repository: Repository, result: commands.Result) -> bool:
 
 
 def current_copy(application: Application) -> LocalCopy | None:
-    """Return this host's copy of an application's shared folders, if it may be read in their place now."""
+    """Return this host's copy of an application's shared folders, or None if it is absent or outdated."""
     copy = read_settings().local_copy if application.shared_folders else None
     return copy if copy and local_copy.is_current(copy) else None
 
@@ -216,10 +216,10 @@ def no_symlinks_wrapper(application: Application) -> tuple[str, ...]:
 
     Otherwise the application could make root read or write any path, by replacing a directory with a symlink.
     """
-    writable = [
+    writable_folders = [
         folder for folder in (f"/var/lib/{application.user}", *application.shared_folders) if Path(folder).is_dir()
     ]
-    return ("unshare", "--mount", "sh", "-ec", NO_SYMLINKS_SCRIPT, "-", *writable, "--")
+    return ("unshare", "--mount", "sh", "-ec", NO_SYMLINKS_SCRIPT, "-", *writable_folders, "--")
 
 
 def back_up_as_fallback(name: str, repository: Repository, lock_wait: str, overdue_after_s: float) -> None:
@@ -237,7 +237,7 @@ def back_up_as_fallback(name: str, repository: Repository, lock_wait: str, overd
         backup.ended_at
         for backup in select_file_backups(list_snapshots(repository))
         if backup.application == name and not backup.is_undo and not backup.is_fallback_backup
-        if backup.tags.get(INODES) == inode_fingerprint(shared_folders_only)
+        if backup.tags.get(INODES_TAG) == inode_fingerprint(shared_folders_only)
     ]
     if not end_times and not overdue_after_s:
         raise HostError(
@@ -298,7 +298,7 @@ def verify_if_due() -> None:
                     result = record_attempt(check, previous)
                 records.write(CHECKS, read_checks() | {repository.name: result})
         except HostError as error:
-            # This is not damage. The backups report an unreachable repository, and the check is retried in an hour.
+            # The repository is unreachable, not damaged. The next backup reports that. Check again in an hour.
             print(error)
 
 
@@ -315,9 +315,9 @@ def verify(repository: Repository, sample: int) -> str:
 
 
 def select_file_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
-    """Return the file backups among snapshots that are sorted oldest first.
+    """Return the file backups in ``all_snapshots``, which must be sorted oldest first.
 
-    Version 1.0.0 did not sign backups, so a missing signature is no fault before an application's first signed
+    Version 1.0.0 did not sign backups, so unsigned snapshots are accepted until an application's first signed
     backup. A later unsigned snapshot is forged or unfinished, and is left out.
     """
     backups, signed_applications = [], set[str]()
@@ -334,7 +334,7 @@ def select_file_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
 def list_backups(folder: str = "") -> list[dict[str, object]]:
     """Return the backups of files in every repository. `inventory.py` on the operator's side explains the keys.
 
-    With ``folder``, return the backups of the site that uses this folder in the off-site storages.
+    With ``folder``, return the backups of another site, which are in that folder of the off-site storages.
     """
     checks = {} if folder else read_checks()
     repositories = repositories_in_folder(read_settings().file_repositories, folder)

@@ -30,7 +30,7 @@ class Upload:
     - ``version``: the modification time of the state that was uploaded.
     - ``location``: the repository that received it.
     - ``error``: why a later attempt failed, or "".
-    - ``is_foreign``: that attempt failed because our key does not open the storage's backups.
+    - ``is_foreign``: that attempt failed because this cluster's key does not open the storage's backups.
     """
 
     version: float = 0
@@ -50,7 +50,7 @@ def upload_state() -> None:
         if not storage.state_location or last_upload == new_upload:
             continue
         try:
-            # `exists` raises if our key does not open the storage's backups. The state in that storage must not
+            # `exists` raises if this cluster's key does not open the storage's backups. The state there must not
             # be replaced then, because it may hold the only key that opens them.
             if not exists(storage):
                 with host_lock():

@@ -38,12 +38,12 @@ def is_current(copy: LocalCopy) -> bool:
 
 
 def bind_mount_wrapper(copy: LocalCopy, wrapper: tuple[str, ...]) -> tuple[str, ...]:
-    """Extend the command prefix ``wrapper`` so that the command sees the copy at the path of the mount."""
+    """Extend the command prefix ``wrapper`` so that the command sees the copy in place of the network mount."""
     bind_mount = ("unshare", "--mount", "sh", "-ec", BIND_MOUNT_SCRIPT, "-", copy.path, copy.mount_point)
     return (*bind_mount, *wrapper, *WITHOUT_TRUSTED_ATTRIBUTES)
 
 
-def is_mount_due(parent_id_file: Path) -> bool:
+def must_read_mount(parent_id_file: Path) -> bool:
     """Return whether the next backup must read the network mount instead of the local copy.
 
     One backup a day reads the mount, so that the backups do not depend on this host's disk alone.
@@ -59,17 +59,17 @@ def is_mount_due(parent_id_file: Path) -> bool:
 def is_reliable(copy: LocalCopy, repository: Repository, snapshot_id: str, started_at: float) -> bool:
     """Return whether a snapshot of the local copy can count as a backup. Raises HostError.
 
-    It can if no file has reused an inode during the backup (see `has_reused_inode`), and the copy is still current.
+    The copy must still be current, and no inode may have been reused during the backup (see `has_reused_inode`).
     ``started_at`` is the start of the backup in Unix time.
     """
     read_fd, write_fd = os.pipe()
     with ThreadPoolExecutor(1) as pool, os.fdopen(read_fd, "rb") as listing:
-        is_reused = pool.submit(has_reused_inode, listing, copy.mount_point, started_at - CLOCK_TOLERANCE_S)
+        reuse_check = pool.submit(has_reused_inode, listing, copy.mount_point, started_at - CLOCK_TOLERANCE_S)
         # Close the pipe when the reader ends. If the reader fails, restic would otherwise block on the full pipe.
-        is_reused.add_done_callback(lambda _: listing.close())
+        reuse_check.add_done_callback(lambda _: listing.close())
         with os.fdopen(write_fd, "wb") as pipe:
             check_result(repository, run(repository, "ls", "--json", "--no-lock", snapshot_id, stdout=pipe))
-        if is_reused.result():
+        if reuse_check.result():
             print("the shared files are read again through their mount: a new file has reused an inode")
             return False
     return is_current(copy)

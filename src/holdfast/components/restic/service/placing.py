@@ -65,19 +65,19 @@ def restore_via_staging(
     # Only one restore runs at a time, so any existing staging folder was left by a restore that was killed.
     for leftover in ROOT.glob(f"{STAGING_PREFIX}*"):
         remove_path(leftover)
-    # An empty folder needs all its files, so the slow comparison with the snapshot is skipped. But the snapshot may
-    # hold other folders too. If it is too large for the disk, the comparison runs to find the size of this folder.
+    # An empty folder needs all its files, so the slow comparison with the snapshot is skipped. If the whole snapshot
+    # does not fit on the disk, the comparison runs anyway, because this folder alone may still fit.
     restores_everything = snapshot_bytes > 0 and is_empty(folder) and not space_shortage(snapshot_bytes, ROOT, folder)
-    changes = (
+    differences = (
         [] if restores_everything else list_differences(repository, *restore_args, "--target", str(folder), *options)
     )
-    deleted_paths = [entry.item for entry in changes if entry.action == "deleted"]
-    size_bytes = sum(entry.size_bytes for entry in changes if entry.action in ("restored", "updated"))
+    deleted_paths = [entry.item for entry in differences if entry.action == "deleted"]
+    size_bytes = sum(entry.size_bytes for entry in differences if entry.action in ("restored", "updated"))
     if shortage := space_shortage(size_bytes, ROOT, folder):
         raise NoSpaceError(shortage)
-    patterns = include_patterns(changes)
+    patterns = include_patterns(differences)
     # Free this list, which can be large, so that restic has more memory.
-    del changes
+    del differences
     with TemporaryDirectory(dir=ROOT, prefix=STAGING_PREFIX) as temp_dir:
         (staging := Path(temp_dir, "files")).mkdir()
         staging_args = (*restore_args, "--quiet", "--target", str(staging))
@@ -87,22 +87,22 @@ def restore_via_staging(
             Path(temp_dir, "patterns").write_text("".join(f"{pattern}\n" for pattern in patterns))
             restic(repository, *staging_args, "--include-file", f"{temp_dir}/patterns")
         commands.output(("chown", "-hR", f"{owner.st_uid}:{owner.st_gid}", "--", staging), DATA_STALL)
-        is_loaded = (
+        is_bulk_loaded = (
             bool(bulk_load_command)
             and not is_empty(staging)
             and try_bulk_load(bulk_load_command, staging, folder / BULK_LOAD_FOLDER)
         )
 
-        def publish() -> None:
-            if is_loaded:
+        def move_into_place() -> None:
+            if is_bulk_loaded:
                 # Enter this folder only now, as the owner. Root must not enter it, because the application could have
                 # replaced it with a symlink.
                 os.chdir(folder / BULK_LOAD_FOLDER)
             move_into_folder(folder, deleted_paths, only_missing="--overwrite=never" in options)
-            if is_loaded:
+            if is_bulk_loaded:
                 shutil.rmtree(folder / BULK_LOAD_FOLDER)
 
-        run_as_owner(owner, staging, publish)
+        run_as_owner(owner, staging, move_into_place)
 
 
 def try_bulk_load(command: tuple[str, ...], source: Path, target: Path) -> bool:
@@ -139,40 +139,40 @@ def list_differences(repository: Repository, *arguments: str) -> list[Difference
         parser.add_done_callback(lambda _: output.close())
         with os.fdopen(write_fd, "wb") as pipe:
             result = run(repository, *arguments, "--dry-run", "--json", "-vv", stdout=pipe)
-        entries = parser.result()
+        differences = parser.result()
     errors = parse_differences(result.stderr.splitlines())
     if not result.ok and not errors:
         raise HostError(f"{repository.label}: {(result.stderr.strip() or 'no answer').splitlines()[-1]}")
-    entries += errors
-    return entries
+    differences += errors
+    return differences
 
 
 def parse_differences(lines: Iterable[str]) -> list[Difference]:
-    """Return the files that the JSON lines of a dry run name."""
-    entries = []
+    """Parse the JSON lines of a dry run into one `Difference` per file."""
+    differences = []
     for message in (json.loads(line) for line in lines if line.startswith("{")):
         if message["message_type"] == "verbose_status":
-            entries.append(Difference(sys.intern(message["action"]), message["item"], message.get("size", 0)))
+            differences.append(Difference(sys.intern(message["action"]), message["item"], message.get("size", 0)))
         elif message["message_type"] == "error" and message.get("item"):
             # The dry run reports an error where a file has replaced a directory, but a real restore would continue.
-            entries.append(Difference("restored", message["item"]))
-    return entries
+            differences.append(Difference("restored", message["item"]))
+    return differences
 
 
-def include_patterns(entries: list[Difference]) -> list[str]:
+def include_patterns(differences: list[Difference]) -> list[str]:
     """Return restic's include patterns for the files to restore.
 
     restic tries every pattern on every file, so there should be few patterns. A directory that has no unchanged files
     therefore gets a single pattern for all its contents.
     """
-    unchanged_paths = (PurePath(entry.item) for entry in entries if entry.action == "unchanged")
+    unchanged_paths = (PurePath(entry.item) for entry in differences if entry.action == "unchanged")
     folders_with_unchanged = {PurePath("/"), *(parent for path in unchanged_paths for parent in path.parents)}
-    paths = (PurePath(entry.item) for entry in entries if entry.action in ("restored", "updated"))
+    paths = (PurePath(entry.item) for entry in differences if entry.action in ("restored", "updated"))
     roots = set[PurePath]()
     for path in paths:
         if path not in folders_with_unchanged:
             roots.add(next(root for root in (*reversed(path.parents), path) if root not in folders_with_unchanged))
-    if roots and not any(entry.action == "unchanged" for entry in entries):
+    if roots and not any(entry.action == "unchanged" for entry in differences):
         return ["/*"]
     # Special characters cannot be escaped safely, so they become wildcards. That is harmless: a pattern that matches
     # too much only restores more of the backup.
@@ -184,8 +184,8 @@ def run_as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) 
 
     Raises HostError with the child's error.
     """
-    reader, writer = os.pipe()
-    if not (child := os.fork()):
+    read_fd, write_fd = os.pipe()
+    if not (child_pid := os.fork()):
         try:
             os.chdir(folder)
             os.setgroups([])
@@ -194,14 +194,14 @@ def run_as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) 
             os.setuid(owner.st_uid)
             work()
         except BaseException as error:
-            os.write(writer, f"{type(error).__name__}: {error}"[:2000].encode(errors="replace"))
+            os.write(write_fd, f"{type(error).__name__}: {error}"[:2000].encode(errors="replace"))
         finally:
             os._exit(0)
-    os.close(writer)
-    with os.fdopen(reader, errors="replace") as output:
+    os.close(write_fd)
+    with os.fdopen(read_fd, errors="replace") as output:
         reason = output.read()
     # The child can be killed by the owner, or by the kernel when memory is short.
-    if os.waitpid(child, 0)[1] or reason:
+    if os.waitpid(child_pid, 0)[1] or reason:
         raise HostError(f"the files cannot be put in place: {reason or 'the process that moves them was killed'}")
 
 
@@ -213,20 +213,20 @@ def move_into_folder(folder: Path, deleted_paths: list[str], only_missing: bool)
     folder.mkdir(parents=True, exist_ok=True)
     for name in deleted_paths:
         remove_path(Path(name))
-    for directory, folders, files in os.walk("."):
-        # os.walk lists symlinks to directories among the folders.
-        links = [name for name in folders if Path(directory, name).is_symlink()]
-        for name in [child for child in folders if child not in links]:
+    for directory, subfolders, files in os.walk("."):
+        # os.walk lists symlinks to directories among the subfolders.
+        links = [name for name in subfolders if Path(directory, name).is_symlink()]
+        for name in [child for child in subfolders if child not in links]:
             target = folder / directory / name
             if is_folder(target):
                 continue
             if only_missing and os.path.lexists(target):
-                folders.remove(name)
+                subfolders.remove(name)
                 continue
             remove_path(target)
             try:
                 Path(directory, name).rename(target)
-                folders.remove(name)
+                subfolders.remove(name)
             except OSError:
                 # A directory cannot be renamed to another disk. The walk then moves its contents one by one.
                 target.mkdir(mode=stat.S_IMODE(Path(directory, name).stat().st_mode))

@@ -1,4 +1,4 @@
-"""Collect the state of file backups."""
+"""Collect the status of file backups."""
 
 from pathlib import Path
 
@@ -6,7 +6,7 @@ from holdfast.host.collectors import Data, read_host_state
 
 
 def collect(folder: str, state_folder: str) -> Data:
-    """Return the state files in ``folder``, and other facts about this host's backups, under these keys:
+    """Return the JSON files in ``folder``, and other facts about this host's backups, under these keys:
 
     - "note": the `BackupProgress` of `progress.py`, under its stored keys.
     - "checks": the last verification of each repository.

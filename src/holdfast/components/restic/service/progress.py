@@ -11,7 +11,7 @@ from holdfast.model.stored_keys import stored_keys
 
 ROOT = Path("/var/lib/restic")
 PROGRESS, LOCK = ROOT / "note.json", ROOT / "lock"
-# Holds one file per application, which records whether its files are known to be on this host.
+# Holds one status file per application. It records whether the application's files are complete on this host.
 RESTORE_STATUS_FOLDER = ROOT / "known"
 # While a new server restores the files, the status file holds this word, followed by one folder on each line.
 BEGUN = "begun"
@@ -45,7 +45,7 @@ class BackupProgress:
 
     By application:
 
-    - ``undo_saved_at``: when the backup was made that `--undo` returns to.
+    - ``undo_saved_at``: the time of the backup that `--undo` restores.
     - ``restored_at``: when its files were last restored.
     - ``file_counts``: the number of files in its newest backup, and the highest such number within a week.
     - ``running_since``: the start of a slow backup that has not ended yet.
@@ -83,7 +83,7 @@ def set_restore_status(name: str, *restoring_folders: str) -> None:
 
 
 def interrupted_folders(name: str) -> list[str]:
-    """Return those folders of an application whose restore to this new server was interrupted."""
+    """Return the application's folders that an interrupted restore to this new server has left incomplete."""
     path = RESTORE_STATUS_FOLDER / name
     status, *folders = path.read_text().split("\n") if path.exists() else [""]
     return folders if status == BEGUN else []

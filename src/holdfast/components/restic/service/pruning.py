@@ -1,7 +1,7 @@
-"""Prune a repository so that a malicious client cannot cause the loss of data.
+"""Prune a repository without letting a malicious client cause a loss of data.
 
 A client may only add files. But it can add pack files full of garbage, with an index that claims they hold blobs
-which already exist. When restic prunes, it keeps any one of such duplicates without reading it, and deletes the
+which already exist. When restic prunes, it keeps an arbitrary duplicate without reading it, and deletes the
 others. It may thus keep the garbage and delete the real data. So each pack of a repository on this host gets a second
 hard link before a prune. The links are removed only when it is certain that no deleted pack was needed.
 """

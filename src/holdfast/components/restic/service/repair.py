@@ -1,4 +1,4 @@
-"""Repair of what a power cut or a killed process leaves behind in the repository on this host."""
+"""Repair the repositories on this host after a power cut or a killed process."""
 
 import hashlib
 import re
@@ -50,7 +50,7 @@ def remove_unused_caches() -> None:
 
 def repair_one(repository: Repository, root: Path) -> None:
     """Repair one repository. Raises HostError."""
-    rebuild_marker, spare = (
+    reindex_marker, spare = (
         path.with_name(f"{path.name}-databases") if repository.holds_databases else path
         for path in (REINDEX_MARKER, SPARE_KEYS)
     )
@@ -61,7 +61,7 @@ def repair_one(repository: Repository, root: Path) -> None:
             continue
         print(f"{file} is damaged: moved to {QUARANTINE}")
         if file.relative_to(root).parts[0] in INDEXED_FOLDERS:
-            files.replace(rebuild_marker, "")
+            files.replace(reindex_marker, "")
         quarantine_entry = quarantine_entry or quarantine.add_entry(QUARANTINE)
         with suppress(FileNotFoundError):
             files.move(file.resolve(), quarantine_entry / f"{file.parent.name}-{file.name}")
@@ -71,11 +71,11 @@ def repair_one(repository: Repository, root: Path) -> None:
         return
     if any((root / "locks").glob("*")):
         remove_stale_locks(repository)
-    if rebuild_marker.exists():
+    if reindex_marker.exists():
         # Without this repair, new backups would refer to lost data, and old backups could not be removed.
         restic(repository, SHORT_LOCK_WAIT, "repair", "index")
         restic(repository, SHORT_LOCK_WAIT, "repair", "snapshots", "--forget")
-        rebuild_marker.unlink(missing_ok=True)
+        reindex_marker.unlink(missing_ok=True)
 
 
 def sync_spare_keys(root: Path, spare: Path) -> bool:

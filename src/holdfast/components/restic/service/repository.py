@@ -28,7 +28,7 @@ from .settings import Repository
 ENGINE, CACHE = "restic", "/var/cache/restic"
 KEY, DATABASE_KEY = "/etc/restic/key", "/etc/restic/databases.key"
 CONNECT_TIMEOUT_S, QUERY_TIMEOUT_S = 3, 15
-# How long to wait for a new repository, which the host that maintains it initialises soon after its first start.
+# How long to wait for another host to initialise a new repository.
 INIT_TIMEOUT_S = 60
 # restic's exit codes for a missing repository, a locked repository, and a backup that could not read some files.
 NO_REPOSITORY, LOCKED, INCOMPLETE = 10, 11, 3
@@ -47,7 +47,7 @@ STALE_HANDLE_ERROR = re.compile(
 STACK_FRAME = re.compile(r"^.+\n\t\S+:\d+$", re.MULTILINE)
 # How long restic waits for a locked repository. A backup waits long enough for a prune to end; a restore does not.
 LONG_LOCK_WAIT, SHORT_LOCK_WAIT = "--retry-lock=15m", "--retry-lock=5s"
-# The wait of `forget` and `prune` is short, because it delays this host's backups. A later run retries them.
+# `forget` and `prune` wait only briefly, because they delay this host's backups. A later run retries them.
 RETENTION_LOCK_WAIT = "--retry-lock=30s"
 # An off-site repository is divided into this many samples, and each verification reads one of them.
 SAMPLES = 20
@@ -129,16 +129,16 @@ def run(
     Raises HostError if the repository is unreachable, NoRepositoryError, or LockedError.
     """
     check_reachable(repository)
-    key = f"--password-file={DATABASE_KEY if repository.holds_databases else KEY}"
+    password_flag = f"--password-file={DATABASE_KEY if repository.holds_databases else KEY}"
     # The sealed repository holds the cluster's state, which is encrypted already; see `cluster_state.py`.
-    key = "--insecure-no-password" if repository.is_sealed else key
+    password_flag = "--insecure-no-password" if repository.is_sealed else password_flag
     tls = []
     if repository.certificates:
         ca_file, client_pem = repository.certificates
         tls = [f"--cacert={ca_file}", f"--tls-client-cert={client_pem}"]
     # Each repository has its own cache. A copied repository has the same id as its original, so in a common cache
     # each would evict the files of the other.
-    flags = (key, f"--cache-dir={CACHE}/{repository.label}", *tls, *repository.options)
+    flags = (password_flag, f"--cache-dir={CACHE}/{repository.label}", *tls, *repository.options)
     argv = (*wrapper, ENGINE, "--repo", repository.location, *flags, *arguments)
     secrets = {name: Path(path).read_text().strip() for name, path in repository.secrets.items()}
     options = commands.Options(env=os.environ | repository.environment | secrets, stdout=stdout)
@@ -199,7 +199,7 @@ def extract_error_lines(stderr: str) -> list[str]:
 
 
 def is_harmless(error: str) -> bool:
-    """Return whether a backup is complete despite this error, as it is if a file was deleted while it ran.
+    """Return whether a backup is complete despite this error, for example because the file was just deleted.
 
     A shared folder returns ESTALE for a file that another host has deleted. It also does so for an empty file whose
     creation has failed.
@@ -245,7 +245,7 @@ def exists(repository: Repository) -> bool:
 def check_data(repository: Repository, sample: int = 0) -> None:
     """Compare the data with their checksums. Raises HostError.
 
-    Of an off-site repository only the part numbered ``sample`` is read, because reading may cost money.
+    Reading an off-site repository may cost money, so only one part of it is read. ``sample`` selects that part.
     """
     subset = f"--read-data-subset={sample % SAMPLES + 1}/{SAMPLES}"
     # The repository is not locked, so that backups can continue.
@@ -285,7 +285,7 @@ def read_process_name(comm_file: Path) -> str:
 
 
 def prepare(repository: Repository) -> None:
-    """Wait until a repository can take a backup. The host that maintains it initialises it. Raises HostError."""
+    """Wait until a repository is ready for backups; initialise it if this host maintains it. Raises HostError."""
     for _ in polls(INIT_TIMEOUT_S, 1.0):
         try:
             remove_stale_locks(repository)
@@ -345,7 +345,7 @@ def fetch_snapshots_json(repository: Repository) -> str:
     """Return restic's JSON list of snapshots. Raises HostError.
 
     The query may time out although it makes progress: every uncached snapshot takes several round trips, and
-    archiving a binlog adds two snapshots a minute. So it is repeated as long as each attempt adds snapshots to the
+    archiving a binlog adds two snapshots a minute. So the query is repeated while each attempt adds snapshots to the
     cache. A longer timeout would instead let one hung repository delay the archiving to all others.
     """
     while True:

@@ -35,7 +35,7 @@ from .settings import Application, Repository, read_settings, repositories_in_fo
 PROGRAM = "/usr/local/lib/holdfast/restic-files"
 # How long a new server waits for an unreachable repository, which may be starting on another new host.
 UNREACHABLE_TIMEOUT_S = 20.0
-# A restore that is repeated within this time does not change which backup --undo returns to.
+# A restore that is repeated within this time does not change which backup `--undo` restores.
 REPEATED_WITHIN_S = DAY_S
 # A repository, a backup in it, and the application with only those folders that are restored from that backup.
 RestoreSource = tuple[Repository, Snapshot, Application]
@@ -136,9 +136,9 @@ def find_best_backup(
     undo: bool = False,
     only_this_host: bool = False,
 ) -> tuple[Repository, Snapshot] | None:
-    """Return the best backup (see `backup_rank`) of an application that began before a time, and its repository.
+    """Return an application's best backup (see `backup_rank`) up to ``latest_time``, and its repository.
 
-    ``undo`` selects the backups made before restores instead of the regular ones. Unless ``only_this_host`` is set,
+    ``undo`` selects undo backups (made before restores) instead of regular ones. Unless ``only_this_host`` is set,
     other hosts' backups of the shared folders count too, because the application's hosts may have changed since.
     """
     host, application = read_settings().host, read_settings().applications.get(name)
@@ -201,11 +201,11 @@ def restore(name: str, target: str, only_missing: bool) -> None:
         update_progress(undo_saved_at=undo_times if is_recent else undo_times | {name: saved_at})
         finish_restore(name, f"nothing was restored: the files of {name} are those of {backup_time} already")
         return
-    # For another site's backup, a dry run shows whether the files are in place: `restic diff` cannot compare
+    # For another site's backup, a dry run shows whether the files already match: `restic diff` cannot compare
     # snapshots of different repositories.
-    is_repeated = is_recent and (is_resumed or (site_folder and all(is_in_place(*source) for source in sources)))
-    # Keep the backup that --undo returns to in two cases. An undo that is interrupted must find the same backup when
-    # it is repeated. And a repeated restore must not make --undo return to half-restored files.
+    is_repeated = is_recent and (is_resumed or (site_folder and all(matches_backup(*source) for source in sources)))
+    # In two cases, the target of `--undo` must not change. An interrupted undo must find the same backup when it is
+    # run again. And after a repeated restore, `--undo` must not bring back half-restored files.
     keeps_undo = target == UNDO or is_repeated
     update_progress(
         undo_saved_at=undo_times if keeps_undo else undo_times | {name: saved_at}, interrupted_restore=name
@@ -226,7 +226,7 @@ def restore(name: str, target: str, only_missing: bool) -> None:
 
 
 def resolve_target(name: str, target: str, latest_time: float, site_folder: str) -> tuple[Repository, Snapshot]:
-    """Return the backup for a target. A time may also select a backup made before a restore. Raises HostError."""
+    """Return the backup for ``target``. If that is a time, undo backups are candidates too. Raises HostError."""
     listings = list_repositories(repositories_in_folder(read_settings().file_repositories, site_folder))
     regular_backup = target != UNDO and find_best_backup(name, listings, latest_time)
     undo_backup = target != "latest" and find_best_backup(name, listings, latest_time, undo=True)
@@ -252,7 +252,7 @@ def save_undo_backup(name: str, repository: Repository, only_missing: bool) -> S
     return choice[1] if choice else None
 
 
-def is_in_place(repository: Repository, backup: Snapshot, application: Application) -> bool:
+def matches_backup(repository: Repository, backup: Snapshot, application: Application) -> bool:
     """Return whether a restore would add, change and delete no file. Raises HostError."""
     arguments = (lock_option(repository), "restore", "--overwrite=always", "--delete")
     return all(
@@ -302,22 +302,22 @@ def restore_folders(
     """
     state_dir, notes = Path("/var/lib", application.user), list[str]()
     for folder in application.folders:
-        source = folder if folder in backup.paths else path_before_sharing(folder, application, backup.paths)
-        if not source:
+        backup_path = folder if folder in backup.paths else path_before_sharing(folder, application, backup.paths)
+        if not backup_path:
             notes.append(f"but that backup lacks {folder}, which is unchanged")
             continue
         options: tuple[str, ...] = ("--overwrite=never",) if only_missing else ("--overwrite=always",)
         if delete and not only_missing:
             options += ("--delete",)
-        if source != folder:
+        if backup_path != folder:
             # The backup dates from before the folder was shared, so it has the files of one host only. Delete
             # nothing, because the files that it lacks may come from other hosts.
             options = ("--overwrite=always" if was_empty else "--overwrite=never",)
             notes.append(
-                f"but {source} was not shared then: only missing files were restored, those of {backup.host}"
+                f"but {backup_path} was not shared then: only missing files were restored, those of {backup.host}"
             )
         # Holes in sparse files took no space when they were backed up, and must not fill the disk now.
-        restore_args = (lock_option(repository), "restore", "--sparse", f"{backup.id}:{source}")
+        restore_args = (lock_option(repository), "restore", "--sparse", f"{backup.id}:{backup_path}")
         if only_missing:
             changes = list_differences(repository, *restore_args, "--target", folder, *options)
             count = sum(not os.path.lexists(folder + item) for item in {change.item for change in changes})

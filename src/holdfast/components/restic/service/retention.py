@@ -28,7 +28,7 @@ KEEP_ALL_S = 2 * DAY_S
 
 
 def expire(repository: Repository) -> None:
-    """Forget expired snapshots; prune once a day, and whenever disk space is short. Raises HostError."""
+    """Remove expired snapshots; prune once a day, and whenever disk space is short. Raises HostError."""
     now, all_snapshots, prune_times = time.time(), list_snapshots(repository), read_progress().pruned_at
     # Periods without backups usually do not count towards the retention. On a full disk they must count, because
     # backups can resume only after old ones have expired.
@@ -42,7 +42,7 @@ def expire(repository: Repository) -> None:
     expired_ids += [
         attachment for snapshot in all_snapshots for attachment in snapshot.attachments if snapshot.id in expired_ids
     ]
-    # Forget nothing in a damaged repository, where an old backup may be the only intact one.
+    # Remove no snapshot from a damaged repository, where an old backup may be the only intact one.
     if expired_ids and not read_checks().get(repository.name, RestoreTest()).failure_reason:
         restic(repository, RETENTION_LOCK_WAIT, "forget", "--quiet", *expired_ids)
     if refusal_reason(repository):
@@ -67,14 +67,14 @@ def find_expired(
     *,
     holds_databases: bool,
 ) -> list[str]:
-    """Return the ids of all snapshots that have expired. ``arrived_at`` has the result of `arrival_times`."""
+    """Return the ids of all snapshots that have expired. ``arrived_at`` is the result of `arrival_times`."""
     cutoff = now - keep_s
     plausible_snapshots = [
         snapshot
         for snapshot in all_snapshots
         if has_plausible_times(snapshot, min(arrived_at.get(snapshot.id, snapshot.ended_at), now))
     ]
-    # A snapshot with implausible times expires only once a plausible snapshot was made after it arrived. That
+    # A snapshot with implausible times is kept until there is a plausible one that is newer than its arrival. That
     # protects a repository that was copied to a new host, where all arrival times are wrong.
     if holds_databases:
         base_times = find_base_backup_times(plausible_snapshots, cutoff)
@@ -154,7 +154,7 @@ def find_base_backup_times(streams: Iterable[Snapshot], cutoff: float) -> dict[s
 def expired_streams(all_snapshots: Iterable[Snapshot], cutoff: float) -> list[str]:
     """Return the ids of the streams that are not needed to recover to any time after ``cutoff``.
 
-    Recovery needs the full backup that `find_base_backup_times` names, and all binlog from its start on. A binlog
+    Recovery needs the full backup that `find_base_backup_times` names, and the binlog since its start. A binlog
     file is uploaded again as it grows, and only its last upload counts.
     """
     streams = sorted((stream for stream in all_snapshots if stream.database), key=lambda stream: stream.started_at)

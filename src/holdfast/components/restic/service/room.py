@@ -15,8 +15,8 @@ from holdfast.host.waiting import FOREVER, polls
 
 from .settings import Repository
 
-# The marker's path in the served folder. The REST server takes it for the config file of a repository named "full",
-# and so answers a request for it with status 200 while it exists.
+# The marker's path in the served folder. To the REST server, it is the config file of a repository named "full".
+# So a request for this path gets status 200 while the marker exists.
 FULL_MARKER = "full/config"
 MAINTENANCE_UNIT = "restic-upkeep.service"
 REQUEST_TIMEOUT_S = 2.0

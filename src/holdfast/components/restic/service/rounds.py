@@ -101,7 +101,7 @@ def run_round(
     previous, applications = read_progress(), read_settings().applications.keys()
     not_succeeded = {repository.label for repository in read_settings().file_repositories} - succeeded.keys()
     earlier_starts = {
-        name: begun_at for name, begun_at in previous.running_since.items() if name in applications - outcomes.keys()
+        name: since for name, since in previous.running_since.items() if name in applications - outcomes.keys()
     }
     excluded_files = previous.excluded_files | {name: result.excluded_file for name, result in outcomes.items()}
     current_starts = {name: slow_backup.started_at for name, slow_backup in running_backups.items()}
@@ -134,7 +134,7 @@ def back_up_all(repositories: Sequence[Repository], overdue_after_s: float = OVE
 
 
 def run_maintenance() -> bool:
-    """Run due work until no backup is running; return whether the last round succeeded. Raises HostError."""
+    """Repeat `run_due_work` until no backup is running; return its last result. Raises HostError."""
     running_backups = dict[str, RunningBackup]()
     while True:
         with host_lock():
@@ -156,15 +156,15 @@ def folders_to_back_up() -> frozenset[str]:
 
 def due_repositories() -> list[Repository]:
     """Return the repositories whose hourly backup is due; all of them if there is a new folder to back up."""
-    state, repositories = read_progress(), read_settings().file_repositories
-    if folders_to_back_up() - state.folders:
+    progress, repositories = read_progress(), read_settings().file_repositories
+    if folders_to_back_up() - progress.folders:
         return list(repositories)
     return [
         repository
         for repository in repositories
         # A repository whose last backup failed is due at once. Otherwise a retry would skip it, and report success.
-        if repository.label in state.errors
-        or is_due(time.time(), state.newest_backup_at.get(repository.label, 0), HOUR_S)
+        if repository.label in progress.errors
+        or is_due(time.time(), progress.newest_backup_at.get(repository.label, 0), HOUR_S)
     ]
 
 

@@ -23,18 +23,17 @@ from .settings import Repository, read_settings, repositories_in_folder
 FULL = "full"
 
 
-def upload(label: str, owner: str, kind: str, name: str, extra_tags: Iterable[str], command: Iterable[str]) -> None:
+def upload(label: str, database: str, kind: str, name: str, tags: Iterable[str], command: Iterable[str]) -> None:
     """Store a command's output in the repository ``label``, unless the command fails. Raises HostError.
 
-    ``owner`` is the name of the database, and ``name`` is the stream's file name. ``kind`` is "full", "log" or
-    "test". ``extra_tags`` are KEY=VALUE pairs.
+    ``name`` is the stream's file name. ``kind`` is "full", "log" or "test". ``tags`` are additional KEY=VALUE pairs.
     """
     repository = find_database_repository(label)
-    tags = ",".join((f"of={owner}", f"what={kind}", *extra_tags))
+    tag_list = ",".join((f"of={database}", f"what={kind}", *tags))
     source = ("--stdin-filename", name, "--stdin-from-command", "--", *command)
-    # An upload of binlog does not wait long for a locked repository, because the next run repeats it anyway.
+    # A binlog upload does not wait long for a locked repository, because the next run repeats it anyway.
     lock_wait = LONG_LOCK_WAIT if kind == FULL else SHORT_LOCK_WAIT
-    backup_args = ("backup", "--quiet", "--host", read_settings().host, "--tag", tags, *source)
+    backup_args = ("backup", "--quiet", "--host", read_settings().host, "--tag", tag_list, *source)
     try:
         restic(repository, lock_wait, *backup_args)
     except NoRepositoryError:
@@ -50,14 +49,14 @@ def download(label: str, snapshot_id: str, name: str, folder: str = "") -> None:
     check_result(repository, run(repository, "dump", "--quiet", "--no-lock", snapshot_id, f"/{name}", stdout=None))
 
 
-def list_streams(owner: str, folder: str = "") -> list[dict[str, object]]:
-    """Return the streams of the database ``owner`` in every repository.
+def list_streams(database: str, folder: str = "") -> list[dict[str, object]]:
+    """Return the streams of ``database`` in every repository.
 
     With ``folder``, list the streams of the site that uses this folder in the off-site storages.
     """
     listings = list[dict[str, object]]()
     for listing in list_repositories(repositories_in_folder(read_settings().database_repositories, folder)):
-        streams = [snapshot for snapshot in listing.snapshots if snapshot.database == owner]
+        streams = [snapshot for snapshot in listing.snapshots if snapshot.database == database]
         # A binlog file that lost data in a repair of the repository counts as missing, so it is archived again.
         streams = [stream for stream in streams if stream.kind == FULL or not stream.fault]
         listings.append({"place": listing.repository.label, "kept": streams, "error": listing.error})

@@ -19,7 +19,7 @@ class Gossip:
     """
 
     def __init__(self, peer_addresses: Mapping[str, str], port: int, tls: str, first_message: Message) -> None:
-        self._port, self._tls, self._own_message = port, tls, first_message
+        self._port, self._tls_dir, self._own_message = port, tls, first_message
         self._changed = threading.Condition()
         self._messages: dict[str, Message] = {}
         peers.TlsServer(tls, self._send_messages, FRESH_S).listen(("", port))
@@ -31,7 +31,7 @@ class Gossip:
         return self._messages.copy()
 
     def broadcast(self, message: Message) -> None:
-        """Send a message to all hosts at once if it has changed, and repeat it from then on."""
+        """Send a message to all hosts every `REPEAT_S` from now on. A changed message is sent immediately."""
         with self._changed:
             if message != self._own_message:
                 self._own_message = message
@@ -48,7 +48,7 @@ class Gossip:
         # A host that is down may return at any time.
         for _ in polls(FOREVER, REPEAT_S / 2):
             try:
-                context = peers.client_tls_context(self._tls)
+                context = peers.client_tls_context(self._tls_dir)
                 with peers.open_tls_socket((address, self._port), name, context, REPEAT_S) as connection:
                     for message in peers.receive(Message, connection, FRESH_S):
                         self._messages[name] = message

@@ -79,7 +79,7 @@ class Cache:
         data_folder = Path(settings.data_folder)
         # The configuration files that the server and the sentinel start with.
         self.server_file, self.sentinel_file = data_folder / "valkey.conf", data_folder / "sentinel.conf"
-        # This marker exists from the start of an empty replica until the replica has saved its first copy.
+        # This marker is created when a replica starts empty, and removed when it has saved a copy of the data.
         self.no_data_marker = data_folder / "no-copy"
 
     def has_data(self) -> bool:
@@ -105,10 +105,10 @@ class Cache:
         argv = ["valkey-cli", "-h", address, "-p", str(port), "--tls", "--cacert", f"{tls}/ca.crt"]
         environment = {"PATH": "/usr/bin:/bin", "REDISCLI_AUTH": self.settings.passwords[user]}
         result = commands.run([*argv, *credentials, *options, *command], timeout_s, env=environment)
-        answer = result.stdout.strip()
-        if not result.ok or ERROR_REPLY.match(answer):
-            raise HostError(f"{address}:{port}: {answer or result.stderr.strip()}")
-        return answer
+        reply = result.stdout.strip()
+        if not result.ok or ERROR_REPLY.match(reply):
+            raise HostError(f"{address}:{port}: {reply or result.stderr.strip()}")
+        return reply
 
     @property
     def other_servers(self) -> list[str]:
@@ -167,7 +167,7 @@ class Cache:
         return Leadership(0, settings.servers[0]), "the first host, as no primary is known"
 
     def find_running_primary(self, addresses: Sequence[str]) -> str:
-        """Return the first of these servers that reports the role of the primary; "" if none does."""
+        """Return the first of these servers that claims to be the primary; "" if none does."""
         infos = query_all(self.info, addresses)
         return next((address for address, info in infos.items() if info.get("role") == "master"), "")
 

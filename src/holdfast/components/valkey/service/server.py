@@ -26,7 +26,7 @@ DAMAGE_PATTERN = (
     "Bad file format reading|Unrecoverable error|MANIFEST FILE ERROR|Unable to obtain the AOF file"
     "|Unexpected end of file"
 )
-# How long a former primary waits for a running election before it leads again.
+# How long a former primary waits for an election to end before it starts as the primary again.
 ELECTION_TIMEOUT_S = 4.0
 # How long a server that is about to start as the primary waits for the other servers to answer.
 PEERS_TIMEOUT_S = 30.0
@@ -81,7 +81,7 @@ def read_saved_maxmemory(cache: Cache) -> list[str]:
 def require_empty_peers(cache: Cache) -> None:
     """Check that this server may start as an empty primary.
 
-    Raises HostError if another server has data or is the primary, or if half of all servers or more do not answer.
+    Raises HostError if another server has data or is the primary, or if at least half of all servers do not answer.
     """
     silent_peers = cache.other_servers
     for _ in polls(PEERS_TIMEOUT_S, interval_s=0.2):
@@ -108,12 +108,12 @@ def last_write_time(cache: Cache) -> int:
 def require_current_copy(cache: Cache) -> None:
     """Check that this server's data are recent enough for it to start as the primary.
 
-    Its disk may have been reverted while all servers were off, when no sentinel could elect another primary. The
+    Its disk may have been reverted while all hosts were off, so that no sentinel elected another primary. The
     check passes if any replica made its last write at about the same time as this server. Otherwise it raises
     HostError if a replica has later writes, or if there are several replicas and none answers.
     """
     written_at = last_write_time(cache)
-    # Of two servers, one must be able to start while the other is dead.
+    # With only two servers, each must be able to start while the other is dead.
     needs_answer = len(cache.other_servers) > 1
     ahead_by_s: list[float] = []
     for _ in polls(PEERS_TIMEOUT_S if needs_answer else 0, interval_s=0.2):

@@ -1,7 +1,7 @@
 """Give all servers of a cache the memory that its smallest host can spare: cache-tool sizing SETTINGS
 
 A replica ignores its own limit and stores all of its primary's data, so no server may be sized on its own. This
-program runs after each start of a server, which covers a host that joins or was resized.
+program runs after each start of a server, and so also after a host has joined or was resized.
 """
 
 import re
@@ -18,7 +18,7 @@ from .cache import Cache, CacheSettings, query_all, read_cache
 
 POLL_S, TIMEOUT_S = 5.0, 5.0
 # The memory that INFO reports ignores a container's limit. So each server publishes its host's memory in its process
-# title, which accepts any text and which applications may not set.
+# title. That setting accepts any text, and applications cannot change it.
 TITLE_OPTION, TITLE = "proc-title-template", "{title} {listen-addr} {server-mode} host-mb="
 
 
@@ -33,7 +33,7 @@ def common_size_mb(settings: CacheSettings, totals_mb: Mapping[str, int]) -> int
     )
 
 
-def configure(cache: Cache, address: str, *arguments: str) -> str:
+def run_config(cache: Cache, address: str, *arguments: str) -> str:
     """Send a CONFIG command to a server, and return its answer. Raises HostError."""
     return cache.ask(address, cache.settings.port, "operator", "CONFIG", *arguments, timeout_s=TIMEOUT_S)
 
@@ -41,7 +41,7 @@ def configure(cache: Cache, address: str, *arguments: str) -> str:
 def published_total_mb(cache: Cache, address: str) -> int:
     """Return the memory of a server's host in MiB; 0 if the server does not answer or has not published it."""
     try:
-        match = re.search(r"host-mb=(\d+)", configure(cache, address, "GET", TITLE_OPTION))
+        match = re.search(r"host-mb=(\d+)", run_config(cache, address, "GET", TITLE_OPTION))
     except HostError:
         return 0
     return int(match[1]) if match else 0
@@ -49,9 +49,9 @@ def published_total_mb(cache: Cache, address: str) -> int:
 
 def set_size(cache: Cache, address: str, size_mb: int) -> None:
     """Set a server's ``maxmemory``. Raises HostError."""
-    configure(cache, address, "SET", "maxmemory", f"{size_mb}mb")
+    run_config(cache, address, "SET", "maxmemory", f"{size_mb}mb")
     # The next start reads the size from the rewritten file, even if another host is down then.
-    configure(cache, address, "REWRITE")
+    run_config(cache, address, "REWRITE")
     print(f"maxmemory of {address} is {size_mb}mb")
 
 
@@ -60,7 +60,7 @@ def resize(cache: Cache) -> None:
     settings = cache.settings
     if not settings.memory_claims:
         return
-    configure(cache, settings.local_address, "SET", TITLE_OPTION, f"{TITLE}{memory.read_total_mb()}")
+    run_config(cache, settings.local_address, "SET", TITLE_OPTION, f"{TITLE}{memory.read_total_mb()}")
     for _ in polls(FOREVER, POLL_S):
         infos = query_all(cache.info, settings.servers)
         sizes_mb = {address: int(info["maxmemory"]) // MIB for address, info in infos.items() if "maxmemory" in info}

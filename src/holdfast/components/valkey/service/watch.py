@@ -18,14 +18,14 @@ class ServerConnection:
     """A persistent connection to this host's server. Starting a process for every query would cost too much."""
 
     def __init__(self, settings: CacheSettings, context: ssl.SSLContext) -> None:
-        connection = socket.create_connection((settings.local_address, settings.port), TIMEOUT_S)
-        self.connection = context.wrap_socket(connection, server_hostname=settings.local_address)
-        self.file = self.connection.makefile("rb")
+        tcp_socket = socket.create_connection((settings.local_address, settings.port), TIMEOUT_S)
+        self.tls_socket = context.wrap_socket(tcp_socket, server_hostname=settings.local_address)
+        self.file = self.tls_socket.makefile("rb")
         self.send_command(f"AUTH probe {settings.passwords['probe']}")
 
     def send_command(self, command: str) -> str:
         """Send a command and return the reply's first line. Raises OSError, or ValueError for an error reply."""
-        self.connection.sendall(f"{command}\r\n".encode())
+        self.tls_socket.sendall(f"{command}\r\n".encode())
         first_line = self.file.readline().decode().strip()
         if first_line[:1] not in ("+", "$"):
             raise ValueError(first_line or "the connection ended")
@@ -38,17 +38,17 @@ class ServerConnection:
         return dict(line.split(":", 1) for line in text.splitlines() if ":" in line)
 
 
-def main(path: str) -> None:
+def main(settings_file: str) -> None:
     """Answer until standard input ends; the connection is reopened after a failure."""
-    settings = read_cache(path).settings
-    context, session = client_tls_context(settings.tls_folder), None
+    settings = read_cache(settings_file).settings
+    context, connection = client_tls_context(settings.tls_folder), None
     for _ in sys.stdin:
         try:
-            session = session or ServerConnection(settings, context)
-            fields = session.info()
+            connection = connection or ServerConnection(settings, context)
+            fields = connection.info()
             print(fields["role"], fields.get("min_slaves_good_slaves", "-"), flush=True)
         except (OSError, ValueError, KeyError) as error:
-            session = None
+            connection = None
             print(f"silent: {type(error).__name__}", flush=True)
 
 

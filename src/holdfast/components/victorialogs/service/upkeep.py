@@ -36,7 +36,7 @@ FORM_CONTENT_TYPE = "application/x-www-form-urlencoded"
 LINES_CONTENT_TYPE = "application/stream+json"
 # New lines become searchable after a short delay, and not in order. After this time, all of them are searchable.
 SETTLED_S = 15.0
-# A source (see below) may have no lines on this server yet. Its lines are then fetched only when they are this old,
+# A `Source` may have no lines on this server yet. Its lines are then fetched only when they are this old,
 # because newer ones may still be on their way.
 NEW_SOURCE_DELAY_S = 86400.0
 # A host retries a server every ten seconds. So if no line has arrived for this long, the host has nothing to send.
@@ -107,10 +107,10 @@ def span_condition(source: Source, begin_s: float, end_s: float) -> str:
     return f"_time:[{begin}, {end}) host:={host} file:={file}"
 
 
-def find_missing(local_lines: Iterable[bytes], remote_lines: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the remote lines that are missing locally. Repeated lines are matched by count."""
-    unmatched = Counter(map(_normalize_line, local_lines))
-    for line in remote_lines:
+def find_missing(receiver_lines: Iterable[bytes], sender_lines: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the sender's lines that the receiver lacks. Repeated lines are matched by count."""
+    unmatched = Counter(map(_normalize_line, receiver_lines))
+    for line in sender_lines:
         if unmatched[_normalize_line(line)]:
             unmatched[_normalize_line(line)] -= 1
         else:
@@ -121,29 +121,29 @@ def _normalize_line(line: bytes) -> str:
     return json.dumps(json.loads(line), sort_keys=True)
 
 
-def copy_missing_lines(local: LogServerClient, remote: LogServerClient, end_times: dict[Source, float]) -> int:
-    """Copy missing lines from ``remote`` to ``local``, up to each source's end time. Return their number.
+def copy_missing_lines(receiver: LogServerClient, sender: LogServerClient, end_times: dict[Source, float]) -> int:
+    """Copy missing lines from ``sender`` to ``receiver``, up to each source's end time. Return their number.
 
     The servers' line counts are compared by hour, and then by minute. Single lines are compared only in the minutes
-    in which ``local`` has fewer.
+    in which ``receiver`` has fewer.
     """
-    local_hours, copied_count = local.count_lines("*", HOUR_S), 0
-    for (source, begin_s), count in sorted(remote.count_lines("*", HOUR_S).items()):
+    receiver_hours, copied_count = receiver.count_lines("*", HOUR_S), 0
+    for (source, begin_s), count in sorted(sender.count_lines("*", HOUR_S).items()):
         end_s = min(begin_s + HOUR_S, end_times.get(source, time.time() - NEW_SOURCE_DELAY_S))
-        if local_hours.get((source, begin_s), 0) >= count or end_s <= begin_s:
+        if receiver_hours.get((source, begin_s), 0) >= count or end_s <= begin_s:
             continue
         hour_condition = span_condition(source, begin_s, end_s)
-        local_minutes = local.count_lines(hour_condition, MINUTE_S)
-        remote_minutes = remote.count_lines(hour_condition, MINUTE_S)
-        if not local_minutes and remote_minutes:
-            local.insert(remote.query_lines(hour_condition))
-            copied_count += sum(remote_minutes.values())
+        receiver_minutes = receiver.count_lines(hour_condition, MINUTE_S)
+        sender_minutes = sender.count_lines(hour_condition, MINUTE_S)
+        if not receiver_minutes and sender_minutes:
+            receiver.insert(sender.query_lines(hour_condition))
+            copied_count += sum(sender_minutes.values())
             continue
-        for key in sorted(remote_minutes):
-            if local_minutes.get(key, 0) < remote_minutes[key]:
-                minute_condition = span_condition(source, key[1], min(key[1] + MINUTE_S, end_s))
-                lines = list(find_missing(local.query_lines(minute_condition), remote.query_lines(minute_condition)))
-                local.insert(lines)
+        for key in sorted(sender_minutes):
+            if receiver_minutes.get(key, 0) < sender_minutes[key]:
+                condition = span_condition(source, key[1], min(key[1] + MINUTE_S, end_s))
+                lines = list(find_missing(receiver.query_lines(condition), sender.query_lines(condition)))
+                receiver.insert(lines)
                 copied_count += len(lines)
     return copied_count
 
@@ -218,10 +218,10 @@ def main() -> None:
                 print(f"{copied_count} lines that were missing here came from {host}", flush=True)
         except (OSError, HTTPException) as error:
             print(f"the lines here cannot be compared with those of {host}: {error}", flush=True)
-    if retention := settings["archive"]:
+    if archive := settings["archive"]:
         try:
-            archive_hours(server, Path(retention["folder"]), time.time())
-            prune(Path(retention["folder"]), retention["days"], retention["room_bytes"], time.time())
+            archive_hours(server, Path(archive["folder"]), time.time())
+            prune(Path(archive["folder"]), archive["days"], archive["room_bytes"], time.time())
         except (OSError, HTTPException) as error:
             print(f"cannot archive finished hours; the next run tries again: {error}", flush=True)
 

@@ -23,9 +23,9 @@ from .settings import WatcherSettings
 from .watcher import Watcher
 
 
-def main(path: str, verb: str = "run") -> None:
+def main(settings_file: str, verb: str = "run") -> None:
     """Start the threads and run the main loop until SIGTERM."""
-    settings = records.read(WatcherSettings, Path(path))
+    settings = records.read(WatcherSettings, Path(settings_file))
     contexts = {peer: create_tls_context(files) for peer, files in settings.tls.items()}
     heartbeats = Heartbeats(settings)
     dcs = Dcs(settings, contexts["store"])

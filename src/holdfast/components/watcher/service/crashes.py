@@ -26,7 +26,7 @@ def watch_for_crashes(local: LocalDatabase) -> None:
     """Wake the manager whenever the database's process dies. Runs forever in its own thread."""
     pid_file = Path(local.settings.database.pid_file)
     known_pid = 0
-    # Two processes must run promptly after a crash: init (PID 1) reaps the database, and this one wakes the manager.
+    # Two processes must run promptly after a crash: init (PID 1) reaps the database, and the watcher wakes Patroni.
     boost_priority(1)
     boost_priority(os.getpid())
     for _ in polls(FOREVER, PID_POLL_S):

@@ -15,7 +15,7 @@ from .values import Snapshot, Txn
 
 # The dcs normally answers in milliseconds. A request that takes longer than this is sent to another member.
 TIMEOUT_S = 0.7
-# The lifetime of a doubt, the key by which a host reports a silent leader. The key must expire soon if the
+# A *doubt* is a dcs key by which a host reports that the database leader is silent. It must expire soon if the
 # reporting host goes silent too.
 DOUBT_TTL_S = 5
 # A watch stream that is idle for this long is reopened.
@@ -55,7 +55,7 @@ class Dcs(DcsGateway):
             raise DcsError(f"unexpected response from the dcs: {error!r}") from error
 
     def run(self, txn: Txn) -> bool:
-        """Run a transaction and return whether it was applied, which it is only if its guards hold.
+        """Apply a transaction if its guards hold, and return whether they did.
 
         Raises DcsError, in which case the transaction may or may not have been applied.
         """

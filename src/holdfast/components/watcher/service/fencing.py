@@ -1,14 +1,14 @@
 """The fence, which cuts this host's replica off from an old leader.
 
 A fence consists of kernel rules and of a state file that survives a reboot. Raising it also stops the replication
-from the fenced host.
+from the old leader.
 
 The fence cuts the connections that this host opens to two ports of the old leader:
 
 - the database's port, so that this host's replica cannot acknowledge the old leader's commits;
 - the API's port, so that an election does not wait for a request to time out.
 
-The fenced host can still open connections to this host, which it needs in order to return as a replica.
+The old leader can still connect to this host, so that it can return as a replica.
 """
 
 import os

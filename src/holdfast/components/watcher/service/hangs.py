@@ -24,8 +24,8 @@ from .local import LocalDatabase
 from .settings import COMMAND_TIMEOUT_S, STATE_DIR
 from .values import DatabaseRole
 
-# A database that does not answer a greeting within HUNG_S is suspected to hang. That is more than twice as long as
-# the stall of 2 s that an overloaded host may have. A second greeting, on a new connection, then confirms the hang if
+# A database that does not answer a greeting within HUNG_S may be hung. (An overloaded host can stall for 2 s;
+# HUNG_S is more than twice that.) A second greeting, on a new connection, then confirms the hang if
 # it gets no answer within GREETING_RETRY_S.
 GREETING_EVERY_S, HUNG_S, GREETING_RETRY_S = 1.0, 5.0, 1.0
 # A greeting waits in slices of this length, and counts the slices instead of reading the clock. So a pause of the
@@ -33,7 +33,7 @@ GREETING_EVERY_S, HUNG_S, GREETING_RETRY_S = 1.0, 5.0, 1.0
 SLICE_S = 0.25
 # A login that is slow or refused is not a failure. Only one that times out is.
 LOGIN_EVERY_S, LOGIN_RETRY_S, LOGIN_TIMEOUT_S, MAX_LOGIN_FAILURES = 10.0, 0.5, 5.0, 3
-# The host itself is slow if an empty low-priority program, or a tiny disk write, takes longer than this.
+# The host itself is slow if running `true` at low priority, or a tiny disk write, takes longer than this.
 SLOW_CPU_S, SLOW_DISK_S = 0.5, 1.0
 # If the last dcs snapshot is older than this, the database is not killed, because no replica could take over without
 # the dcs.
@@ -96,7 +96,7 @@ def watch_greetings(local: LocalDatabase) -> None:
 
 
 def answers_greeting(local: LocalDatabase, pid: int, timeout_s: float) -> bool:
-    """Return whether the database replies in time. If it has stopped, it does not hang, so the result is True."""
+    """Return whether the database replies in time. Also True if it has exited, because that is not a hang."""
     database, remaining_s = local.settings.database, timeout_s
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         connection.settimeout(SLICE_S)
@@ -174,11 +174,11 @@ def kill_database(local: LocalDatabase, pid: int, check: str, symptom: str) -> b
             local.log(message)
         return False
     outcome = "a replica takes over" if local.role.is_leader else "it is restarted"
-    reason = f"the database (process {pid}) {symptom}: killing it, so that {outcome}"
+    message = f"the database (process {pid}) {symptom}: killing it, so that {outcome}"
     # Record the kill first: if this service dies halfway, the next process must not kill again at once.
-    _record_kill(reason)
+    _record_kill(message)
     local.kill_count += 1
-    local.log(reason)
+    local.log(message)
     local.log(killing.kill_with_children(pid, Path(local.settings.database.pid_file)))
     return True
 

@@ -33,7 +33,7 @@ class Heartbeats:
     """What this host knows about its peers' liveness. Shared between threads. Times are monotonic.
 
     - ``alive_at``: for each peer, the time of its last sign of life.
-    - ``received_at``: for each peer, the time of its last datagram, whatever that said.
+    - ``received_at``: for each peer, the time of its last datagram, regardless of its content.
     - ``reached_at``: for each peer, the last time at which it was known to receive this host's messages too.
     - ``is_isolated``: this host has blocked its database's clients (see `self_fencing.py`), and asks its peers to
       treat it as dead.
@@ -88,8 +88,7 @@ class Heartbeats:
     def record_datagram(self, name: str, text: str, is_late: bool) -> None:
         """Record a datagram from the peer ``name``.
 
-        ``is_late`` means that the datagram may be outdated, because it may have been queued during a pause of this
-        host.
+        ``is_late`` means that this host was just paused, so the datagram may be outdated.
         """
         now = time.monotonic()
         self.received_at[name] = now
@@ -102,7 +101,7 @@ class Heartbeats:
             self.reached_at[name] = now
 
     def build_datagram(self) -> str:
-        """Return the text of a heartbeat: this host's state, and the peers that it receives from."""
+        """Return the text of a heartbeat: this host's state, and the peers that it has heard recently."""
         now = time.monotonic()
         heard_peers = [name for name, seen_at in self.received_at.items() if now - seen_at < LISTED_WITHIN_S]
         return " ".join([DATAGRAM_PREFIX, ISOLATED if self.is_isolated else CONNECTED, *heard_peers])
@@ -120,10 +119,10 @@ def exchange_heartbeats(heartbeats: Heartbeats) -> None:
     """Exchange heartbeats and answer liveness checks. Runs forever in its own thread, so nothing delays it."""
     names_by_address = {address: name for name, address in heartbeats.peers.items()}
     with selectors.DefaultSelector() as selector:
-        datagrams = _bind_socket(socket.SOCK_DGRAM, heartbeats)
+        udp_socket = _bind_socket(socket.SOCK_DGRAM, heartbeats)
         listener = _bind_socket(socket.SOCK_STREAM, heartbeats)
         listener.listen(16)
-        selector.register(datagrams, selectors.EVENT_READ)
+        selector.register(udp_socket, selectors.EVENT_READ)
         selector.register(listener, selectors.EVENT_READ)
         next_beat = previous_loop = time.monotonic()
         while True:
@@ -132,14 +131,14 @@ def exchange_heartbeats(heartbeats: Heartbeats) -> None:
             if is_late := now - previous_loop > HEARTBEAT_S + PAUSE_THRESHOLD_S:
                 heartbeats.discount_pause(now - previous_loop)
             for key, _ in events:
-                if key.fileobj is datagrams:
-                    _receive(datagrams, names_by_address, heartbeats, is_late)
+                if key.fileobj is udp_socket:
+                    _receive(udp_socket, names_by_address, heartbeats, is_late)
                 else:
                     _answer_check(listener, heartbeats.is_isolated)
             previous_loop = heartbeats.last_loop_at = now
             if now >= next_beat:
                 next_beat = now + HEARTBEAT_S
-                _send(datagrams, heartbeats)
+                _send(udp_socket, heartbeats)
                 is_healthy = heartbeats.reaches_majority(SUSPECT_S) and not heartbeats.silent_peers(SUSPECT_S)
                 if is_healthy:
                     heartbeats.peer_trouble.clear()
@@ -155,21 +154,21 @@ def _bind_socket(kind: socket.SocketKind, heartbeats: Heartbeats) -> socket.sock
     return bound_socket
 
 
-def _send(datagrams: socket.socket, heartbeats: Heartbeats) -> None:
+def _send(udp_socket: socket.socket, heartbeats: Heartbeats) -> None:
     text = heartbeats.build_datagram().encode()
     for address in heartbeats.peers.values():
         # Without a route, or with a full buffer, the peer just sees a lost datagram.
         with suppress(OSError):
-            datagrams.sendto(text, (address, heartbeats.port))
+            udp_socket.sendto(text, (address, heartbeats.port))
 
 
 def _receive(
-    datagrams: socket.socket, names_by_address: dict[str, str], heartbeats: Heartbeats, is_late: bool
+    udp_socket: socket.socket, names_by_address: dict[str, str], heartbeats: Heartbeats, is_late: bool
 ) -> None:
     """Receive one datagram or, after a pause of this host, all queued ones, since they are all late."""
     with suppress(OSError):
         while True:
-            text, (address, _) = datagrams.recvfrom(4096)
+            text, (address, _) = udp_socket.recvfrom(4096)
             if address in names_by_address:
                 heartbeats.record_datagram(names_by_address[address], text.decode("ascii", "replace"), is_late)
             if not is_late:

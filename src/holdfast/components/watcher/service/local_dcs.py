@@ -5,7 +5,7 @@
 `keep_manager_local` keeps the database's manager (Patroni) connected to the local dcs member. When that member times
 out, as during a dcs election, the manager switches to a remote member and stays there. If the remote member's host
 dies later, the manager waits nearly 2 s for a reply, which delays the failover. The manager's API cannot make it
-switch back. So its remote connection is briefly refused, which makes it try the local member again.
+switch back. So the watcher briefly refuses the remote connection, and the manager tries the local member again.
 """
 
 import time
@@ -135,7 +135,7 @@ def reject_rules(used_members: frozenset[tuple[str, int]], uid: int) -> str:
 def keep_dcs_leader_away(local: LocalDatabase) -> None:
     """Keep the dcs leader off the database leader's host. Runs forever in its own thread.
 
-    If one host had both leaders and failed, the dcs would have to elect its own leader before the database could.
+    If one host had both leaders and failed, the dcs would have to elect its own leader before a failover could begin.
     """
     dcs, send_request = local.settings.dcs, partial(ask_dcs, local)
     consecutive_count = 0

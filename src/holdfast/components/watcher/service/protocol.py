@@ -8,8 +8,8 @@ functions. docs/explanation/early-failover.md explains why the protocol is safe.
   first cuts its own database off from the leader's host (*fence*), and then records a *promise* in the dcs.
 - Patroni keeps two keys in the dcs: the *leader key* names the leader, and the *sync key* names the voters.
 - The leader is deposed only when so many voters have promised that the others are too few to acknowledge a commit.
-- Deposing is one transaction, which deletes the leader key. It is guarded by the revisions of the leader key, of the
-  sync key and of every promise that it counts. It also removes the voters without such a promise from the sync key.
+- Deposing is one transaction. It deletes the leader key, and keeps in the sync key only the voters that promised.
+  It is guarded by the revisions of the leader key, of the sync key and of those promises.
 - A fence is lifted only after its promise was retracted. A promise that helped to depose a leader is retracted only
   when the deposed host is known to be harmless.
 """
@@ -80,7 +80,7 @@ def _decide_as_leader(this_host: HostIdentity, snapshot: Snapshot, observations:
 
 
 def _resign(this_host: HostIdentity, snapshot: Snapshot, reason: str) -> Decision:
-    """Decide to kill the database and withdraw the answer, so that the peers depose this leader like a dead one.
+    """Decide to kill the database and delete the answer, so that the peers depose this leader like a dead one.
 
     ``reason`` completes a sentence whose subject is this host's database.
     """
@@ -179,7 +179,7 @@ def _voters(snapshot: Snapshot) -> tuple[str, ...]:
 def _decide_with_fence(
     this_host: HostIdentity, snapshot: Snapshot, fence: Fence, observations: Observations
 ) -> Decision:
-    """Return the next step while a fence stands: promise it, depose the leader, or lift it."""
+    """Return the next step while a fence stands: record a promise, depose the leader, or lift the fence."""
     promise = snapshot.promises.get(this_host.name, MISSING_KEY)
     leader = snapshot.leader
     if leader is not None and (leader.name, leader.revision) == (fence.target, fence.leader_revision):
@@ -231,7 +231,7 @@ def _depose(snapshot: Snapshot) -> Decision:
         Compare("db:sync", sync.revision),
         *(Compare(f"our:{PROMISES}{name}", promise.revision) for name, promise in promises.items()),
     )
-    # Writing the sync key makes any in-flight update of it by the old leader fail.
+    # Writing the sync key makes the old leader's in-flight updates of that key fail.
     puts = (
         ("db:sync", narrow_sync_key(sync, tuple(promises))),
         (f"our:{VERDICT}", _encode_watcher_key(leader.name, leader.revision)),
@@ -243,7 +243,7 @@ def _depose(snapshot: Snapshot) -> Decision:
 
 
 def fences_needed(sync: SyncKey) -> int:
-    """Return how many voters must have fenced: the rest is then too few to acknowledge a commit."""
+    """Return how many voters must have fenced: the others are then too few to acknowledge a commit."""
     return sync.quorum + 1
 
 

@@ -3,6 +3,8 @@
 Its peers may have deposed it. Its clients could then read outdated rows, or rows that are rolled back later. Packets
 are dropped and not refused, so clients wait, and continue if the host remains the leader. Only the database's port
 is blocked. That does not affect the database's manager (Patroni), which uses a Unix socket.
+
+A host counts as *paused* while this service gets no CPU time, for example because its virtual machine is frozen.
 """
 
 import time
@@ -20,8 +22,8 @@ TABLE = table_name("self_fence")
 # A leader blocks its clients after this long without a majority. That is shorter than the time after which its peers
 # may fence it (heartbeats.GONE_S), but longer than a few lost datagrams.
 NO_MAJORITY_S = 0.8
-# How often `SelfFencing.step` runs while a peer is unreachable, and how often a blocked or deposed leader asks its
-# manager for the database's role.
+# How often `SelfFencing.step` runs while a peer is unreachable, and how often a self-fenced or deposed leader asks
+# its manager for the database's role.
 STEP_S, ROLE_POLL_S = 0.05, 0.5
 # How often `SelfFencing.step` runs while all peers are reachable.
 IDLE_STEP_S = 0.2
@@ -51,7 +53,7 @@ class SelfFencing:
     - ``stop_at``: when to stop a deposed database if it is still writable; 0.0 for never.
     - ``majority_at``: when a majority of the hosts was last reached, or this host was last paused.
     - ``pauses_at_block``: this host's pause count when clients were blocked. It is set to -1 after the check that
-      `STOP_AFTER_S` describes, so that the check is made only once per block.
+      `STOP_AFTER_S` describes, so that the check is made only once each time clients are blocked.
     """
 
     def __init__(
@@ -76,7 +78,7 @@ class SelfFencing:
     def is_sole_leader(self, now: float) -> bool:
         """Return whether it is certain that no other host leads yet.
 
-        Deposing this host takes a majority that has had no contact with it for longer than `NO_MAJORITY_S`.
+        This host can be deposed only after a majority has had no contact with it for longer than `NO_MAJORITY_S`.
         """
         return self.heartbeats.reaches_majority(NO_MAJORITY_S) or now - self.confirmed_at < NO_MAJORITY_S
 

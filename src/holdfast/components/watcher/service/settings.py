@@ -1,6 +1,6 @@
 """The watcher's settings, and the names derived from its unit.
 
-A host runs one watcher per database. Its folders are named after its unit: ``holdfast-watch[-NAME]``.
+A host runs one watcher per database. A watcher's folders are named after its unit: ``holdfast-watch[-NAME]``.
 """
 
 import os
@@ -72,7 +72,7 @@ class WatcherSettings(NamedTuple):
     - ``hosts``: the address of each host of the database.
     - ``is_synchronous``: commits wait for a replica.
     - ``watcher_prefix``: the prefix of the watchers' keys in the dcs.
-    - ``tls``: the client certificates for the dcs (key "store") and for the manager's API (key "database").
+    - ``tls``: the client certificates for the dcs (key "store") and for the database manager's API (key "database").
     """
 
     name: str

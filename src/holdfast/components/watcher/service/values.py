@@ -39,7 +39,7 @@ class SyncKey:
 
 @dataclass(frozen=True, slots=True)
 class MemberKey:
-    """A database member's key: the role, state and timeline that it last published, and the key's revision."""
+    """The role, state and timeline that a database member last published, and the revision of its key."""
 
     role: str
     state: str

@@ -29,7 +29,7 @@ from .values import Decision, Fence, HostIdentity, Observations, Snapshot
 # The dcs is normally read every 2 s, and almost continuously while a decision is pending. When idle, the loop wakes
 # up every TICK_S to see whether a decision has become pending.
 IDLE_POLL_S, BUSY_POLL_S, TICK_S = 2.0, 0.03, 0.2
-# A doubted leader has this long to answer through the dcs after the doubt was written.
+# A doubted leader must answer through the dcs within this time, counted from when the doubt was written.
 ANSWER_TIMEOUT_S = 0.3
 # If the leader is not deposed within FENCE_TIMEOUT_S, the fence is lifted. No new fence is then set for BACKOFF_S.
 FENCE_TIMEOUT_S, BACKOFF_S = 10.0, 20.0
@@ -39,7 +39,7 @@ FENCED_POLL_S, RECHECK_S = 1.0, 5.0
 REPORT_S = 5.0
 # The name of the check that a leader fails when it reaches the dcs but not its peers.
 PEERS_CHECK = "peers"
-# How long the service tries to lift an unused fence at shutdown.
+# How long the service tries at shutdown to lift a fence whose target has not been deposed.
 SHUTDOWN_TIMEOUT_S = 2.0
 
 
@@ -194,7 +194,7 @@ class Watcher:
             self._transact(decision)
 
     def _fence(self, decision: Decision) -> None:
-        """Save the fence, load its rules into the kernel, and stop running WAL receivers, in that order."""
+        """Save the fence, load its rules into the kernel, and stop the WAL receivers, in that order."""
         if self.fence is None:
             self.fence, self.fenced_since = Fence(decision.target, decision.leader_revision), time.time()
             fencing.save_fence(self.fence, self.fenced_since)
@@ -251,7 +251,7 @@ class Watcher:
 
         - ``acts``: whether early failover is enabled.
         - ``why``: the reason for the last decision.
-        - ``fence.under``: the revision of the leader key when the fence was raised.
+        - ``fence.under``: the revision of the leader key when the fence was set.
         - ``fence.used``: whether the fenced host has lost the leader key since then.
         """
         leader, fence_status = self.snapshot.leader, None

@@ -22,7 +22,7 @@ KEY_FILE, NEXT_KEY_FILE, PEERS_REACHED_MARKER = FOLDER / "key", FOLDER / "next",
 # This file lists the hosts that the latest apply leaves out. `generate_keys` writes it, and `greet` reads it.
 SKIPPED_HOSTS_FILE = Path("/run/holdfast-wireguard.left-out")
 COMMAND_TIMEOUT_S, REACH_TIMEOUT_S, FOLLOW_INTERVAL_S = 20.0, 30.0, 0.02
-# This interval is below the 30 s after which NAT routers and firewalls forget a UDP flow. The keepalives also cause
+# NAT routers and firewalls forget an idle UDP flow after 30 s, so this must be shorter. The keepalives also cause
 # the regular handshakes that `status` reports.
 KEEPALIVE_S = 25
 PING_HEADERS_BYTES = 28
@@ -171,7 +171,7 @@ def start() -> None:
 
 
 def describe_difference(settings: TunnelSettings) -> str:
-    """Describe how the interface differs from its settings, or return "". Raises HostError if it does not exist."""
+    """Describe how the interface differs from its settings, or return "". A missing interface raises HostError."""
     name, address = settings.interface, settings.host.address
     if _run("wg", "show", name, "public-key") != _public_key(KEY_FILE):
         return f"{name} does not have the host's key"
@@ -227,7 +227,7 @@ def wait_for_peers(skipped_hosts: Sequence[str] = ()) -> None:
 
 
 def greet() -> None:
-    """Wait until all peers that take part in this apply answer, and record the success."""
+    """Wait for an answer from every peer that this apply includes, and record the success."""
     wait_for_peers(SKIPPED_HOSTS_FILE.read_text().split())
     files.replace(PEERS_REACHED_MARKER, "")
 
