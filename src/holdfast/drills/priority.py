@@ -30,16 +30,17 @@ def raise_priority(autogroup: Path = AUTOGROUP) -> bool:
 
 @contextmanager
 def raised_priority(autogroup: Path = AUTOGROUP) -> Iterator[bool]:
-    """Call `raise_priority` before the block, and restore the session's niceness after it.
+    """Call `raise_priority` before the block, and restore the thread's and the session's niceness after it.
 
-    The niceness must be restored because the operator's shell belongs to the same session.
+    The session's niceness must be restored because the operator's shell belongs to the same session.
     """
-    previous_niceness = _read_niceness(autogroup)
+    thread_niceness, session_niceness = os.getpriority(os.PRIO_PROCESS, 0), _read_niceness(autogroup)
     try:
         yield raise_priority(autogroup)
     finally:
         with suppress(OSError):
-            autogroup.write_text(previous_niceness)
+            os.setpriority(os.PRIO_PROCESS, 0, thread_niceness)
+            autogroup.write_text(session_niceness)
 
 
 def _read_niceness(autogroup: Path) -> str:
