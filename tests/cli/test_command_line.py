@@ -207,6 +207,15 @@ def test_ctrl_c_while_a_verb_is_loaded_is_one_sentence(desk: Desk) -> None:
 # Commands on servers
 
 
+def test_a_server_cannot_control_the_terminal(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.workflows.remote_command.secrets.token_hex", lambda _: "mark")
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    desk.machines["a"].says = "GET /\x1b]52;c;aWQ=\x07\nmark0\n"
+    _, stdout, _ = desk.holdfast("host", "exec", "a", "--", "tail", "access.log")
+    assert "a: GET /" in stdout
+    assert "\x1b" not in stdout
+
+
 def test_a_command_runs_wherever_a_role_is(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("holdfast.workflows.remote_command.secrets.token_hex", lambda _: "mark")
     for name, (code, text) in {"a": (0, "one\n\ntwo\n"), "b": (4, "no end"), "c": (0, "")}.items():

@@ -62,9 +62,9 @@ async def run_as_application(cluster: Cluster, component: str, command: tuple[st
 
 
 def print_lines(lines: Sequence[str]) -> None:
-    """Print an application's output.
+    """Print the output of a command on a server.
 
-    If stdout is a terminal, control characters are removed, because the application may be compromised.
+    If stdout is a terminal, control characters are removed, because the output may quote an attacker's text.
     """
     for line in lines:
         show_plain(strip_control_chars(re.sub(r"\x1b\[[\d;]*m", "", line)) if sys.stdout.isatty() else line)
@@ -107,8 +107,7 @@ async def _run_on_host(cluster: Cluster, host: str, command: Sequence[str], prin
     def on_output(lines: Sequence[str]) -> None:
         output_lines.extend(lines)
         if print_live:
-            for line in lines:
-                show_plain(f"{host}: {line}")
+            print_lines([f"{host}: {line}" for line in lines])
 
     try:
         async with closing_wire(await cluster.connect(host)) as wire:
