@@ -194,7 +194,8 @@ def differs(root: Path, commit: str) -> bool:
     return bool(uncommitted or git(root, "diff-tree", "-r", commit, "HEAD", *others))
 
 
-@dataclass
+# pluggy keeps plugins in sets, so this class and `Budget` must stay hashable.
+@dataclass(eq=False)
 class Recorder:
     """Writes the page after each test, so that a run that is killed loses nothing."""
 
@@ -221,7 +222,7 @@ class Recorder:
             path.write_text(page(rows))
 
 
-@dataclass
+@dataclass(eq=False)
 class Budget:
     """Keeps a run within its time: by what it chooses, and by beginning nothing new when the time is up."""
 
