@@ -13,6 +13,7 @@ from holdfast.model.errors import Exit
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.runner.manifest import render_content
+from holdfast.runner.onhost.variables import variable_digests
 from holdfast.runner.vault import Vault, VaultError
 from tests.support.cli import Desk
 
@@ -39,6 +40,7 @@ def test_a_secret_reaches_the_application_and_no_output(desk: Desk) -> None:
     assert json.loads(listed)["secrets"] == {"app": ["STRIPE_KEY"]}
     applied = "".join(map(str, desk.holdfast("apply", "-y")))
     assert "live$" not in printed + said + listed + applied
+    assert "STRIPE_KEY" in variable_digests(environment(desk.folder)), "a plan can name it"
     assert 'STRIPE_KEY="sk_\\"live\\$\\\\ %i x\\`y"\n' in environment(desk.folder)
     assert desk.holdfast("secret", "remove", "STRIPE_KEY")[0] == Exit.OK
     assert desk.holdfast("apply", "-y")[0] == Exit.OK

@@ -174,6 +174,35 @@ def test_diffs_stand_below_their_file_and_verbose_unfolds() -> None:
     assert "  + lock@b\n      + package x\n      + file x\n      + unit x\n" in page
 
 
+def test_the_same_change_is_listed_once_unless_its_lines_or_its_effect_differ() -> None:
+    changes = (
+        *(change(f"store@{host}", "~", "file /x", Effect.RESTART, diff=f"{DIFF} host: {host}\n") for host in "ab"),
+        change("store@c", "~", "file /x", Effect.FAILOVER, diff=DIFF),
+        change("store@d", "~", "file /x", Effect.RESTART, diff=DIFF.replace("2", "3")),
+    )
+    page = " ".join(shown(plan_lines(replace(PLAN, changes=changes), None)).split())
+    assert (
+        "~ store@a, store@b ~ file /x [restart] -port: [1] +port: [2] "
+        "~ store@c ~ file /x [failover] -port: [1] +port: [2] "
+        "~ store@d ~ file /x [restart] -port: [1] +port: [3] Folded: holdfast plan --diff"
+    ) in page
+
+
+def test_diffs_are_folded_by_default_but_drift_and_removals_are_not() -> None:
+    changes = (
+        change("store@a", "~", "file /x", diff=DIFF + "-packaged\n" * 50),
+        change("store@a", "-", "unit old"),
+        change("store@b", "~", "file /x", diff=DIFF + "+long\n" * 50),
+        change("store@b", "~", "file /y (comments)", diff=DIFF + "+# reworded\n" * 50),
+        change("store@c", "~", "file /x", diff=DIFF + "-edited\n" * 50, drift=True),
+    )
+    plan = replace(PLAN, changes=changes, new_hosts=("a",))
+    words = ("packaged", "long", "32 more lines", "reworded", "edited", "- unit old")
+    assert [shown(plan_lines(plan, None)).count(word) for word in words] == [0, 18, 1, 0, 50, 1]
+    for page in (plan_lines(plan, True), plan_lines(plan, None, verbose=True)):
+        assert [shown(page).count(word) for word in words] == [50, 50, 0, 50, 50, 1]
+
+
 def test_a_plan_that_only_reloads_says_that_it_interrupts_nothing() -> None:
     plan = replace(PLAN, changes=(change("store@b", "~", "file /x", Effect.RELOAD),), notes=(), unreachable={})
     assert shown(plan_lines(plan, False)).endswith("1 to change, 0 to remove; interrupts nothing (1 reload)\n")

@@ -38,7 +38,8 @@ def apply(
     cluster = open_cluster(file, timeout_s, without)
     plan = _read_plan(saved) if saved else asyncio.run(cluster.plan())
     is_saved = saved is not None
-    apply_plan(cluster, plan, yes or is_saved, diffs=not is_saved, take_over=take_over, skip_preflight=skip_preflight)
+    diffs = False if is_saved else None
+    apply_plan(cluster, plan, yes or is_saved, diffs, take_over=take_over, skip_preflight=skip_preflight)
 
 
 def _read_plan(path: Path) -> Plan:

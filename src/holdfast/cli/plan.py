@@ -20,8 +20,11 @@ def plan(
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
     save: Annotated[Path | None, typer.Option("--out", help="Save the plan to this file, for a later apply.")] = None,
-    diffs: Annotated[bool, typer.Option("--diff/--no-diff", help="Show what changes inside files.")] = True,
-    verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Show every single part.")] = False,
+    diffs: Annotated[
+        bool | None,
+        typer.Option("--diff/--no-diff", help="Show all changes inside files, or none. By default, they are folded."),
+    ] = None,
+    verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Fold nothing: show every single part.")] = False,
     exit_code: Annotated[
         bool, typer.Option("--exit-code", help="Exit with 6 if there are changes, and with 0 if not.")
     ] = False,

@@ -21,6 +21,7 @@ from holdfast.model.parts import (
 )
 from holdfast.model.programs import program_sources
 from holdfast.runner.agent import Data
+from holdfast.runner.onhost.variables import variable_digests
 
 
 def is_on_servers(part: Part) -> bool:
@@ -31,7 +32,7 @@ def is_on_servers(part: Part) -> bool:
 def serialize_for_look(part: Part, values: Mapping[str, str]) -> Data:
     """Serialize a part for a ``look`` request, in which the server only compares it with what is installed.
 
-    A file normally carries only the digest of its content.
+    A file normally carries only the digest of its content, and an environment file also that of each variable.
     """
     data = _serialize(part)
     if isinstance(part, File):
@@ -40,6 +41,8 @@ def serialize_for_look(part: Part, values: Mapping[str, str]) -> Data:
             data |= {"content": render_content(part, values), "certificates": certificates}
         else:
             del data["content"]
+        if part.path.endswith(".env"):
+            data["variables"] = variable_digests(render_content(part, values))
     if isinstance(part, Certificate):
         issuer = sha256(values[f"{part.issuer}.pem"].encode()).hexdigest()
         data |= {"issuer": issuer, "renew_s": RENEW_BEFORE.total_seconds()}

@@ -207,7 +207,8 @@ def member_changes(
 def _make_change(member: Member, part: Part, host_state: HostState, secret_names: Mapping[str, str]) -> Change:
     state = host_state.states[key_of(part)]
     action = "+" if state["state"] == "absent" else "~"
-    description = describe_part(part) + (f" ({state['reason']})" if state.get("reason") else "")
+    reason = state.get("variables") or state.get("reason")
+    description = describe_part(part) + (f" ({reason})" if reason else "")
     diff = _diff_file(part, state, secret_names) if isinstance(part, File) else ""
     effect = _effect_of_change(member, part, host_state)
     return Change(member, key_of(part), action, effect, description, diff, _has_drifted(part, host_state))

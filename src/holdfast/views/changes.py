@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from rich.text import Text
 
@@ -19,6 +20,9 @@ from holdfast.views.text import clean, counted, format_list
 
 # If a new member has more additions than this, they are counted instead of listed.
 _MAX_LISTED_ADDITIONS = 2
+# A folded diff shows at most this many changed lines.
+_MAX_DIFF_LINES = 20
+_FOLD_NOTICE = "Folded: holdfast plan --diff shows all changes inside files, and --verbose also every part."
 _RESTART_NOTICE = (
     "Whenever their peers change, the remaining members may restart one at a time; a leader switches over first."
 )
@@ -26,8 +30,11 @@ _PART_KINDS = ("program", "package", "user", "directory", "archive", "file", "li
 
 
 @as_page
-def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> Iterator[Line]:
-    """Render a plan. ``diffs`` adds the changed lines of each file; ``verbose`` lists every change separately."""
+def plan_lines(plan: Plan, diffs: bool | None, verbose: bool = False) -> Iterator[Line]:
+    """Render a plan.
+
+    ``diffs`` shows all changes inside files (True), none (False), or folds them (None). ``verbose`` folds nothing.
+    """
     for takeover in plan.takeovers:
         host_label = (f"✖ {takeover.member.host}", EFFECT_STYLES[Effect.TAKEOVER])
         yield make_line(host_label, f": {clean(takeover.description)}", hang=2)
@@ -36,7 +43,12 @@ def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> Iterator[Line]
     if changes := [change for change in plan.changes if change.effect is not Effect.TAKEOVER]:
         yield make_line((plan.cluster, "bold"), (f": plan for design {plan.digest[:12]}", "dim"))
         yield BLANK
-        yield from _member_lines(changes, plan.new_hosts, diffs, verbose)
+        is_folded = diffs is None and not verbose and any(change.diff and not change.drift for change in changes)
+        if is_folded or diffs is False:
+            changes = [replace(change, diff=_fold_diff(change, plan) if is_folded else "") for change in changes]
+        yield from _member_lines(changes, plan.new_hosts, verbose)
+        if is_folded:
+            yield make_line((_FOLD_NOTICE, "dim"), indent=2)
         yield BLANK
     if plan.moves:
         yield make_line(("Hosts change in this order:", "bold"))
@@ -81,6 +93,22 @@ def removal_lines(design: Design, without: frozenset[str]) -> Iterator[Line]:
     yield from columns(rows, indent=2)
 
 
+def _fold_diff(change: Change, plan: Plan) -> str:
+    """Shorten a diff to its first changed lines. Drift is never shortened, because the apply destroys that edit.
+
+    Nothing is left if only comments change, or on a new host, where whole files are replaced.
+    """
+    if change.drift:
+        return change.diff
+    if change.member.host in plan.new_hosts or change.description.endswith("(comments)"):
+        return ""
+    # The first two lines name the file.
+    lines = [line for line in change.diff.splitlines()[2:] if line.startswith(("+", "-"))]
+    if hidden_lines := lines[_MAX_DIFF_LINES:]:
+        lines[_MAX_DIFF_LINES:] = [f"… {counted(len(hidden_lines), 'more line')}"]
+    return "\n".join(lines)
+
+
 def _select_changes_to_summarize(changes: Sequence[Change], on_new_host: bool) -> Sequence[Change]:
     """Return the changes to count instead of listing them. All ``changes`` belong to one member.
 
@@ -88,22 +116,31 @@ def _select_changes_to_summarize(changes: Sequence[Change], on_new_host: bool) -
     itself is new.
     """
     if on_new_host:
-        return [change for change in changes if change.action == "+" or change.key.startswith(("step:", "unit:"))]
+        kept = (change for change in changes if change.action != "-")
+        return [change for change in kept if change.action == "+" or change.key.startswith(("step:", "unit:"))]
     is_new_member = len(changes) > _MAX_LISTED_ADDITIONS and all(
         change.action == "+" and not change.drift for change in changes
     )
     return changes if is_new_member else ()
 
 
-def _member_lines(all_changes: Sequence[Change], new_hosts: Sequence[str], diffs: bool, verbose: bool) -> list[Line]:
-    """Return a table of the changes that are only counted, followed by the other changes of each member."""
-    summarized_by_member, detail_lines = {}, list[Line]()
+def _member_lines(all_changes: Sequence[Change], new_hosts: Sequence[str], verbose: bool) -> list[Line]:
+    """Return a table of the changes that are only counted, followed by the other changes.
+
+    Unless ``verbose`` is set, a change that several members of a component share is listed once, below their names.
+    """
+    summarized_by_member, listed_changes = {}, list[Change]()
     for member, changes in group_by_key((change.member, change) for change in all_changes).items():
         summarized_changes = () if verbose else _select_changes_to_summarize(changes, member.host in new_hosts)
         if summarized_changes:
             summarized_by_member[member] = summarized_changes
-        if listed_changes := [change for change in changes if change not in summarized_changes]:
-            detail_lines += _member_block(member, listed_changes, diffs)
+        listed_changes += [change for change in changes if change not in summarized_changes]
+    members_by_change = group_by_key(
+        (change if verbose else replace(change, member=Member(change.member.component, "")), change.member)
+        for change in listed_changes
+    )
+    blocks = group_by_key((tuple(members), change) for change, members in members_by_change.items())
+    detail_lines = (line for members, changes in blocks.items() for line in _member_block(members, changes))
     return [*columns(_summary_rows(summarized_by_member), indent=2), *detail_lines]
 
 
@@ -124,15 +161,15 @@ def count_part_kinds(changes: Iterable[Change]) -> str:
     return ", ".join(counted(counts[kind], kind) for kind in _PART_KINDS if counts[kind])
 
 
-def _member_block(member: Member, changes: Sequence[Change], diffs: bool) -> Iterable[Line]:
+def _member_block(members: Sequence[Member], changes: Sequence[Change]) -> Iterable[Line]:
     actions = {change.action for change in changes}
     action = actions.pop() if len(actions) == 1 else "~"
-    yield make_line((action, ACTION_STYLES[action]), " ", (member.name, "bold"), indent=2)
+    names = ", ".join(member.name for member in members)
+    yield make_line((action, ACTION_STYLES[action]), " ", (names, "bold"), indent=2, hang=2)
     for change in changes:
         yield _change_line(change)
-        if diffs:
-            for line in change.diff.splitlines():
-                yield make_line((clean_line(line), _diff_style(line)), indent=10, hang=1)
+        for line in change.diff.splitlines():
+            yield make_line((clean_line(line), _diff_style(line)), indent=10, hang=1)
 
 
 def _change_line(change: Change) -> Line:

@@ -21,7 +21,7 @@ def apply_plan(
     cluster: Cluster,
     plan: Plan,
     yes: bool,
-    diffs: bool,
+    diffs: bool | None,
     take_over: bool = False,
     command: str = "apply",
     skip_preflight: bool = False,
@@ -90,12 +90,18 @@ def _store_first_release(cluster: Cluster) -> None:
 
 
 def warn_of_unreleased_source(file: Path, spec: Spec) -> None:
-    """Print a notice for each source directory that differs from the live release."""
+    """Print a notice for each application whose source directory or build differs from the live release."""
     releases = Releases.beside(file)
     for source in spec.sources.values():
         if releases.history(source.name) and release_of(file, spec, source) != source.digest:
             command = f"holdfast release{release_argument(spec, source.name)}"
-            say(f"{source.path} is not the live release ({source.digest[:12]}): {command} puts it live")
+            live_release = f"the live release ({source.digest[:12]})"
+            if recipe := recipe_of(file, spec, source):
+                # One digest covers the files and the recipe, so it does not tell which of them has changed.
+                inputs = "files, build settings or environment" if recipe.finish else "files or build settings"
+                say(f"{source.path}: its {inputs} changed after {live_release} was built: run {command}")
+            else:
+                say(f"{source.path} is not {live_release}: {command} puts it live")
 
 
 def release_argument(spec: Spec, layer: str) -> str:

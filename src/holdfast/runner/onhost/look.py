@@ -3,6 +3,7 @@
 import hashlib
 import os
 import pwd
+import shutil
 import stat
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -20,6 +21,7 @@ from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.systemd import read_unit_properties
 from holdfast.runner.onhost.units import find_autostart_units, find_foreign_services, find_outdated_units
 from holdfast.runner.onhost.users import group_name, lacks_group, members_of, user_name
+from holdfast.runner.onhost.variables import describe_variable_changes
 
 MAX_DIFF_BYTES = 200_000
 
@@ -176,7 +178,8 @@ def inspect_ownership(part: Data, status: os.stat_result) -> Data:
 def inspect_file(part: Data, facts: Data) -> Data:
     """Compare a file's content, owner and mode with the part.
 
-    If the content differs, the result includes it for the plan's diff, unless the file is sensitive or large.
+    If the content differs, the result includes it for the plan's diff, unless the file is sensitive or large. For an
+    environment file, ``variables`` names the variables that differ.
     """
     path = Path(part["path"])
     if not files.is_file(path):
@@ -194,7 +197,8 @@ def inspect_file(part: Data, facts: Data) -> Data:
     can_show = not part["sensitive"] and len(data) <= MAX_DIFF_BYTES
     text = {"text": data.decode(errors="replace")} if can_show else {}
     reason = "comments" if differs_only_in_comments(part, facts["ledger"]) else "content"
-    return {"state": "differs", "reason": reason, "sha256": actual_digest} | text
+    variables = describe_variable_changes(data.decode(errors="replace"), part.get("variables", {}))
+    return {"state": "differs", "reason": reason, "sha256": actual_digest, "variables": variables} | text
 
 
 def differs_only_in_comments(part: Data, ledger: Ledger) -> bool:
@@ -258,7 +262,10 @@ def inspect_step(part: Data) -> Data:
     result = ask(part["unless"])
     if result.ok:
         return {}
-    return {"state": "differs", "reason": (result.stdout or result.stderr).strip()[:300] or "not done yet"}
+    # The program that checks is missing until the first apply installs it.
+    is_missing = not shutil.which(part["unless"][0], os.F_OK)
+    reason = "not run yet" if is_missing else (result.stdout or result.stderr).strip()[:300]
+    return {"state": "differs", "reason": reason or "not done yet"}
 
 
 INSPECTORS_BY_KIND = {
