@@ -17,6 +17,7 @@ from holdfast.model.parts import Archive, Directory, Effect, File, Once, Package
 from holdfast.model.probes import Reading, State
 from holdfast.runner import gate
 from holdfast.runner.acting import act, act_on_hosts, install_program, run_concurrently
+from holdfast.runner.applications import apply_separately, find_separate_components
 from holdfast.runner.context import RunContext
 from holdfast.runner.drain import drained, undrain_member
 from holdfast.runner.errors import GateError, RunError
@@ -38,17 +39,34 @@ from holdfast.runner.remote_tasks import carry_out, run_once
 MAX_ROUNDS = 5
 
 
-async def apply(ctx: RunContext, plan: Plan) -> None:
-    """Make the changes of a plan. Raises RunError at the first failure; running it again resumes from there."""
+async def apply(ctx: RunContext, plan: Plan, keep_going: bool = False) -> None:
+    """Make the changes of a plan. Raises RunError at the first failure; running it again resumes from there.
+
+    With ``keep_going``, the failure of one application is raised only after the others have been changed. The
+    next such apply stops at the same member, unless that member has recovered.
+    """
     await install_prerequisites(ctx, plan)
     ctx = await ensure_key_pairs(ctx)
     await stop_foreign_services(ctx, plan)
     await _deliver_releases(ctx, plan)
     stages = stages_from_first_change(ctx.design, plan)
+    removals = [change for change in plan.changes if change.action == "-"]
     readings = await observe_members(ctx, ctx.reachable_members(*chain(*stages)))
+    # Applications go last, so that no engine is interrupted while a broken application is short of a member.
+    separate_names = find_separate_components(ctx.design) if keep_going else []
     for stage in stages:
-        await _apply_stage(ctx, stage, readings)
-    await _finish(ctx, plan)
+        names = [name for name in stage if name not in separate_names]
+        await _apply_stage(ctx, names, readings, checks_peers=keep_going)
+
+    async def apply_one(name: str) -> None:
+        if name in chain(*stages):
+            await _apply_stage(ctx, (name,), readings, checks_peers=True)
+        if own_removals := [change for change in removals if change.member.component == name]:
+            await _remove_obsolete(ctx, own_removals)
+
+    await apply_separately(ctx, plan, separate_names, apply_one)
+    other_removals = [change for change in removals if change.member.component not in separate_names]
+    await _remove_obsolete(ctx, other_removals, design=ctx.design.digest)
 
 
 def stages_from_first_change(design: Design, plan: Plan) -> tuple[tuple[str, ...], ...]:
@@ -120,11 +138,16 @@ async def stop_foreign_services(ctx: RunContext, plan: Plan) -> None:
             await act(ctx, host, wire, {"stop": units})
 
 
-async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: Mapping[Member, Reading]) -> None:
+async def _apply_stage(
+    ctx: RunContext, stage: Sequence[str], initial_readings: Mapping[Member, Reading], checks_peers: bool = False
+) -> None:
     """Make the changes of a stage in rounds. Each round inspects the hosts again, as one change can cause another.
 
     For example, an engine reports that a new parameter needs a restart only after it has loaded that parameter.
     Changes that interrupt nobody go first. ``initial_readings`` were taken before the first change.
+
+    With ``checks_peers``, an application's member is interrupted only if its up-to-date peers are healthy. Otherwise
+    each repetition of a failed apply would break one more member.
     """
     members = ctx.reachable_members(*stage)
     changed_members: dict[Member, None] = {}
@@ -150,6 +173,10 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], initial_readings: 
         if parallel_members:
             await _change_together(ctx, parallel_members, due_changes)
             continue
+        if checks_peers:
+            names = {member.component for member in serial_members}
+            peers = ctx.reachable_members(*(name for name in names if ctx.design.components[name].kind == "app"))
+            await wait_for(ctx, (peer for peer in peers if peer not in changes))
         # Before interrupting a member, wait until those already changed are healthy.
         await wait_for(ctx, (member for member in changed_members if member not in changes))
         for member in serial_members:
@@ -350,15 +377,15 @@ async def switch_over(ctx: RunContext, member: Member) -> bool:
     return await carry_out(ctx, component.leading.switchover(ctx.design.contexts[member], successor))
 
 
-async def _finish(ctx: RunContext, plan: Plan) -> None:
-    """Remove files and units that the design no longer has, and record the design's digest on every host."""
+async def _remove_obsolete(ctx: RunContext, removals: Sequence[Change], **ledger_entries: str) -> None:
+    """Remove files and units that the design no longer has, and record ``ledger_entries`` on every host."""
 
     def make_request(host: str) -> dict[str, Any]:
-        keys = [change.key for change in plan.changes if change.action == "-" and change.member.host == host]
+        keys = [change.key for change in removals if change.member.host == host]
         return {
             "remove": [key.removeprefix("file:") for key in keys if key.startswith("file:")],
             "stop": [key.removeprefix("unit:") for key in keys if key.startswith("unit:")],
-            "design": ctx.design.digest,
+            **ledger_entries,
         }
 
     await run_concurrently({host: act(ctx, host, wire, make_request(host)) for host, wire in ctx.fleet.wires.items()})

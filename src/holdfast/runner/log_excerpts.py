@@ -25,6 +25,8 @@ _SHUTDOWN_NOISE = re.compile(
 # The frames of a stack trace in Ruby, Node, Java, Python or PHP. A frame explains no failure, although the name of
 # its file or function may contain a word such as "error".
 _STACK_FRAME = re.compile(r"""^\s*(from \S+:\d+|at \S.*:\d+\)?$|File ".*", line \d+|#\d+ )|:\d+:in [`'][^']*'$""")
+# conmon, which supervises a container, logs harmless warnings such as "Failed to add inotify watch".
+_CONMON_WARNING = re.compile(r"\bconmon \w+ <n?warn>")
 _FATAL_WORDS = re.compile(r"\b(fatal|panic|emerg|alert|crit|critical)\b", re.IGNORECASE)
 _ERROR_WORDS = re.compile(
     r"error|exception|fail|cannot|can't|could not|couldn't|unable|denied|corrupt|invalid|refuse|no space|no such|"
@@ -79,6 +81,7 @@ def _severity(line: JournalLine) -> int:
         (line.program == _SYSTEMD and _SYSTEMD_ROUTINE.search(line.text))
         or _SHUTDOWN_NOISE.search(line.text)
         or _STACK_FRAME.search(line.text)
+        or _CONMON_WARNING.search(line.text)
     ):
         return _IRRELEVANT
     if _FATAL_WORDS.search(line.text):

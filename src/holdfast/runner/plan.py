@@ -162,6 +162,7 @@ def make_plan(
             part_order = {key_of(part): number for number, part in enumerate(parts)}
             changes_of_member += tuple(_dependent_step_changes(member, parts, host_states[host], changes_of_member))
             changes += sorted(changes_of_member, key=lambda change: part_order[change.key])
+    notes += _describe_removed_applications(design, changes)
     ordered = sorted(changes, key=lambda change: (change.effect is not Effect.TAKEOVER, _stage_index(design, change)))
     ledgers = {host: host_state.ledger for host, host_state in host_states.items()}
     new_hosts = tuple(sorted(host for host, ledger in ledgers.items() if not (ledger["vault"] or ledger["design"])))
@@ -290,6 +291,20 @@ def _plan_removals(host: str, host_state: HostState) -> tuple[list[Change], list
             description = f"unit {name} stopped and disabled, no longer in the design (its data stays)"
             changes.append(Change(_parse_member(entry["member"]), f"unit:{name}", "-", Effect.RESTART, description))
     return changes, notes
+
+
+def _describe_removed_applications(design: Design, changes: Iterable[Change]) -> list[str]:
+    """Return a note for each application that has left the design. Only its unit's name shows that it was one."""
+    names = {
+        change.member.component
+        for change in changes
+        if change.action == "-" and change.key in ("unit:app.service", f"unit:app-{change.member.component}.service")
+    }
+    return [
+        f"application {name} is removed. To export it, run holdfast app export with the previous cluster file first. "
+        "Its database, users, files and releases stay: docs/how-to/several-apps.md shows how to delete them"
+        for name in sorted(names - design.components.keys())
+    ]
 
 
 def _plan_takeover(service: Mapping[str, Any]) -> Change:

@@ -236,7 +236,8 @@ class Transition:
     ) -> None:
         """Apply a plan. ``push_state`` copies the operator's state to the servers. Raises RunError."""
         if not self.phases:
-            await converge.apply(ctx, plan)
+            # In a rotation or another command, a failure probably has a cause that all applications share.
+            await converge.apply(ctx, plan, keep_going=command == "apply" and not ctx.design.spec.rotation)
             self.record_layout(layout_of(ctx.design))
             return
         async with (
