@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.workflows.tunnel import local_url
+from holdfast.workflows.tunnel import client_variables, local_url
 
 SECURE = "sslmode=verify-full&sslrootcert="
 
@@ -19,3 +19,10 @@ SECURE = "sslmode=verify-full&sslrootcert="
 )
 def test_it_leads_into_the_tunnel_and_nowhere_else(there: str, here: str) -> None:
     assert local_url(there, 9, Path("/mine")) == here
+
+
+def test_a_database_client_also_gets_the_parts_of_the_url() -> None:
+    url = "sql://u:p%21@127.0.0.1:9/app?x=y"
+    login = {"DB_HOST": "127.0.0.1", "DB_PORT": "9", "DB_NAME": "app", "DB_USER": "u", "DB_PASSWORD": "p!"}
+    assert client_variables("DATABASE_URL", url) == {"DATABASE_URL": url, **login}
+    assert client_variables("CACHE_URL", url) == {"CACHE_URL": url}

@@ -23,11 +23,13 @@ def app_tunnel(
     """Open a tunnel to an application's database or cache. It always reaches the current leader.
 
     Without a command, the tunnel's URL is printed with its password, and the tunnel stays open until Ctrl-C. A
-    command gets the URL in DATABASE_URL or CACHE_URL, and the tunnel closes when the command exits.
+    command gets the URL in DATABASE_URL or CACHE_URL, and the tunnel closes when the command exits. For a database,
+    it also gets DB_HOST, DB_PORT, DB_NAME, DB_USER and DB_PASSWORD.
     """
     if what not in URL_VARIABLES:
         raise UsageError(
-            f"{what!r} is neither database nor cache. If it is a program: holdfast app tunnel database -- {what}"
+            f"{what!r} is neither database nor cache. If it is a program that reads DATABASE_URL or DB_HOST: "
+            f"holdfast app tunnel database -- {what}. For other clients, see docs/how-to/another-app.md"
         )
     cluster = open_cluster(file)
     component = cluster.design.member_name_for(resolve_application(file, cluster.design.spec, app))

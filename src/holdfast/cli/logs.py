@@ -13,7 +13,7 @@ from holdfast.cli.common import FileOption, Format, OutputOption, WithoutOption,
 from holdfast.design.design import Design
 from holdfast.model.errors import UsageError
 from holdfast.model.logs import LEVELS, LogQuery
-from holdfast.model.parts import Unit
+from holdfast.model.parts import File, Unit
 from holdfast.runner.cluster import Cluster
 from holdfast.views.logs import log_line
 from holdfast.views.page import Page
@@ -21,6 +21,7 @@ from holdfast.views.terminal import show
 from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
 
 AGE_SUFFIXES = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
+SERVICE_FILE = re.compile(r"/etc/systemd/system/([^/@]+\.service)")
 
 
 def logs(
@@ -85,12 +86,14 @@ def units_of(design: Design, name: str) -> tuple[str, ...]:
     if not name:
         return ()
     component = design.member_name_for(name) if name in design.spec.layers else name
-    parts = (part for member in design.parts if member.component == component for part in design.parts[member])
-    units = tuple(sorted({part.name for part in parts if isinstance(part, Unit) and part.running}))
+    parts = [part for member in design.members_of(component) for part in design.parts[member]]
+    units = {part.name for part in parts if isinstance(part, Unit) and part.running}
+    # Jobs and single workers are started by other units, so the design has only their unit files.
+    units |= {match[1] for part in parts if isinstance(part, File) and (match := SERVICE_FILE.fullmatch(part.path))}
     if not units:
         known_names = sorted({*design.spec.layers, *(member.component for member in design.members)})
         raise UsageError(f"--app {name}: no layer or component has that name; known: {', '.join(known_names)}")
-    return units
+    return tuple(sorted(units))
 
 
 def _parse_time_or_age(option: str, text: str, now: datetime) -> datetime | None:

@@ -41,7 +41,7 @@ def resolve_application(file: Path, spec: Spec, name: str, option: str = "--app"
         return name or app_names[0]
     if not app_names:
         raise UsageError(f"{file} has no application")
-    problem = f"{file}: there is no application {name}" if name else "which application?"
+    problem = f"{file}: there is no application {name};" if name else "which application?"
     raise UsageError(f"{problem} {option} takes one of: {', '.join(app_names)}")
 
 

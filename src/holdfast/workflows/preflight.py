@@ -8,11 +8,12 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.plan import Plan
 from holdfast.runner.preflight.examine import examine
 from holdfast.runner.preflight.findings import Check, Preflight
+from holdfast.runner.preflight.machine import OLD_DATA
 from holdfast.runner.transition import read_layout
 from holdfast.views.preflight import preflight_lines
 from holdfast.views.terminal import say, stderr_console
 from holdfast.views.text import format_list
-from holdfast.workflows.clusters import addresses_outside_lab
+from holdfast.workflows.clusters import addresses_outside_lab, is_lab
 
 
 class UnfitError(KnownError):
@@ -44,4 +45,9 @@ async def examine_servers(cluster: Cluster) -> Preflight:
     is_first_apply = read_layout(cluster.vault.path.parent) is None and not cluster.excluded_hosts
     real_addresses = addresses_outside_lab(cluster.file, cluster.design.spec)
     async with cluster.open_fleet() as fleet:
-        return await examine(cluster.design, fleet, cluster.vault.id, is_first_apply, real_addresses)
+        result = await examine(cluster.design, fleet, cluster.vault.id, is_first_apply, real_addresses)
+    if not is_lab(cluster.file):
+        return result
+    # A lab's image already has the packages, and some of them fill their data folder when they are installed.
+    obstacles = tuple(obstacle for obstacle in result.obstacles if not obstacle.message.endswith(OLD_DATA))
+    return replace(result, obstacles=obstacles)

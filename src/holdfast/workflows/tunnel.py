@@ -3,7 +3,7 @@
 import asyncio
 import os
 from pathlib import Path
-from urllib.parse import parse_qsl, quote, urlencode, urlsplit, urlunsplit
+from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit, urlunsplit
 
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
@@ -46,10 +46,23 @@ def local_url(url: str, port: int, ca_file: Path) -> str:
     )
 
 
+def client_variables(variable: str, url: str) -> dict[str, str]:
+    """Return a command's variables: the URL and, for a database, its parts, because some clients take no URL."""
+    parts = urlsplit(url)
+    login = {
+        "DB_HOST": parts.hostname or "",
+        "DB_PORT": str(parts.port),
+        "DB_NAME": parts.path.removeprefix("/"),
+        "DB_USER": parts.username or "",
+        "DB_PASSWORD": unquote(parts.password or ""),
+    }
+    return {variable: url} | (login if variable == "DATABASE_URL" else {})
+
+
 async def _use_tunnel(wire: Wire, url: str, variable: str, command: list[str]) -> int:
     if command:
         try:
-            process = await asyncio.create_subprocess_exec(*command, env={**os.environ, variable: url})
+            process = await asyncio.create_subprocess_exec(*command, env=os.environ | client_variables(variable, url))
         except OSError as error:
             raise RunError(f"{command[0]}: {error.strerror}") from None
         return await process.wait()

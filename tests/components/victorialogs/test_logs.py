@@ -27,7 +27,7 @@ from holdfast.runner.fleet import Fleet
 from holdfast.runner.logs import search
 from holdfast.views.logs import log_line
 from holdfast.wire.base import Wire
-from tests.support.cluster_files import build_design
+from tests.support.cluster_files import build_design, cluster_file
 from tests.support.fake_wire import FakeWire
 
 NOW = datetime(2026, 12, 18, 14, 3, tzinfo=UTC)
@@ -93,6 +93,12 @@ def test_the_image_of_a_lab_has_the_server_built() -> None:
     (command,) = made.package_only_commands()
     steps = [part for part in made.parts[Member("victorialogs", "b")] if isinstance(part, Step)]
     assert [step.argv for step in steps] == [command]
+
+
+def test_an_application_includes_its_jobs_and_single_workers() -> None:
+    background = "schedule: {bill: {at: daily, command: x}}, workers: {mail: {command: x, single: true}}"
+    design = build_design(cluster_file(f"database: {{}}, app: {{source: x, command: x, {background}}}"))
+    assert {"app.service", "app-job-bill.service", "app-worker-mail.service"} <= set(units_of(design, "app"))
 
 
 def test_lines_are_found_by_layer_component_or_not_at_all() -> None:

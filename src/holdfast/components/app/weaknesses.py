@@ -110,7 +110,9 @@ def outage(context: Context, loss: Loss) -> Outage:
     """
     options = AppOptions.of(context.layer)
     if not loss.surviving_hosts:
-        return Outage(UNTIL_REPAIRED, "no application answers")
+        has_others = len(context.spec.of_kind("app")) > 1
+        effect = f"application {context.layer.name} does not answer" if has_others else "no application answers"
+        return Outage(UNTIL_REPAIRED, effect)
     has_local_files = len(options.shared_files(context.spec)) < len(options.files)
     if has_local_files and len(loss.surviving_hosts) < len(context.peers):
         return Outage(
@@ -199,7 +201,10 @@ def _check_redundancy(spec: Spec, layer: Layer) -> Iterator[Finding]:
     hosts, zones = layer.hosts, {spec.host(name).zone for name in layer.hosts}
     if len(hosts) == 1:
         subject = f"application {layer.name}" if len(spec.of_kind(layer.kind)) > 1 else "the application"
-        yield Finding(f"one host runs {subject}: losing it stops the application", hosts[0], "add a second host")
+        options, remedy = AppOptions.of(layer), "add a second host"
+        if local_folders := [folder for folder in options.files if folder not in options.shared_files(spec)]:
+            remedy += f", but share {', '.join(local_folders)} first: each host would have different files"
+        yield Finding(f"one host runs {subject}: losing it stops the application", hosts[0], remedy)
     elif len(zones) == 1:
         message = f"all application hosts share zone {zones.pop()}: losing it stops the application"
         yield Finding(message, ", ".join(hosts), "put one of them into another zone")

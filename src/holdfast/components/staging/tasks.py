@@ -29,7 +29,7 @@ def fill_task(context: Context, dump: tuple[str, ...], requested_at: datetime) -
     ``dump`` is the command that prints the database dump, or () if there is no database.
     """
     description = f"{context.member.name} gets the live release, the files and the data of {context.layer.name}"
-    reason = "the database comes from the backups; the files of production are only read"
+    reason = ("the database comes from the backups; " if dump else "") + "the files of production are only read"
     argv = StagingNames(context.layer).tool_command("fill", *dump)
     return data_task(
         context.member, argv, description, reason, fact="made", requested_at=requested_at, low_priority=False

@@ -47,6 +47,7 @@ DATA_ADVISED_BYTES = 5 * GB
 EXECUTABLE_PATHS = ("/usr", "/usr/local", "/opt", "/var/lib")
 VOLATILE_PATHS = ("/run", "/var/cache", "/var/log", SHARED_MEMORY, *TEMPORARY_FOLDERS)
 FLUSH_WARN_S = 0.02
+OLD_DATA = "holds data from an earlier use"
 _FIREWALL_CONFLICT = "Holdfast installs its own firewall, and a packet has to pass both"
 _CONTAINER_CONFLICT = "Holdfast's firewall forwards nothing, so its containers will lose their network"
 # Services that conflict with a cluster, each with the reason and the remedy.
@@ -300,7 +301,7 @@ def check_leftovers(host: str, facts: PreflightFacts) -> Iterator[Finding]:
         yield warning(Check.SERVICES, host, problem, "find out why, because apply will remove the mask")
     for folder in facts.used_data_folders:
         remedy = "move the folder away, or reinstall the server: an engine may mistake the old data for its own"
-        yield warning(Check.SERVICES, host, f"{folder} holds data from an earlier use", remedy)
+        yield warning(Check.SERVICES, host, f"{folder} {OLD_DATA}", remedy)
 
 
 def check_alterations(host: str, alterations: Alterations) -> Iterator[Finding]:
