@@ -353,5 +353,5 @@ def test_before_a_restore_the_writer_archives_what_the_archiver_may_lack(
     monkeypatch.setattr(archive, "fetch_state", lambda *_: MemberState("runs", "writer", cluster="one"))
     monkeypatch.setattr(archive, "is_archiver", lambda *_: False)
     for thorough in (False, True):
-        archive.list_repositories(mariadb, thorough=thorough)
+        archive.list_repositories(mariadb, archive_first=thorough)
     assert mariadb.uploads == ["b"]

@@ -165,7 +165,7 @@ def test_a_host_that_leaves_along_with_the_other_site_forgets_the_term(tmp_path:
     write_layout(tmp_path, replace(layout_of(first.after), unsettled_members=first.joining))
     removal = transition_to(design("y", SECOND), tmp_path, frozenset("ab"), nobody)
     ctx = RunContext(removal.phases[-1].before, Fleet({"z": Leaving("z").wire()}, {}), {}, "", Path, print, 1.0)
-    asyncio.run(removal.release_host(ctx, "z"))
+    asyncio.run(removal.clear_leaving_host(ctx, "z"))
     assert str(Path(TERM_FILE).parent) in discarded
 
 

@@ -323,7 +323,7 @@ class Document(Section):
     network: Network | None = Field(
         default=None,
         examples=["10.77.0.0/24"],
-        description="Network of all hosts and of the floating address. By default the /24 of the first host by name.",
+        description="Network of all hosts and of the floating address. By default the /24 with the most hosts.",
     )
     hosts: dict[HostName, HostForm] = Field(
         json_schema_extra={"minProperties": 1},

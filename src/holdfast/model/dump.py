@@ -102,9 +102,9 @@ class DumpContents:
 class Dumps:
     """An engine's functions for importing dumps.
 
-    The scripts of ``load`` and ``count`` run in the database that they get as an argument. That is either the
-    application's own database or a temporary one. A temporary database belongs to a temporary account of the same
-    name. The other scripts run under the application's account.
+    Several of them return a *script* (`SqlScript`): a generator that yields queries and receives their answers.
+    Scripts run under the application's account, with one exception: if ``load`` or ``count`` is given a temporary
+    database, its script runs under the temporary account of the same name.
 
     - ``recognizes``: returns whether the first bytes of a file are those of one of the engine's dumps.
     - ``format_description``: describes the accepted format, for messages.
@@ -115,15 +115,15 @@ class Dumps:
       returns None if no conversion is needed. Raises DumpError.
     - ``server_address``: a query for the address of the member that a session is connected to.
     - ``existing_tables``: lists the existing tables and views. Raises DumpError if an import cannot replace them.
-    - ``load(dump, database, replace)``: loads the dump without showing it to the application, and returns a second
-      script that makes it visible. That second script is short, and should not be interrupted. It returns a list of
-      the optional parts of the dump that the database rejected. With ``replace``, it also removes the application's
-      existing objects. Raises DumpError.
-    - ``count(database, tables)``: counts the rows of each loaded table before it is made visible. The count is
+    - ``load(dump, database, replace)``: imports in two steps. The first script loads the data where the application
+      cannot see it, and returns the second. The second script publishes the data; with ``replace``, it also removes
+      the application's existing objects. It is short and should not be interrupted. Its result lists the optional
+      parts of the dump that the database rejected. Raises DumpError.
+    - ``count(database, tables)``: counts the rows of each loaded table before it is published. The count is
       None for a missing table. Tables that ``load`` skips on purpose are omitted.
     - ``clean(database)``: removes the leftovers of an interrupted load; None if the engine leaves none.
-    - ``load_target(database)``: the temporary database into which a dump is loaded, unless the import is a trial.
-      It is None if the engine loads the dump straight into the application's database, in a transaction.
+    - ``load_target(database)``: names the temporary database for a real import; a trial import does not use it.
+      The field is None if the engine loads the dump straight into the application's database, in a transaction.
     - ``texts(dump, table)``: yields the text values in a table's rows.
     - ``load_with_edits``: returns a variant of ``load`` that edits the text values.
     """

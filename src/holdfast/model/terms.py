@@ -118,12 +118,12 @@ class BalancerTerms(Terms):
     """The load balancer on every edge host, which picks an application server for each request.
 
     - ``sockets``: the path prefix of the Unix sockets to which the edge on the same host connects.
-    - ``changing``: the path of a file that exists while application servers are being changed one by one.
+    - ``rollout_flag_file``: the path of a file that exists while application servers are being changed one by one.
     """
 
     kind: ClassVar[str] = "balancer"
     sockets: str
-    changing: str
+    rollout_flag_file: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,8 +168,10 @@ class PageTerms(Terms):
 class ArchiveTerms(Terms):
     """An archiver for the write-ahead log of a database on the same host.
 
-    ``push`` and ``fetch`` are command lines for the database, in which ``%p`` is the path of a log segment and ``%f``
-    its name. ``restore`` is a program with three subcommands:
+    The database runs the command line ``push`` to archive a log segment, and ``fetch`` to get one back. It replaces
+    ``%p`` with the segment's path and ``%f`` with its name.
+
+    The field ``restore`` is the path of a program. Its first argument is one of three subcommands:
 
     - ``restore DATA_DIRECTORY latest|time|xid|lsn|immediate [TARGET] [--repo N] [--timeline N] [--from FOLDER]``
       restores a database.
@@ -202,7 +204,7 @@ class KeptFilesTerms(Terms):
     fallback_folders: tuple[str, ...] = ()
 
 
-class SavedFilesTerms(Terms):
+class FileRestoreTerms(Terms):
     """A service that puts an application's files in place, and restores them from a backup if necessary."""
 
     kind = "saved-files"
@@ -241,8 +243,8 @@ class SharedFolderTerms(Terms):
       so far. If it fails, it leaves nothing at the destination, and the caller copies through the mount.
     - ``local_copy``: a plain directory on this host's disk with the same files, if the host has one. It is much
       faster to walk, and must only be read. Its inodes, link counts and times differ from those in the mount.
-    - ``is_current_argv``: a command for root. If it succeeds, the local copy has every change that was acknowledged
-      before the command started.
+    - ``check_copy_argv``: a command for root that checks whether ``local_copy`` is up to date. If it succeeds, the
+      copy has every change that was acknowledged before the command started.
     """
 
     kind: ClassVar[str] = "shared-folder"
@@ -250,7 +252,7 @@ class SharedFolderTerms(Terms):
     bulk_load: tuple[str, ...] = ()
     local_copy: str = ""
     mount_point: str = ""
-    is_current_argv: tuple[str, ...] = ()
+    check_copy_argv: tuple[str, ...] = ()
 
 
 class MetricsStoreTerms(Terms):
@@ -269,7 +271,10 @@ class AlertsTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class LogStoreTerms(Terms):
-    """A server that stores log lines, which are sent to ``path``. ``secret``: the name of the user's password."""
+    """A server that stores log lines.
+
+    Clients send them to the URL path ``path`` and log in as ``user``. ``secret`` names that password in the vault.
+    """
 
     kind: ClassVar[str] = "log-store"
     path: str

@@ -163,7 +163,7 @@ def find_upload_folders(design: Design, application: str, folder: str) -> tuple[
             return upload_folder
         terms = context.bindings_of(SharedFolderTerms)[0].offer.terms
         copy_path = terms.local_copy + path.removeprefix(terms.mount_point)
-        local_copy = LocalCopy(copy_path, terms.is_current_argv) if terms.local_copy else None
+        local_copy = LocalCopy(copy_path, terms.check_copy_argv) if terms.local_copy else None
         return replace(
             upload_folder, is_shared=True, bulk_load=BulkLoad(terms.bulk_load, path), local_copy=local_copy
         )

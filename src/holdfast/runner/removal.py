@@ -39,7 +39,7 @@ async def remove_site(ctx: RunContext) -> None:
     for name in stop_order(ctx.design):
         await asyncio.gather(*(stop_member(ctx, member) for member in ctx.reachable_members(name)))
     for host in ctx.fleet.wires:
-        await release_host(ctx, host)
+        await clear_leaving_host(ctx, host)
 
 
 async def stop_member(
@@ -53,8 +53,11 @@ async def stop_member(
     await ctx.ask(member.host, "retire", {"vault": ctx.vault_id, **request})
 
 
-async def release_host(ctx: RunContext, host: str) -> None:
-    """Remove Holdfast from a host that leaves a running cluster, after its members have stopped. Raises RunError."""
+async def clear_leaving_host(ctx: RunContext, host: str) -> None:
+    """Delete the disposable folders of a host's system components, then call `clear_host`. Raises RunError.
+
+    This is for a host that leaves a running cluster, after its other members have stopped.
+    """
     for member in ctx.design.members_on(host):
         engine = ctx.design.components[member.component]
         if engine.system and (folders := engine.membership.disposable_folders(ctx.design.contexts[member])):

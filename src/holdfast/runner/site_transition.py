@@ -152,12 +152,12 @@ class SiteRemoval(Transition):
             *await Transition.check_and_describe(self, fleet, host_states),
         )
 
-    async def release_host(self, ctx: RunContext, host: str) -> None:
+    async def clear_leaving_host(self, ctx: RunContext, host: str) -> None:
         """Clear a host using the two-site design, so that its stored term is deleted too.
 
         A leftover term would be higher than the first terms of a site that is added later, and would overrule them.
         """
-        await removal.release_host(replace(ctx, design=self.clearing_phase.before), host)
+        await removal.clear_leaving_host(replace(ctx, design=self.clearing_phase.before), host)
 
     @property
     def _combined_transition(self) -> Transition:

@@ -285,11 +285,11 @@ class Transition:
             )
         for host in phase.released:
             if host.name in old_ctx.fleet.wires:
-                await self.release_host(old_ctx, host.name)
+                await self.clear_leaving_host(old_ctx, host.name)
 
-    async def release_host(self, ctx: RunContext, host: str) -> None:
+    async def clear_leaving_host(self, ctx: RunContext, host: str) -> None:
         """Clear a host whose members have left. Raises RunError."""
-        await removal.release_host(ctx, host)
+        await removal.clear_leaving_host(ctx, host)
 
     async def _grow(self, ctx: RunContext, phase: Phase, push_state: PushState) -> None:
         """Add the members that join in a phase, and move backups, logs and metrics to their new hosts."""

@@ -214,7 +214,10 @@ def _find_exposed_folders(layer: Layer, names: tuple[str, ...]) -> Iterator[Find
     for folder in options.files:
         is_served = options.php == "." or folder.startswith(f"{options.php}/")
         if is_served and _PRIVATE_FOLDER.search(folder) and f"{folder}/.htaccess" not in names:
-            remedy = f"if it is private, write `Require all denied` into {folder}/.htaccess, also on a running site"
+            remedy = (
+                f"if it is private, write `Require all denied` into {folder}/.htaccess. "
+                "If the site already runs, do that on the servers too: a release does not update this folder"
+            )
             yield Finding(f"visitors can download the files in {folder}", f"layers.{layer.name}.files", remedy)
 
 

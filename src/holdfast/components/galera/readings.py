@@ -25,6 +25,7 @@ def read_member(
     ``is_alone`` means that the cluster has no other member. A lone member cannot be rebuilt, so its corruption is
     only a warning, and does not block changes to the cluster.
     """
+    # `@stored_keys` on `MemberState` translates the keys: "why" is its ``reason``, for example.
     state = parse_json_object(answer.get("body", ""))
     reading = _read_phase_and_role(answer, state, force_command, convert_command)
     reading = _add_corruption_and_drift(reading, state, rebuild_command, is_alone)
@@ -33,7 +34,7 @@ def read_member(
     if not reading.role and "cluster" in state and state.get("position", -1) >= 0:
         facts |= {"history": state["cluster"], "position": str(state["position"])}
     if "handed_over" in state and not reading.role:
-        # The id of the last restore for which this member archived its binlog.
+        # A member archives its remaining binlog before a restore. "handed_over" is the id of the last such restore.
         facts["handed_over"] = state["handed_over"] or "never"
     if state.get("why") == "does not run":
         facts["server"] = "stopped"
@@ -57,7 +58,7 @@ def _read_phase_and_role(answer: Answer, state: dict[str, Any], force_command: s
         return Reading(State.STARTING, reason=reason, facts=facts, is_full_copy=True)
     slow_change = state.get("applying") and f"all writes wait while it applies {state['applying']}"
     if problems := "; ".join(filter(None, (state.get("trouble"), slow_change))):
-        remedy = "healthy members continue without a stuck one automatically; a replicated change cannot be aborted"
+        remedy = "wait: a replicated change cannot be aborted. If this member is stuck, the others go on without it"
         return Reading(State.DEGRADED, state["role"], problems, facts, remedy=remedy)
     warnings = by_code(_warn_of_unsafe_tables(state.get("tables", {}), convert_command))
     return Reading(State.OK, state["role"], facts=facts, warnings=warnings)
@@ -115,33 +116,34 @@ def read_vote(answer: Answer) -> Reading:
 
 def read_archive(answer: Answer) -> Reading:
     """Read the archive progress file. A failed backup is only a warning, because the member still serves."""
+    # This is an `ArchiveProgress` with its stored keys; see `service/archive_progress.py`.
     progress = answer["note"]
-    tests = [(f"on {repository}", test) for repository, test in progress.get("proofs", {}).items()]
-    # These are the times of the newest backup, of the last partial restore, and of the last copy that was opened.
+    test_results = progress.get("proofs", {})
+    tests = [(f"on {repository}", test) for repository, test in test_results.items()]
+    # "given" is the time of the last partial restore, and "opened" the time when a restored copy was last opened.
     facts = {name: str(progress[name]) for name in ("newest_backup", "given", "opened") if progress.get(name)}
     warnings = by_code((*_warn_of_backup_problems(progress, answer["now"]), *status.restore_test_warnings(tests)))
     return Reading(State.OK, facts=facts | status.restore_test_fact(tests), warnings=warnings)
 
 
 def _warn_of_backup_problems(progress: Mapping[str, Any], now: float) -> Iterator[CodedWarning]:
-    yield from status.stalled_timer_warnings(progress.get("at", 0), now)
-    repositories = progress.get("places", {})
+    timer_ran_at, repositories = progress.get("at", 0), progress.get("places", {})
+    yield from status.stalled_timer_warnings(timer_ran_at, now)
+    # In a repository's state, "backup" is the time of its last backup, and "why" is its error.
     if repositories and not any(
         repository_state["backup"] or repository_state["why"] for repository_state in repositories.values()
     ):
         yield Code.NO_BACKUP_YET, "there is no backup yet"
-    # The keys are the stored keys of `RepositoryState` and `BackupRun` in `service/archive_progress.py`.
     for repository, repository_state in repositories.items():
-        if repository_state["why"]:
-            destination = f"the repository on {repository}"
-            yield from status.archiving_warnings(
-                "the binlog", destination, repository_state.get("since", 0), now, repository_state["why"]
-            )
+        if error := repository_state["why"]:
+            destination, failing_since = f"the repository on {repository}", repository_state.get("since", 0)
+            yield from status.archiving_warnings("the binlog", destination, failing_since, now, error)
         if repository_state.get("gap"):
             problem = f"the binlog on {repository} has a gap, and nothing after it can be restored from there"
             yield Code.ARCHIVING_FAILING, f"{problem} until the next backup: holdfast backup run makes one"
         yield from status.overdue_backup_warnings(f"on {repository}", repository_state["backup"], now)
-    for repository, reason in progress.get("backup", {}).get("wrong", {}).items():
+    last_run_errors = progress.get("backup", {}).get("wrong", {})
+    for repository, reason in last_run_errors.items():
         yield from status.failed_backup_warnings(f"on {repository}", reason)
 
 

@@ -116,8 +116,8 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     ports = (PORT, BRICK_PORT, WITNESS_PORT) if has_brick else ()
     terms = SharedFolderTerms(MOUNT_UNIT, bulk_load=(BRICK_PROGRAM, "load"))
     if has_brick:
-        brick, is_current_argv = f"{BRICKS}/{layer.name}", (BRICK_PROGRAM, "current")
-        terms = replace(terms, local_copy=brick, mount_point=mount_point(layer.name), is_current_argv=is_current_argv)
+        brick, check_copy_argv = f"{BRICKS}/{layer.name}", (BRICK_PROGRAM, "current")
+        terms = replace(terms, local_copy=brick, mount_point=mount_point(layer.name), check_copy_argv=check_copy_argv)
     return Declaration(
         offers=(Offer(terms, PORT),),
         peers=tuple(Peer(port, "shared files") for port in ports),

@@ -211,7 +211,7 @@ def _template_values(context: Context, options: NginxOptions) -> dict[str, objec
         "stream_idle_s": STREAM_IDLE_S,
         "balancers": [(other.host.address, other.offer.port) for other in balancers if other != local_balancer],
         "sockets": local_balancer.offer.terms.sockets,
-        "changing_flag": local_balancer.offer.terms.changing,
+        "changing_flag": local_balancer.offer.terms.rollout_flag_file,
         "page_caches": page_lifetimes_s,
         # nginx needs a separate `location` block for each lifetime.
         "page_lifetimes_s": sorted(set(page_lifetimes_s.values())),

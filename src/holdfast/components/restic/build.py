@@ -26,7 +26,7 @@ from holdfast.model.retention import retention_days
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.storage import BackupOptions, Repository, offsite_folder_of, repositories
 from holdfast.model.templates import render
-from holdfast.model.terms import KeptFilesTerms, SavedFilesTerms, SharedFolderTerms, StoreTerms, Terms
+from holdfast.model.terms import FileRestoreTerms, KeptFilesTerms, SharedFolderTerms, StoreTerms, Terms
 
 FOLDER = "/etc/restic"
 PROGRAM = f"{LIBRARY}/restic-files"
@@ -95,7 +95,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 def _offers(spec: Spec, layer: Layer, host: Host) -> Iterable[Offer[Terms]]:
     if layers_with_files(spec, host.name):
-        yield Offer(SavedFilesTerms(), FILES.port)
+        yield Offer(FileRestoreTerms(), FILES.port)
     if has_database(spec, host.name):
         locations = tuple(repository.location for repository in repositories(spec, layer))
         yield Offer(StoreTerms(locations, PROGRAM), DATABASES.port)
@@ -189,7 +189,7 @@ def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> Fi
             settings["local_copy"] = {
                 "path": terms.local_copy,
                 "mounted": terms.mount_point,
-                "is_current": terms.is_current_argv,
+                "is_current": terms.check_copy_argv,
             }
     content = json.dumps(settings, indent=1, sort_keys=True) + "\n"
     return File(f"{FOLDER}/files.json", content, mode=0o600)

@@ -40,7 +40,7 @@ def build(context: Context) -> tuple[Part, ...]:
     identity_name, mirror_settings = f"pki/{PURPOSE}/{context.host.name}", build_mirror_settings(context)
     identity = f"{value_mark(f'{identity_name}.crt')}\n{value_mark(f'{identity_name}.key')}\n"
     values = mirror_settings | {"folder": FOLDER, "node": NODE}
-    values["is_current"] = " ".join(_shared_folder(context).is_current_argv)
+    values["is_current"] = " ".join(_shared_folder(context).check_copy_argv)
     return (
         *map(Package, ("python3", "rsync")),
         Package("socat", SERVER),

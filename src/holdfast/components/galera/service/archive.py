@@ -41,12 +41,12 @@ SST_TIMEOUT_S = DAY_S
 # Writes a full backup to standard output. mariadb-backup is verbose on success, so only its errors are passed on.
 BACKUP_SCRIPT = f"""
 folder=$(mktemp -d) && trap 'rm -rf "$folder"' EXIT
-# It succeeds even if it cannot open the system tables, without which no server starts.
+# mariadb-backup exits with 0 even if it cannot open the system tables. Such a backup is useless, so check the log.
 mariadb-backup --backup --stream=mbstream --galera-info --user={USER} --socket={SOCKET} \
     --datadir={DATA} --target-dir="$folder" --tmpdir="$folder" 2>"$folder/log" \
     && ! grep -aqE 'Error on aria table .*/mysql/[^/]+$' "$folder/log" && exit
 grep -aiE '^\\[.*corrupt' "$folder/log" | tail -n 2 > {HINTS}/backup
-# Only the last line reaches `backup check`, which may ask before the damage has been verified.
+# If the log mentions corruption, end with that line: `backup check` shows only the last line of an error.
 tail -n 1 {HINTS}/backup | grep -a . >&2 && exit 1
 # The dump of a damaged page has customers' data.
 grep -av '^ len ' "$folder/log" | grep -ai error | tail -n 3 >&2
@@ -144,7 +144,7 @@ def is_stale(recorded_state: RepositoryState | None, history: str, newest_number
 def query_repositories(facts: GaleraFacts, history: str, oldest_number: int) -> dict[str, RepositoryState]:
     """List every repository, and return its state for a history.
 
-    ``oldest_number`` is the last transaction before the oldest binlog file that this host still has.
+    This host's remaining binlog begins right after the transaction ``oldest_number``.
     """
     catalog, errors = read_catalog(facts)
     by_repository, now = {}, time.time()
@@ -264,11 +264,11 @@ def back_up_now(facts: GaleraFacts) -> None:
 # Listing
 
 
-def list_repositories(facts: GaleraFacts, *, thorough: bool) -> list[dict[str, object]]:
-    """Describe every repository. If ``thorough``, archive new binlog first and report its failures."""
+def list_repositories(facts: GaleraFacts, *, archive_first: bool) -> list[dict[str, object]]:
+    """Describe every repository. With ``archive_first``, archive new binlog and report its failures."""
     state, problems = fetch_state(facts, facts.host), {}
     # The writer uploads its binlog as well, because after a state transfer the archiver lacks all earlier binlog.
-    if thorough and (state.role == WRITER or is_archiver(facts, state)):
+    if archive_first and (state.role == WRITER or is_archiver(facts, state)):
         new_states = archive_binlogs(facts, state.cluster, relist=True)
         problems = {name: new_state.error for name, new_state in new_states.items()}
     catalog, errors = read_catalog(facts)
@@ -332,7 +332,7 @@ def main(facts: GaleraFacts, verb: str, *args: str) -> None:
     elif verb == "list" and "--from" in args:
         print(records.to_json(list_folder(facts, args[-1])))
     elif verb == "list":
-        print(records.to_json(list_repositories(facts, thorough="--try" in args)))
+        print(records.to_json(list_repositories(facts, archive_first="--try" in args)))
     elif verb == "due":
         back_up(facts, only_due=True)
     else:

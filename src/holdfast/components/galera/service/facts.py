@@ -25,8 +25,8 @@ SOCKET = "/run/mysqld/mysqld.sock"
 SITE_CONNECTION = "other_site"
 # Galera's record of the last primary component.
 LAST_VIEW = DATA / "gvwstate.dat"
-# Holds the number of the transaction after which this site last took over the writes from the other site. The file
-# stays when the other site is removed, because the binlog from before the takeover stays too.
+# Written when this site takes over from the other site. It holds the number of the last transaction before the
+# takeover. Removing the other site keeps this file, because the binlog from before the takeover is kept too.
 TAKEOVER_FILE = DATA / "site-opened"
 # The folder of the copies that are restored beside the database. Its leading dot hides it from the server.
 COPIES = DATA / ".copies"
@@ -94,7 +94,8 @@ class GaleraFacts:
     - ``schedule``: when the daily backup begins (HH:MM, UTC).
     - ``check_queries``: database → query for restore tests; its result must be neither empty nor 0.
     - ``site_report_file``: the file in which `site.py` reports to the other site; "" without sites.
-    - ``copy_options``: the members' parameters that a restored copy must have too, as server options.
+    - ``copy_options``: command-line options for the server of a restored copy. They repeat those of the cluster's
+      parameters that affect how the binlog is replayed.
     - ``layer``: the layer's name in the memory budget.
     """
 

@@ -32,7 +32,7 @@ class ArchiveEnd:
 
     - ``segment``: the newest segment in the repositories that answer; "" for none.
     - ``restore_command``: the command that fetches a segment from them.
-    - ``repository_errors``: an error message for each repository that does not answer.
+    - ``repository_errors``: "LOCATION: ERROR" for each repository that does not answer.
     """
 
     segment: str = ""
@@ -85,8 +85,8 @@ def assess(facts: MemberFacts) -> None:
     if facts.corrupt_marker.exists():
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
     print(compare_with_archive(segments[0].name, archive.segment))
-    for reason in archive.repository_errors:
-        print(f"not compared with the repository on {reason}")
+    for location_and_error in archive.repository_errors:
+        print(f"not compared with the repository on {location_and_error}")
 
 
 def compare_with_archive(local_segment: str, archived_segment: str) -> str:
