@@ -217,7 +217,7 @@ def test_a_key_that_json_escapes_is_named_as_it_was_meant() -> None:
         ("1.10", "1.10"),
         ("12345678901234567890", "12345678901234567890"),
         ("true", "true"),
-        ("False", "false"),
+        ("False", "False"),
         ("no", "no"),
         ("mysql://u:p@@host/x@@y", "mysql://u:p@@host/x@@y"),
         ("'@@database/replicator@@'", "@@database/replicator@@"),

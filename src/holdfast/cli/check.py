@@ -8,6 +8,7 @@ from holdfast.cli.common import FileOption, Format, OutputOption, emit
 from holdfast.design.explain import as_json
 from holdfast.design.failures import cost_of, double_failures, find_smallest_remedy, single_failures
 from holdfast.design.load import explain
+from holdfast.design.references import refuse_unknown_references
 from holdfast.model.finding import Finding, Severity
 from holdfast.views.failures import failure_lines
 from holdfast.views.findings import findings_lines
@@ -27,6 +28,7 @@ def check(
 ) -> None:
     """Check a cluster file offline. Report its errors, and what would be lost if a machine or zone died."""
     design = open_design(file)
+    refuse_unknown_references(file, design)
     spec = design.spec
     all_findings = collect_findings(file, design)
     settings_rows = explain(file) if show_all else ()

@@ -7,11 +7,10 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import PurePath
 from typing import Any
 
-from ruamel.yaml import YAML
-
 from holdfast.components import registry
 from holdfast.design.cache_per_app import layers_as_written
 from holdfast.design.parse import parse
+from holdfast.design.yaml_editor import yaml_editor
 from holdfast.model.errors import UsageError
 from holdfast.model.mailing import mail_mode_of
 from holdfast.model.spec import Layer, Spec
@@ -41,8 +40,7 @@ def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     """
     # The digests of the sources do not matter here.
     spec = parse(text, str(file), read_source=lambda *_: "0" * 64)
-    yaml = YAML()
-    yaml.preserve_quotes = True
+    yaml = yaml_editor()
     networks = (network, IPv4Network((network.broadcast_address + 1, network.prefixlen)))
     address_map: dict[str, str] = {}
     for site, site_network in zip(spec.by_site, networks, strict=False):

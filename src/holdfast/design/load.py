@@ -186,13 +186,15 @@ def _resolve_releases(path: Path, text: str, spec: Spec, components: Components)
     """Yield each layer's name and source, with the digest of its live release or else of its current contents."""
     private = private_files(path, spec, components)
     for name, source in spec.sources.items():
-        if source.digest != _PLACEHOLDER_DIGEST:
-            yield name, source
-            continue
+        is_live = source.digest != _PLACEHOLDER_DIGEST
         try:
-            digest, recipe = _digest_of(path.parent, source.path, private), recipe_of(path, spec, source, components)
-            yield name, replace(source, digest=recipe.release(digest) if recipe else digest)
+            recipe = recipe_of(path, spec, source, components) or Recipe(home="")
+            digest = source.digest if is_live else recipe.release(_digest_of(path.parent, source.path, private))
+            yield name, replace(source, digest=digest, runtime_packages=recipe.runtime_packages)
         except SourceError as error:
+            if is_live:
+                yield name, source
+                continue
             key_path = ("layers", name) if _URL_MARKER in source.path else ("layers", name, "source")
             message = f"{describe_path(key_path)}: {quote_input(source.path)} {error.message}"
             raise SpecError(locate_problems(text, str(path), [Problem(key_path, message, error.hint)])) from None

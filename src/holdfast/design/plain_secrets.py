@@ -7,7 +7,9 @@ _SECRET_NAME = re.compile(
     r"|.*_(pwd|pw)|(?!.*(public|publishable|site|cache|sort|primary|partition|routing|prefix)).*_key)"
 )
 # Values that are not secrets: booleans, small numbers, paths and references to other variables.
-_HARMLESS_VALUE = re.compile(r"(?i)|true|false|yes|no|on|off|none|null|\d{1,3}|[/$@].*|.*\.(pem|key|json|txt)")
+_HARMLESS_VALUE = re.compile(
+    r"(?i)|true|false|yes|no|on|off|none|null|\d{1,3}|[/$@].*|.*@@\w+@@.*|.*\.(pem|key|json|txt)"
+)
 # The start of a literal value, as opposed to a reference to a variable or file.
 _LITERAL_START = r"""["']?(?![/@-])[\w+/!#.=-]"""
 _SECRET_IN_TEXT = re.compile(

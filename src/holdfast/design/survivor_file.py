@@ -3,10 +3,9 @@
 from io import StringIO
 from typing import Any
 
-from ruamel.yaml import YAML
-
 from holdfast.components import registry
 from holdfast.design.cache_per_app import layers_as_written
+from holdfast.design.yaml_editor import yaml_editor
 from holdfast.model.spec import Durability, Spec
 from holdfast.model.storage import offsite_folder_of
 
@@ -20,8 +19,8 @@ def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number:
     off-site folder. The lost hosts may still be running somewhere. If they shared the off-site folder with the
     survivor, both sides would archive different data under the same names.
     """
-    yaml = YAML()
-    yaml.preserve_quotes, yaml.width = True, 4096
+    yaml = yaml_editor()
+    yaml.width = 4096
     document = yaml.load(text)
     for name in set(document["hosts"]) - {survivor}:
         del document["hosts"][name]

@@ -107,11 +107,15 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A value with its position; ``size`` is the number of nodes in it, with aliases expanded."""
+    """A value with its position; ``size`` is the number of nodes in it, with aliases expanded.
+
+    ``written`` is the text of a scalar.
+    """
 
     at: Mark
     value: "Scalar | tuple[Node, ...] | dict[str, Entry]"
     size: int = 1
+    written: str = ""
 
 
 class _FatalSyntaxError(Exception):
@@ -144,13 +148,15 @@ def read(text: str, file: str) -> tuple[Node | None, tuple[LocatedError, ...]]:
     return root, tuple(at.to_error(file, message, hint) for at, message, hint in builder.errors)
 
 
-def to_plain_data(node: Node) -> Any:
+def to_plain_data(node: Node, path: Path = ()) -> Any:
     """Return a node as plain dicts, lists and scalars."""
     if isinstance(node.value, dict):
-        return {key: to_plain_data(entry.node) for key, entry in node.value.items()}
+        return {key: to_plain_data(entry.node, (*path, key)) for key, entry in node.value.items()}
     if isinstance(node.value, tuple):
         return [to_plain_data(item) for item in node.value]
-    return node.value
+    # A program may accept "False" but not "false". Unlike a number, a bool cannot carry its spelling.
+    is_variable = len(path) == 4 and path[::2] == ("layers", "environment")
+    return node.written if is_variable and isinstance(node.value, bool) else node.value
 
 
 def locate(root: Node, path: Path, on_key: bool = False) -> Mark:
@@ -337,7 +343,7 @@ class _Builder:
         if match := _FORBIDDEN_CHARACTER.search(text):
             self.errors.append((at, f"the character U+{ord(match[0]):04X} is not allowed in a value", "remove it"))
             return Node(at, "")
-        return Node(at, parse_scalar(text) if event.style is None else text)
+        return Node(at, parse_scalar(text) if event.style is None else text, written=text)
 
     def _read_sequence(self, at: Mark, depth: int) -> Node:
         items = tuple(self._read_node(event, depth + 1) for event in self._events_until(SequenceEndEvent))

@@ -36,6 +36,8 @@ class Rules:
     """Engine-specific rules and facts about a spec, for `holdfast check`.
 
     - ``check``: returns the errors in a layer.
+    - ``check_references``: returns the errors that depend on the vault. They stop only `holdfast check` and plans,
+      because `holdfast secret set` and `holdfast join` must work while a secret is missing.
     - ``weaknesses``: returns the findings in a layer that has no errors.
     - ``outage``: returns the effect on customers when several members fail at once, given how the engine fails over.
     - ``files``: the user's small text files, such as certificates, as option → path. Their contents are not part of
@@ -48,6 +50,7 @@ class Rules:
     """
 
     check: Callable[[Spec, Layer], Iterable[Problem]] = lambda _spec, _layer: ()
+    check_references: Callable[[Context], Iterable[Problem]] = lambda _context: ()
     weaknesses: Callable[[Spec, Layer], Iterable[Finding]] = lambda _spec, _layer: ()
     outage: Callable[[Context, Loss], Outage] = _DEFAULT_OUTAGE_RULE
     files: Callable[[Layer], Mapping[str, str]] = lambda _layer: {}

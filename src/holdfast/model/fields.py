@@ -11,7 +11,7 @@ from collections.abc import Callable
 from ipaddress import AddressValueError, IPv4Address, ip_address, ip_network
 from typing import Annotated, Any
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, PlainValidator, WithJsonSchema
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PlainValidator, WithJsonSchema
 
 INTERFACE = "(?=.*[A-Za-z])[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}"
 PACKAGE = "[a-z0-9][a-z0-9+.-]*[a-z0-9+.]"
@@ -296,11 +296,6 @@ def _check_port(server: str) -> str:
     return server
 
 
-def as_text(value: Any) -> Any:
-    """Convert a boolean to "true" or "false", as programs expect; return other values unchanged."""
-    return str(value).lower() if isinstance(value, bool) else value
-
-
 def size_schema(*units: str) -> WithJsonSchema:
     """Return the JSON Schema of a size, for editors."""
     return WithJsonSchema({"type": "string", "pattern": f"^(0|[1-9][0-9]{{0,5}}({'|'.join(units)}))$"})
@@ -343,9 +338,4 @@ Command = Annotated[str, AfterValidator(check_length), AfterValidator(check_comm
 # A complete shell command line.
 ShellCommand = Annotated[str, AfterValidator(check_length), Field(min_length=1)]
 Variable = Annotated[str, matching(VARIABLE, "letters, digits and '_', not beginning with a digit")]
-Text = Annotated[
-    str,
-    BeforeValidator(as_text),
-    AfterValidator(check_length),
-    WithJsonSchema({"type": ["string", "number", "boolean"]}),
-]
+Text = Annotated[str, AfterValidator(check_length), WithJsonSchema({"type": ["string", "number", "boolean"]})]

@@ -222,7 +222,7 @@ class Secret:
     """A password or key, which a design refers to by name only. By default Holdfast generates it.
 
     - ``file``: the user's file from which the value is read instead.
-    - ``set_by_operator``: whether an operator has set the value. It is then quoted for systemd's ``EnvironmentFile``.
+    - ``set_by_operator``: whether an operator has set the value. Its mark must stand inside a `systemd_value`.
     - ``no_rotation_reason``: why a rotation must skip this generated secret, and what an operator can do instead.
     - ``variables``: pairs of a name and a text, which may contain marks. The text replaces ``@@NAME@@`` in ``file``.
     """

@@ -10,8 +10,13 @@ AS_ROOT = "+/usr/bin/env -i PATH=/usr/sbin:/usr/bin"
 
 def systemd_value(text: str) -> str:
     """Quote a text as the value after ``NAME=`` in a systemd ``EnvironmentFile``."""
+    return f'"{systemd_escape(text)}"'
+
+
+def systemd_escape(text: str) -> str:
+    """Escape a text for use between the quotes of a `systemd_value`."""
     # Inside double quotes, a backslash is literal unless it precedes one of these characters.
-    return '"' + "".join(f"\\{char}" if char in '\\"$`' else char for char in text) + '"'
+    return "".join(f"\\{char}" if char in '\\"$`' else char for char in text)
 
 
 def systemd_word(text: str) -> str:

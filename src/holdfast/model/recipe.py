@@ -28,8 +28,11 @@ class Recipe:
     - ``on_server``: whether the commands run as root on the server itself. This is for commands that create their own
       clean system, such as the build of a container image.
     - ``what``: the kind of project that was detected in the application's directory, for display.
+    - ``runtime_packages``: Debian packages that the servers need to run the release.
+    - ``obstacle``: why the release must not be built, with the remedy; "" if it can be.
 
-    The name of a release is a digest that covers these field names, so renaming a field would rename every release.
+    The name of a release is a digest that covers all fields but the last two, so renaming or adding a field would
+    rename every release.
     """
 
     home: str
@@ -41,6 +44,8 @@ class Recipe:
     secrets: tuple[str, ...] = ()
     on_server: bool = False
     what: str = ""
+    runtime_packages: tuple[str, ...] = ()
+    obstacle: str = ""
 
     @property
     def dependencies(self) -> str:
@@ -57,7 +62,8 @@ class Recipe:
 
     def release(self, source: str) -> str:
         """Return the name of the release that this recipe builds from the directory with the digest ``source``."""
-        return release_name(_digest(source, asdict(self)) if self.finish else source, self.dependencies)
+        fields = {name: value for name, value in asdict(self).items() if name not in ("runtime_packages", "obstacle")}
+        return release_name(_digest(source, fields) if self.finish else source, self.dependencies)
 
 
 def release_name(files_digest: str, dependencies: str) -> str:

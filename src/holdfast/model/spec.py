@@ -252,6 +252,7 @@ class Source:
     name: str
     path: str
     digest: str
+    runtime_packages: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

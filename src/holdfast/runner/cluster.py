@@ -11,6 +11,7 @@ from pathlib import Path
 
 from holdfast.design.cluster_status import NOT_ASKED, Status, derive_status
 from holdfast.design.design import Design
+from holdfast.design.references import refuse_unknown_references
 from holdfast.model.alert import ActiveAlert, AlertCommands
 from holdfast.model.backup import BackupListing
 from holdfast.model.errors import KnownError
@@ -363,6 +364,7 @@ class Cluster:
         Fleet({host: fleet.wires[host] for host in host_states}, unreachable).require_any()
         self._refuse_incompatible_hosts(host_states)
         state.refuse_stale((host.ledger["state"] for host in host_states.values()), self.vault.path.parent)
+        refuse_unknown_references(self.file, self.design)
         plan = make_plan(self.design, host_states, unreachable, self.vault.secret_names())
         moves = await self._transition().check_and_describe(fleet, host_states)
         plan = replace(plan, moves=moves, notes=(*plan.notes, *await find_mail_left_behind(plan, fleet)))

@@ -26,7 +26,7 @@ from holdfast.model.parts import (
     fill_variables,
     value_mark,
 )
-from holdfast.model.quoting import systemd_value
+from holdfast.model.quoting import systemd_escape
 from holdfast.model.rotation import PHASE_KEY, Phase, new_value_name, old_value_name
 from holdfast.model.staging import STAGING_PREFIX
 from holdfast.model.survivor import LOST_HOST_PREFIX, TOKEN_PREFIX, LostHost
@@ -117,7 +117,7 @@ class Vault:
         computed_values = {ID: self.id, OWN_NAMES: value_mark(OWN_NAMES)} | self._ensure_certificates(design, now)
         computed_values[GENERATION] = self._values.get(GENERATION, "")
         computed_values |= {
-            secret.name: systemd_value(self._values[secret.name])
+            secret.name: systemd_escape(self._values[secret.name])
             for secret in design.secrets()
             if secret.set_by_operator
         }

@@ -136,6 +136,8 @@ def build_missing_artifacts(cluster: Cluster) -> None:
         recipe = recipe_of(file, spec, source) if missing_digests else None
         if recipe and not set(missing_digests).isdisjoint(recipe.built_digests(source.digest)):
             _require_unchanged_source(file, spec, source)
+            if recipe.obstacle:
+                raise RunError(f"layers.{source.name}.source: {recipe.obstacle}\nnothing was changed")
             say(f"building {source.path}: {recipe.what}")
             asyncio.run(cluster.build(source.name, recipe, source.digest, tree_of(file, spec, source)))
 

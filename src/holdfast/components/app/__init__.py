@@ -3,6 +3,7 @@
 from holdfast.components.app.before_release import prepared_releases_query
 from holdfast.components.app.build import build, declare, wrap_command, wrap_host_command
 from holdfast.components.app.check import check
+from holdfast.components.app.environment import check_references
 from holdfast.components.app.faults import faults
 from holdfast.components.app.php import purge_cache_command
 from holdfast.components.app.probes import probes
@@ -24,7 +25,9 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data_folders=lambda context: (app_data_dir(context.layer),)),
-    rules=Rules(check=check, weaknesses=weaknesses, files=settings_files, outage=outage),
+    rules=Rules(
+        check=check, check_references=check_references, weaknesses=weaknesses, files=settings_files, outage=outage
+    ),
     releases=Releases(
         source=source_location,
         recipe=recipe,

@@ -147,7 +147,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one application host."""
     layer, options = context.layer, AppOptions.of(context.layer)
     return (
-        *(Package(name, app_unit(layer), masked=True) for name in _packages(options)),
+        *(Package(name, app_unit(layer), masked=True) for name in _packages(context)),
         # `holdfast app import` copies files with rsync.
         *((Package("rsync"),) if options.files else ()),
         *(_generated_secret(layer, name) for name in options.secrets),
@@ -217,12 +217,14 @@ def _settings_parts(context: Context) -> Iterator[Part]:
         yield private_config_file(layer, path, value_mark(name))
 
 
-def _packages(options: AppOptions) -> list[str]:
+def _packages(context: Context) -> list[str]:
+    options, source = AppOptions.of(context.layer), context.spec.sources.get(context.layer.name)
     if options.image:
         return list(CONTAINER_PACKAGES)
     app_packages = (
         (options.package, NO_DBCONFIG_PACKAGE) if options.package else interpreter_packages(options.command)
     )
+    app_packages += source.runtime_packages if source else ()
     return sorted({*options.packages, *app_packages, *(PHP_PACKAGES if options.php else ())})
 
 

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from itertools import permutations
 
+from holdfast.components.app.environment import REFERENCE, container_only_variables
 from holdfast.components.app.spec import (
     NO_DATABASE,
     AppOptions,
@@ -25,7 +26,7 @@ SOURCE_OPTIONS = ("build", "build_packages", "build_secrets")
 NON_IMAGE_OPTIONS = (*SOURCE_OPTIONS, "packages", "php", "settings")
 
 # Variables that Holdfast sets for the application; a second value would conflict.
-RESERVED_VARIABLES = ("CACHE_URL", "DATABASE_REPLICA_URL", "DATABASE_URL", "HOST", "PORT")
+RESERVED_VARIABLES = ("CACHE_URL", "DATABASE_REPLICA_URL", "DATABASE_URL")
 
 
 # The option that is wrong ("" for the whole layer), the message, and the hint.
@@ -151,6 +152,9 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
         option, library_paths = f"environment.{name}", re.split("[: ]", text)
         if name in reserved:
             yield option, f"{name} is set by the layer itself", "leave it out"
+        elif REFERENCE.search(text) and (name.startswith("LD_") or name in container_only_variables(layer)):
+            # A container gets these on podman's command line, and library paths are checked below.
+            yield option, f"{name} cannot refer to a variable or secret", "write the value itself"
         elif name == "PHP_CHILDREN" and options.php and not re.fullmatch("(0*[1-9][0-9]*)?", text):
             yield option, "PHP_CHILDREN must be 1 or more, or PHP does not start", "leave it out"
         elif name.startswith("LD_") and not options.image and not all(map(_is_system_library, library_paths)):
@@ -158,7 +162,7 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
             hint = f"set it in `command` instead: env {name}=… PROGRAM"
             yield option, f"{name} may name only files below /usr: {reason}", hint
     for name in options.secrets:
-        if name in reserved:
+        if name in (*reserved, "HOST", "PORT"):
             yield "secrets", f"{name} is set by the layer itself", "leave it out"
         elif name in options.environment:
             yield "secrets", f"{name} is already set in `environment`", "keep one of the two"

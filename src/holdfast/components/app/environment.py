@@ -1,6 +1,7 @@
 """The environment variables of an application."""
 
 import re
+from collections.abc import Iterator
 from dataclasses import replace
 
 from holdfast.components.app.spec import (
@@ -13,14 +14,17 @@ from holdfast.components.app.spec import (
     shard_layers_by_variable,
 )
 from holdfast.model.component import Context
+from holdfast.model.parameters import suggest_spelling
 from holdfast.model.parts import Effect, File, escape_marks, operator_secret, value_mark
 from holdfast.model.quoting import systemd_value
 from holdfast.model.rotation import Phase, new_value_name
-from holdfast.model.spec import Layer
+from holdfast.model.spec import Layer, Problem
 from holdfast.model.sql import SqlLogin, SqlTerms
 from holdfast.model.terms import CacheShardTerms, CacheTerms, LocalCacheTerms, LocalSqlTerms
 
 CA_FILE = "/etc/holdfast/ca.crt"
+# In a value of the option ``environment``, this stands for one of Holdfast's variables or for a secret.
+REFERENCE = re.compile(r"@@([A-Z_][A-Z0-9_]*)@@")
 # Variables that control where podman, which runs as root, looks for programs and settings.
 _PODMAN_VARIABLES = re.compile(r"HOME|PATH|TMPDIR|(LD|XDG|CONTAINERS)_\w*")
 
@@ -48,27 +52,59 @@ def container_only_variables(layer: Layer) -> dict[str, str]:
 
 def environment_variables(context: Context) -> dict[str, str]:
     """Return the environment, quoted as systemd reads an ``EnvironmentFile``."""
-    variables = _common_variables(context) | {"HOST": context.host.address, "PORT": str(port_of(context.layer))}
-    variables |= _cache_variables(context)
-    for name, cache_layer in shard_layers_by_variable(context.spec, context.layer).items():
-        variables[name] = _shard_addresses(context, cache_layer)
-    quoted_variables = {name: systemd_value(text) for name, text in variables.items()}
-    return dict(sorted((quoted_variables | _operator_variables(context)).items()))
+    variables = _with_user_variables(context, _common_variables(context) | _host_variables(context))
+    return {name: systemd_value(text) for name, text in sorted(variables.items())}
 
 
 def settings_file_variables(context: Context) -> tuple[tuple[str, str], ...]:
     """Return the variables available to the files listed in ``settings``. The values are the same on all hosts."""
-    return tuple(sorted((_common_variables(context) | _operator_variables(context)).items()))
+    variables = _cache_fields(context) | _with_user_variables(context, _common_variables(context))
+    return tuple(sorted(variables.items()))
+
+
+def check_references(context: Context) -> Iterator[Problem]:
+    """Yield a problem for each reference in the option ``environment`` that has no value."""
+    layer, known = context.layer, _cache_fields(context) | _common_variables(context) | _host_variables(context)
+    for variable, text in AppOptions.of(layer).environment.items():
+        for name in sorted(set(REFERENCE.findall(text)) - known.keys()):
+            message = f"{variable} refers to {name}, which is neither a secret nor a variable that Holdfast provides"
+            choices = suggest_spelling(name, known) or f"there are {', '.join(sorted(known))}."
+            hint = f"{choices} For a secret: holdfast secret set {name} --app {layer.name}"
+            yield Problem(("layers", layer.name, "environment", variable), message, hint)
+
+
+def _with_user_variables(context: Context, provided: dict[str, str]) -> dict[str, str]:
+    """Return ``provided``, overridden by the option ``environment`` with its references resolved.
+
+    A variable is left out if one of its references has no value, as on a staging copy, which has no cache.
+    """
+    variables, known = dict(provided), _cache_fields(context) | provided
+    container_only = container_only_variables(context.layer)
+    for name, text in AppOptions.of(context.layer).environment.items():
+        # Literal text and the names of references alternate.
+        pieces = REFERENCE.split(text)
+        references = set(pieces[1::2])
+        is_replaced_by_secret = name in operator_variable_names(context) and name not in references
+        if references <= known.keys() and name not in container_only and not is_replaced_by_secret:
+            variables[name] = "".join(
+                known[piece] if index % 2 else escape_marks(piece) for index, piece in enumerate(pieces)
+            )
+    return variables
 
 
 def _common_variables(context: Context) -> dict[str, str]:
-    options, container_only = AppOptions.of(context.layer), container_only_variables(context.layer)
-    user_variables = {
-        name: escape_marks(text) for name, text in options.environment.items() if name not in container_only
-    }
-    user_variables |= {name: value_mark(generated_secret_name(context.layer, name)) for name in options.secrets}
-    # The database engine defines variables such as DB_HOST. The user's own values take precedence.
-    return _database_variables(context) | user_variables
+    """Return the secrets, and those of Holdfast's variables that are the same on all hosts."""
+    layer = context.layer
+    generated = {name: value_mark(generated_secret_name(layer, name)) for name in AppOptions.of(layer).secrets}
+    return _database_variables(context) | _cache_variables(context) | generated | _operator_variables(context)
+
+
+def _host_variables(context: Context) -> dict[str, str]:
+    """Return the variables that may differ between hosts, except those that an operator has set."""
+    variables = {"HOST": context.host.address, "PORT": str(port_of(context.layer))}
+    for name, cache_layer in shard_layers_by_variable(context.spec, context.layer).items():
+        variables[name] = _shard_addresses(context, cache_layer)
+    return {name: text for name, text in variables.items() if name not in operator_variable_names(context)}
 
 
 def _operator_variables(context: Context) -> dict[str, str]:
@@ -109,6 +145,20 @@ def _cache_variables(context: Context) -> dict[str, str]:
         login = f"{terms.user}:{value_mark(terms.secret)}"
         urls[name] = f"{terms.scheme}://{login}@127.0.0.1:{port}/0?ssl_ca_certs={CA_FILE}"
     return urls
+
+
+def _cache_fields(context: Context) -> dict[str, str]:
+    """Return the fields of each cache's URL as separate variables, such as CACHE_HOST.
+
+    They exist only for references: in the environment, they would override the same names in a site's .env file.
+    """
+    variables: dict[str, str] = {}
+    for name, layer in cache_layers_by_variable(context.spec, context.layer).items():
+        terms, port = cache_terms_and_port(context, layer)
+        login = {"USER": terms.user, "PASSWORD": value_mark(terms.secret)}
+        fields = {"HOST": "127.0.0.1", "PORT": str(port), "SSL_CA": CA_FILE, **login}
+        variables |= {name.removesuffix("URL") + field: text for field, text in fields.items()}
+    return variables
 
 
 def cache_terms_and_port(context: Context, layer: str) -> tuple[CacheTerms, int]:

@@ -8,13 +8,18 @@ from collections.abc import Callable
 from typing import Any
 
 from holdfast.components.app.containers import container_recipe
+from holdfast.components.app.environment import REFERENCE
 from holdfast.components.app.php import EXTENSIONS
 from holdfast.components.app.spec import AppOptions, install_dir
+from holdfast.model.fields import quote_input
 from holdfast.model.recipe import Recipe
 from holdfast.model.spec import Layer
 
 # The folders that hold the programs of the application's dependencies.
 DEPENDENCY_BIN_DIRS = (".venv/bin", "node_modules/.bin")
+# The major and minor version of Node in Debian 13.
+NODE_VERSION = (20, 19)
+NODE_REMEDY = "run it in an `image` with a newer Node, or lower `engines.node` if this one is enough"
 # Returns the text of a file in the source directory, or "" if it does not exist.
 FileReader = Callable[[str], str]
 # Lines of a requirements file that include another one.
@@ -45,9 +50,12 @@ def recipe(layer: Layer, read_file: FileReader) -> Recipe | None:
         install=tuple(command for language in languages for command in language.install),
         inputs={name: text for language in languages for name, text in language.inputs.items()},
         finish=(*(command for language in languages for command in language.finish), *commands),
-        environment=options.environment,
+        # A build reaches no database, and must not see secrets.
+        environment={name: text for name, text in options.environment.items() if not REFERENCE.search(text)},
         secrets=options.build_secrets,
         what=", ".join((*(language.what for language in languages), *commands)),
+        runtime_packages=tuple(name for language in languages for name in language.runtime_packages),
+        obstacle="".join(language.obstacle for language in languages),
     )
 
 
@@ -94,16 +102,48 @@ def _node_recipe(read_file: FileReader) -> Recipe | None:
         return None
     try:
         package: dict[str, Any] = json.loads(text)
-    except ValueError as error:
+        has_build = "build" in package.get("scripts", {})
+    except (ValueError, AttributeError, TypeError) as error:
         raise ValueError(f"package.json: {error}") from None
     names = ("package.json", "package-lock.json", ".npmrc")
     inputs = {name: content for name in names if (content := read_file(name))}
     install = "npm ci --no-fund" if "package-lock.json" in inputs else "npm install --no-fund"
     # In a release, node_modules is a link to a separate folder with only the production dependencies. `npm run build`
     # also needs the development tools, so the link is first replaced with a complete installation.
-    has_build = "build" in package.get("scripts", {})
     finish = ("rm -f node_modules", install, "npm run build") if has_build else ()
-    return Recipe("", ("npm",), (f"{install} --omit=dev",), inputs, finish, what="package.json")
+    obstacle = f"{conflict}: {NODE_REMEDY}" if (conflict := node_version_conflict(text)) else ""
+    commands = (f"{install} --omit=dev",)
+    return Recipe(
+        "", ("npm",), commands, inputs, finish, what="package.json", runtime_packages=("nodejs",), obstacle=obstacle
+    )
+
+
+def node_version_conflict(package_json: str) -> str:
+    """Return a message if ``engines`` in the text of a package.json asks for a newer Node than Debian's, else "".
+
+    Upper limits such as 18.x are ignored: they are often outdated, and npm does not enforce them either.
+    """
+    try:
+        package = json.loads(package_json)
+        wanted = str(package["engines"]["node"])
+        # The npm package "node" holds a Node of its own, which comes first in PATH.
+        if "node" in package.get("dependencies", {}) or min(map(_lowest_version, wanted.split("||"))) <= NODE_VERSION:
+            return ""
+    except (ValueError, LookupError, TypeError):
+        return ""
+    return f"package.json asks for Node {quote_input(wanted)}, but Debian has {NODE_VERSION[0]}.{NODE_VERSION[1]}"
+
+
+def _lowest_version(version_range: str) -> tuple[int, int]:
+    """Return the lowest major and minor version that an npm range without || allows."""
+    bounds = re.findall(r"([<>]?=?)\s*v?(\d+)(?:\.(\d+))?\S*", version_range.partition(" - ")[0])
+    # ">20" means 21 or later.
+    versions = [
+        (int(major) + (sign == ">" and not minor), int(minor or 0))
+        for sign, major, minor in bounds
+        if "<" not in sign
+    ]
+    return max(versions, default=(0, 0))
 
 
 def _composer_recipe(read_file: FileReader) -> Recipe | None:

@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator
 
 from holdfast.components.app.command_check import commands_by_option
+from holdfast.components.app.recipes import NODE_REMEDY, node_version_conflict
 from holdfast.components.app.site_check import site_weaknesses
 from holdfast.components.app.spec import AppOptions
 from holdfast.components.app.weaknesses import LOCAL_SESSIONS, is_for_development, session_remedy
@@ -39,6 +40,9 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
         message = f"every release copies the private key {quote_input(key_file)} to the servers"
         yield Finding(message, f"{location}.source", "move it out of the application's folder")
     yield from _check_dotenv(options, tree, f"{location}.source")
+    uses_npm = options.install and not options.image and "package.json" in tree.names
+    if uses_npm and (conflict := node_version_conflict(tree.read("package.json"))):
+        yield Finding(conflict, f"{location}.source", NODE_REMEDY)
     # Missing files are reported only if there is no build, because a build may create any file.
     if options.php and not options.build:
         yield from _check_document_root(options, tree, f"{location}.php")

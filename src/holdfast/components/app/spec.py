@@ -160,7 +160,8 @@ class AppOptions(ApplicationOptions):
     )
     environment: dict[Variable, Text] = Field(
         default_factory=dict,
-        description="Extra environment variables. Numbers and booleans are passed as written.",
+        description="Extra environment variables. Numbers and booleans are passed as written. A reference such as "
+        "@@DB_PASSWORD@@ is replaced with that secret, or that variable of Holdfast's.",
     )
     secrets: tuple[Variable, ...] = Field(
         default=(),

@@ -5,7 +5,8 @@ from collections.abc import Iterator
 
 from holdfast.components.app.build import database_account
 from holdfast.components.app.command_check import command_weaknesses
-from holdfast.components.app.spec import NO_DATABASE, AppOptions, cache_layers_by_variable
+from holdfast.components.app.environment import REFERENCE
+from holdfast.components.app.spec import NO_DATABASE, AppOptions, cache_layers_by_variable, port_of
 from holdfast.model.component import Context
 from holdfast.model.fields import quote_input
 from holdfast.model.finding import Finding, Severity
@@ -36,8 +37,9 @@ _VARIABLE_MISTAKES = (
     (
         r"\w+=(.*[:/@])?\$\{?(?-i:[A-Z_]{3,})\}?([:/@].*)?",
         "variables are not expanded here: the application gets the text as it is",
-        "write the value itself, or export it in a start script",
+        "write @@NAME@@ for a secret or one of Holdfast's variables, or else the value itself",
     ),
+    (r"HOST=(localhost|127\.0\.0\.1|::1)", "the edge cannot reach a program that listens there", "remove it"),
     (r"PATH=(?!(.*:)?(/usr)?/bin(:|$)|.*\$).*", "this hides the system's programs", "add :/usr/bin to it"),
     (
         r"\w*(UPLOADS?|MEDIA|DATA|STORAGE)_(DIR|FOLDER|PATH|ROOT)=(/var)?/tmp(/.*)?",
@@ -139,11 +141,17 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
         for pattern, harm, remedy in mistakes:
             if re.fullmatch(pattern, f"{name}={value}", re.IGNORECASE):
                 yield f"environment.{name}", harm, remedy
+    port = options.environment.get("PORT", "")
+    knows_port = options.php or options.port or any("@@PORT@@" in text for text in options.environment.values())
+    if port.isdecimal() and port != str(port_of(layer)) and not knows_port:
+        harm = f"this changes only the variable: requests still go to port {port_of(layer)}"
+        yield "environment.PORT", harm, "set `port` to the port that the program listens on"
     for name in filter(_PROVIDER_SECRET.fullmatch, options.secrets):
         harm = f"this generates a random {name}, which your provider will not accept"
         yield "secrets", harm, f"remove it, and run holdfast secret set {name} --app {layer.name}"
     if spec.of_kind("database") and options.database != NO_DATABASE:
-        for option, names in (("environment", options.environment), ("secrets", options.secrets)):
+        literal_names = tuple(name for name, text in options.environment.items() if not REFERENCE.search(text))
+        for option, names in (("environment", literal_names), ("secrets", options.secrets)):
             if overridden_names := ", ".join(name for name in _DATABASE_VARIABLES if name in names):
                 harm = f"this replaces the cluster's {overridden_names}: the application may not reach its database"
                 yield option, harm, f"remove {overridden_names}; for a database elsewhere, add `database: none`"

@@ -24,6 +24,7 @@ from holdfast.components.app.spec import (
     data_folder_path,
     environment_file,
     install_dir,
+    port_of,
     program_path,
     working_dir,
 )
@@ -94,6 +95,8 @@ def staging_layer(spec: Spec, production: Layer) -> Layer:
     environment = {
         name: re.sub(rf"(?<![\w.@-])({any_domain})(?![\w.-])", _domain(spec, production), text)
         for name, text in production_options.environment.items()
+        # The copy listens on a port of its own.
+        if (name, text) != ("PORT", str(port_of(production)))
     }
     database_arguments = f"serve {names.folder}/database {names.database_port} {names.folder}/tls"
     database = Worker(command=f"{names.program_path('serve')} {names.program_path('database')} {database_arguments}")
