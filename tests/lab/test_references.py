@@ -46,7 +46,7 @@ def test_a_program_logs_in_with_its_own_variable_names(tmp_path: Path) -> None:
     (tmp_path / "web").mkdir()
     (tmp_path / "web/serve.sh").write_text(SERVE)
     with lab_cluster(tmp_path, SPEC) as cluster:
-        assert "refers to TOKEN" in cluster.holdfast("check", expect=None).stderr
+        assert "refers to TOKEN" in cluster.holdfast("plan", expect=1).stderr
         cluster.holdfast("secret", "set", "TOKEN", stdin=TOKEN)
         # This waits for the health check, which must not follow the overridden HOST and PORT.
         cluster.holdfast("apply", "-y")

@@ -28,7 +28,9 @@ def check(
 ) -> None:
     """Check a cluster file offline. Report its errors, and what would be lost if a machine or zone died."""
     design = open_design(file)
-    refuse_unknown_references(file, design)
+    # Without a vault, as in CI, an unknown name may be a secret. It is then only a finding.
+    if (file.parent / ".holdfast/vault.json").exists():
+        refuse_unknown_references(file, design)
     spec = design.spec
     all_findings = collect_findings(file, design)
     settings_rows = explain(file) if show_all else ()

@@ -83,7 +83,7 @@ def recipe_of(file: Path, spec: Spec, source: Source, components: Components = N
 
     try:
         return all_components[layer.engine].releases.recipe(layer, read)
-    except ValueError as error:
+    except (OSError, ValueError) as error:
         raise SourceError(f"cannot be installed: {error}") from None
 
 

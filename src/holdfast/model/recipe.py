@@ -29,7 +29,7 @@ class Recipe:
       clean system, such as the build of a container image.
     - ``what``: the kind of project that was detected in the application's directory, for display.
     - ``runtime_packages``: Debian packages that the servers need to run the release.
-    - ``obstacle``: why the release must not be built, with the remedy; "" if it can be.
+    - ``obstacle``: why the release will probably not run, with the remedy; or "". It stops only a first release.
 
     The name of a release is a digest that covers all fields but the last two, so renaming or adding a field would
     rename every release.

@@ -137,7 +137,11 @@ def build_missing_artifacts(cluster: Cluster) -> None:
         if recipe and not set(missing_digests).isdisjoint(recipe.built_digests(source.digest)):
             _require_unchanged_source(file, spec, source)
             if recipe.obstacle:
-                raise RunError(f"layers.{source.name}.source: {recipe.obstacle}\nnothing was changed")
+                message = f"layers.{source.name}.source: {recipe.obstacle}"
+                if not releases.history(source.name):
+                    raise RunError(f"{message}\nnothing was changed")
+                # The live release may run in spite of the same obstacle, and a failed release is rolled back.
+                say(message)
             say(f"building {source.path}: {recipe.what}")
             asyncio.run(cluster.build(source.name, recipe, source.digest, tree_of(file, spec, source)))
 

@@ -10,6 +10,7 @@ from holdfast.design.design import Design
 from holdfast.design.errors import SourceError
 from holdfast.design.failures import failure_findings
 from holdfast.design.load import LINK_MODE, MAX_FILE_BYTES, tree_of, weaknesses
+from holdfast.design.references import reference_findings
 from holdfast.design.site_findings import site_findings
 from holdfast.model.finding import Finding
 from holdfast.model.grouping import group_by_key
@@ -33,6 +34,7 @@ def collect_findings(file: Path, design: Design) -> tuple[Finding, ...]:
     """Return every finding about a cluster file and its applications."""
     return (
         *weaknesses(file, design.spec),
+        *reference_findings(design),
         *failure_findings(design.at_main_site()),
         *site_findings(design),
         *source_findings(file, design),

@@ -106,6 +106,10 @@ def test_an_address_that_the_edge_does_not_use_is_reported(entry: str) -> None:
 @pytest.mark.slow
 def test_an_unknown_reference_is_refused_until_the_secret_is_set(desk: Desk) -> None:
     Path("cluster.yaml").write_text(text_of("LOGIN: '@@DB_PASWORD@@'", "source: examples/shop, command: serve"))
+    code, findings, _ = desk.holdfast("check")
+    assert (code, "DB_PASWORD" in findings) == (0, True), "without a vault, as in CI, it may be a secret"
+    assert desk.holdfast("plan")[0]
+    Vault(Path(".holdfast/vault.json"), {"given/other/db_pasword": "of another application"}).save()
     for command in (["check"], ["plan"], ["apply", "-y"], ["release", "-y"]):
         code, _, error = desk.holdfast(*command)
         assert code

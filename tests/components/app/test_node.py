@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -11,6 +12,8 @@ from holdfast.design.load import load
 from holdfast.model.member import Member
 from holdfast.model.parts import key_of
 from holdfast.model.recipe import Recipe
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
 from tests.support.cli import Desk, released
 from tests.support.cluster_files import cluster_file
 
@@ -40,11 +43,25 @@ def test_releases_keep_their_names() -> None:
 
 
 @pytest.mark.slow
-def test_a_newer_node_is_reported_and_not_built(desk: Desk) -> None:
+@pytest.mark.parametrize("is_live", [False, True])
+def test_the_need_for_a_newer_node_stops_only_a_first_build(desk: Desk, is_live: bool) -> None:
     released(desk, "")
+    if not is_live:
+        Path(".holdfast/release").unlink()
     Path("examples/shop/package.json").write_text('{"engines": {"node": ">=22.9"}}')
+    desk.monkeypatch.setattr(Cluster, "build", Mock(side_effect=RunError("the build began")))
     assert "asks for Node" in desk.holdfast("check")[1]
-    code, _, error = desk.holdfast("release", "-y")
-    assert code
+    error = desk.holdfast("release", "-y")[2]
     assert "layers.app.source: package.json asks for Node" in error
-    assert "building" not in error
+    assert ("the build began" in error) == is_live
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "text"), [("pyproject.toml", "[[project]]"), ("requirements.txt", "-r " + "x" * 300)], ids=["toml", "os"]
+)
+def test_a_broken_source_does_not_hide_the_live_release(desk: Desk, name: str, text: str) -> None:
+    released(desk, "")
+    sources = load(Path("cluster.yaml")).sources
+    Path("examples/shop", name).write_text(text)
+    assert load(Path("cluster.yaml")).sources == sources

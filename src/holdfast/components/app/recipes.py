@@ -91,7 +91,7 @@ def _project_dependencies(text: str) -> list[str]:
     """Return the dependencies that a pyproject.toml declares."""
     try:
         dependencies: list[str] = tomllib.loads(text).get("project", {}).get("dependencies", [])
-    except tomllib.TOMLDecodeError as error:
+    except (tomllib.TOMLDecodeError, AttributeError) as error:
         raise ValueError(f"pyproject.toml: {error}") from None
     return dependencies
 
