@@ -48,6 +48,6 @@ async def examine_servers(cluster: Cluster) -> Preflight:
         result = await examine(cluster.design, fleet, cluster.vault.id, is_first_apply, real_addresses)
     if not is_lab(cluster.file):
         return result
-    # A lab's image already has the packages, and some of them fill their data folder when they are installed.
-    obstacles = tuple(obstacle for obstacle in result.obstacles if not obstacle.message.endswith(OLD_DATA))
+    # A lab's image already has the packages, and one of them fills this folder when it is installed.
+    obstacles = tuple(obstacle for obstacle in result.obstacles if obstacle.message != f"/var/lib/mysql {OLD_DATA}")
     return replace(result, obstacles=obstacles)
