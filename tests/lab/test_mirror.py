@@ -96,8 +96,8 @@ def test_the_standby_has_the_same_files_and_lets_no_application_in(sites: LabClu
 
 
 def test_a_large_folder_is_not_walked_through_the_mounts(sites: LabCluster, measured: Measured) -> None:
-    def count_requests() -> int:
-        """Return how many the client of the site in charge has got from the kernel."""
+    def count_reads() -> int:
+        """Return the read calls of the client at the site in charge. One request to the mount causes several."""
         script = "grep ^syscr /proc/$(systemctl show -P MainPID holdfast-files)/io"
         return int(sites.inside("a", "sh", "-c", script).split()[1])
 
@@ -109,13 +109,15 @@ def test_a_large_folder_is_not_walked_through_the_mounts(sites: LabCluster, meas
     sites.inside("a", "sh", "-ec", f"cd {ROOT}; mkdir large; cd large; {fill}; chown -R app .; mv ../large ../app")
     seconds_until(lambda: read("9/xdv") == "100\n", 120)
     time.sleep(4 * PAUSE_S)
-    before = count_requests()
+    before = count_reads()
     as_app(sites, "a", "cd large; echo new > '1/#new'; mv 2/xaa 3/moved")
     seconds_until(lambda: (read("1/#new"), read("2/xaa"), read("3/moved")) == ("new\n", "", "1\n"))
     time.sleep(2 * PAUSE_S)
-    requests = count_requests() - before
-    measured("requests to the mount in three passes over 1000 files", requests)
-    assert requests < 1000
+    after = count_reads()
+    as_app(sites, "a", "rsync --recursive --list-only .")
+    walk_reads = count_reads() - after
+    measured("reads for 1000 files: in three passes, in one walk", f"{after - before}, {walk_reads}")
+    assert after - before < walk_reads
     as_app(sites, "a", "rm -r large")
     seconds_until(lambda: not sites.inside("z", "find", f"{ROOT}/app", "-maxdepth", "1", "-name", "large"), 120)
 
