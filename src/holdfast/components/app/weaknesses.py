@@ -5,7 +5,8 @@ from collections.abc import Iterator
 
 from holdfast.components.app.build import database_account
 from holdfast.components.app.command_check import command_weaknesses
-from holdfast.components.app.spec import NO_DATABASE, AppOptions, cache_layers_by_variable
+from holdfast.components.app.environment import REFERENCE
+from holdfast.components.app.spec import NO_DATABASE, AppOptions, cache_layers_by_variable, port_of
 from holdfast.model.component import Context
 from holdfast.model.fields import quote_input
 from holdfast.model.finding import Finding, Severity
@@ -36,8 +37,9 @@ _VARIABLE_MISTAKES = (
     (
         r"\w+=(.*[:/@])?\$\{?(?-i:[A-Z_]{3,})\}?([:/@].*)?",
         "variables are not expanded here: the application gets the text as it is",
-        "write the value itself, or export it in a start script",
+        "write @@NAME@@ for a secret or one of Holdfast's variables, or else the value itself",
     ),
+    (r"HOST=(localhost|127\.0\.0\.1|::1)", "the edge cannot reach a program that listens there", "remove it"),
     (r"PATH=(?!(.*:)?(/usr)?/bin(:|$)|.*\$).*", "this hides the system's programs", "add :/usr/bin to it"),
     (
         r"\w*(UPLOADS?|MEDIA|DATA|STORAGE)_(DIR|FOLDER|PATH|ROOT)=(/var)?/tmp(/.*)?",
@@ -110,7 +112,9 @@ def outage(context: Context, loss: Loss) -> Outage:
     """
     options = AppOptions.of(context.layer)
     if not loss.surviving_hosts:
-        return Outage(UNTIL_REPAIRED, "no application answers")
+        has_others = len(context.spec.of_kind("app")) > 1
+        effect = f"application {context.layer.name} does not answer" if has_others else "no application answers"
+        return Outage(UNTIL_REPAIRED, effect)
     has_local_files = len(options.shared_files(context.spec)) < len(options.files)
     if has_local_files and len(loss.surviving_hosts) < len(context.peers):
         return Outage(
@@ -137,11 +141,17 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
         for pattern, harm, remedy in mistakes:
             if re.fullmatch(pattern, f"{name}={value}", re.IGNORECASE):
                 yield f"environment.{name}", harm, remedy
+    port = options.environment.get("PORT", "")
+    knows_port = options.php or options.port or any("@@PORT@@" in text for text in options.environment.values())
+    if port.isdecimal() and port != str(port_of(layer)) and not knows_port:
+        harm = f"this changes only the variable: requests still go to port {port_of(layer)}"
+        yield "environment.PORT", harm, "set `port` to the port that the program listens on"
     for name in filter(_PROVIDER_SECRET.fullmatch, options.secrets):
         harm = f"this generates a random {name}, which your provider will not accept"
         yield "secrets", harm, f"remove it, and run holdfast secret set {name} --app {layer.name}"
     if spec.of_kind("database") and options.database != NO_DATABASE:
-        for option, names in (("environment", options.environment), ("secrets", options.secrets)):
+        literal_names = tuple(name for name, text in options.environment.items() if not REFERENCE.search(text))
+        for option, names in (("environment", literal_names), ("secrets", options.secrets)):
             if overridden_names := ", ".join(name for name in _DATABASE_VARIABLES if name in names):
                 harm = f"this replaces the cluster's {overridden_names}: the application may not reach its database"
                 yield option, harm, f"remove {overridden_names}; for a database elsewhere, add `database: none`"
@@ -199,7 +209,10 @@ def _check_redundancy(spec: Spec, layer: Layer) -> Iterator[Finding]:
     hosts, zones = layer.hosts, {spec.host(name).zone for name in layer.hosts}
     if len(hosts) == 1:
         subject = f"application {layer.name}" if len(spec.of_kind(layer.kind)) > 1 else "the application"
-        yield Finding(f"one host runs {subject}: losing it stops the application", hosts[0], "add a second host")
+        options, remedy = AppOptions.of(layer), "add a second host"
+        if local_folders := [folder for folder in options.files if folder not in options.shared_files(spec)]:
+            remedy += f", but share {', '.join(local_folders)} first: each host would have different files"
+        yield Finding(f"one host runs {subject}: losing it stops the application", hosts[0], remedy)
     elif len(zones) == 1:
         message = f"all application hosts share zone {zones.pop()}: losing it stops the application"
         yield Finding(message, ", ".join(hosts), "put one of them into another zone")
