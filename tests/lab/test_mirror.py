@@ -4,6 +4,7 @@ import json
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from http.client import HTTPConnection
 from itertools import pairwise
@@ -31,6 +32,16 @@ layers:
   app: {{source: mirror, command: python3 mirror.py, files: [uploads]}}
   uploads: {{kind: files}}
   backup: {{}}
+"""
+# Arguments: FOLDER SECONDS. Prints whether a program opens the folder in that time, then checks that it would notice.
+WATCH_FOLDER = """
+import ctypes, os, select, sys
+IN_OPEN, libc = 0x20, ctypes.CDLL(None)
+inotify_fd = libc.inotify_init()
+libc.inotify_add_watch(inotify_fd, sys.argv[1].encode(), IN_OPEN)
+print("opened" if select.select([inotify_fd], [], [], float(sys.argv[2]))[0] else "untouched")
+os.listdir(sys.argv[1])
+assert select.select([inotify_fd], [], [], 1)[0]
 """
 
 
@@ -95,12 +106,7 @@ def test_the_standby_has_the_same_files_and_lets_no_application_in(sites: LabClu
     sites.holdfast("plan")
 
 
-def test_a_large_folder_is_not_walked_through_the_mounts(sites: LabCluster, measured: Measured) -> None:
-    def count_reads() -> int:
-        """Return the read calls of the client at the site in charge. One request to the mount causes several."""
-        script = "grep ^syscr /proc/$(systemctl show -P MainPID holdfast-files)/io"
-        return int(sites.inside("a", "sh", "-c", script).split()[1])
-
+def test_a_large_folder_is_not_walked_through_the_mounts(sites: LabCluster) -> None:
     def read(name: str) -> str:
         return sites.inside("z", "cat", f"{ROOT}/app/large/{name}", check=False)
 
@@ -109,15 +115,12 @@ def test_a_large_folder_is_not_walked_through_the_mounts(sites: LabCluster, meas
     sites.inside("a", "sh", "-ec", f"cd {ROOT}; mkdir large; cd large; {fill}; chown -R app .; mv ../large ../app")
     seconds_until(lambda: read("9/xdv") == "100\n", 120)
     time.sleep(4 * PAUSE_S)
-    before = count_reads()
-    as_app(sites, "a", "cd large; echo new > '1/#new'; mv 2/xaa 3/moved")
-    seconds_until(lambda: (read("1/#new"), read("2/xaa"), read("3/moved")) == ("new\n", "", "1\n"))
-    time.sleep(2 * PAUSE_S)
-    after = count_reads()
-    as_app(sites, "a", "rsync --recursive --list-only .")
-    walk_reads = count_reads() - after
-    measured("reads for 1000 files: in three passes, in one walk", f"{after - before}, {walk_reads}")
-    assert after - before < walk_reads
+    with ThreadPoolExecutor() as pool:
+        watch_argv = ("python3", "-c", WATCH_FOLDER, f"{ROOT}/app/large/9", str(4 * PAUSE_S))
+        watches = [pool.submit(sites.inside, host, *watch_argv) for host in "az"]
+        as_app(sites, "a", "cd large; echo new > '1/#new'; mv 2/xaa 3/moved")
+        seconds_until(lambda: (read("1/#new"), read("2/xaa"), read("3/moved")) == ("new\n", "", "1\n"))
+    assert [watch.result() for watch in watches] == ["untouched\n"] * 2
     as_app(sites, "a", "rm -r large")
     seconds_until(lambda: not sites.inside("z", "find", f"{ROOT}/app", "-maxdepth", "1", "-name", "large"), 120)
 
