@@ -118,9 +118,12 @@ def test_a_large_folder_is_not_walked_through_the_mounts(sites: LabCluster) -> N
     with ThreadPoolExecutor() as pool:
         watch_argv = ("python3", "-c", WATCH_FOLDER, f"{ROOT}/app/large/9", str(4 * PAUSE_S))
         watches = [pool.submit(sites.inside, host, *watch_argv) for host in "az"]
-        as_app(sites, "a", "cd large; echo new > '1/#new'; mv 2/xaa 3/moved")
-        seconds_until(lambda: (read("1/#new"), read("2/xaa"), read("3/moved")) == ("new\n", "", "1\n"))
+        as_app(sites, "a", "cd large; echo new > '1/#new'")
+        seconds_until(lambda: read("1/#new") == "new\n")
     assert [watch.result() for watch in watches] == ["untouched\n"] * 2
+    # Not watched: before a deletion, the mirror lists the first files at both sites, to recognise an emptied source.
+    as_app(sites, "a", "cd large; mv 2/xaa 3/moved")
+    seconds_until(lambda: (read("2/xaa"), read("3/moved")) == ("", "1\n"))
     as_app(sites, "a", "rm -r large")
     seconds_until(lambda: not sites.inside("z", "find", f"{ROOT}/app", "-maxdepth", "1", "-name", "large"), 120)
 
