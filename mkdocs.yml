@@ -63,6 +63,7 @@ nav:
           - Rehearse in the lab: how-to/provider-lab.md
       - Applications:
           - Your own application: how-to/another-app.md
+          - One host at a time: how-to/single.md
           - PHP and WordPress: how-to/php.md
           - Debian packages: how-to/packages.md
           - Several applications: how-to/several-apps.md

@@ -9,7 +9,7 @@ from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 
 from holdfast.model.component import Binding, Declaration, Flow, Need, Offer
-from holdfast.model.contract import Component, Instance
+from holdfast.model.contract import Component, Instance, Leading
 from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, File, Link, Part, Step, Unit, User, key_of
@@ -35,7 +35,8 @@ def place_components(spec: Spec, components: Mapping[str, Component]) -> Instanc
         for layer in _served_layers(spec, component):
             if hosts := tuple(sorted(component.place(spec, layer))):
                 name = _instance_name(component, layer)
-                instances[name] = Instance(name, component, layer, hosts)
+                leading = component.leading if component.leading.applies_to(layer) else Leading()
+                instances[name] = Instance(name, replace(component, leading=leading), layer, hosts)
     return dict(sorted(instances.items()))
 
 

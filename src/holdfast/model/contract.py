@@ -78,6 +78,7 @@ class Leading:
     - ``begin_term``: the command that tells one host the new term, and thus which site is in charge from now on.
     - ``open_gate``: the command that lets a host serve without waiting for other hosts to confirm that its site is in
       charge. It is run when the other site is removed from the cluster.
+    - ``applies_to``: whether a layer has a leader. For other layers, the design replaces this value by the default.
 
     With two sites, ``violations`` and ``irreplaceable_reason`` receive the members of one site.
     """
@@ -90,6 +91,7 @@ class Leading:
     irreplaceable_reason: Callable[[Mapping[Member, Reading]], str] = lambda _others: ""
     begin_term: Callable[[Term], tuple[str, ...]] | None = None
     open_gate: tuple[str, ...] = ()
+    applies_to: Callable[[Layer], bool] = lambda _layer: True
 
 
 @dataclass(frozen=True, slots=True)

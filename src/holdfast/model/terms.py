@@ -102,6 +102,7 @@ class HttpTerms(Terms):
     - ``domains`` and ``path``: where it is served. Without domains it answers to any name.
     - ``awaits_import``: whether its data has yet to be imported. Until then, no visitor may reach it.
     - ``page_cache_s``: how long the edge may cache its pages for anonymous visitors; 0 disables caching.
+    - ``is_single``: whether only one of its hosts listens at a time. The others refuse connections.
     """
 
     kind: ClassVar[str] = "http"
@@ -111,6 +112,7 @@ class HttpTerms(Terms):
     path: str
     awaits_import: bool = False
     page_cache_s: int = 0
+    is_single: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,6 +247,7 @@ class SharedFolderTerms(Terms):
       faster to walk, and must only be read. Its inodes, link counts and times differ from those in the mount.
     - ``check_copy_argv``: a command for root that checks whether ``local_copy`` is up to date. If it succeeds, the
       copy has every change that was acknowledged before the command started.
+    - ``ports``: the TCP ports over which a mount reads and writes. Blocking them cuts a host off from the files.
     """
 
     kind: ClassVar[str] = "shared-folder"
@@ -253,6 +256,7 @@ class SharedFolderTerms(Terms):
     local_copy: str = ""
     mount_point: str = ""
     check_copy_argv: tuple[str, ...] = ()
+    ports: tuple[int, ...] = ()
 
 
 class MetricsStoreTerms(Terms):

@@ -37,6 +37,7 @@ class Code(Enum):
     ANNOUNCE_DRY_RUN_FAILED = "the hook that directs traffic to a host failed its dry run"
 
     RELEASE_UNVERIFIED = "the files of a release have not been checked against a manifest"
+    INSTANCE_MOVED = "a single instance kept exiting on this host, and has moved to another"
     JOB_FAILED = "the last run of a scheduled job failed"
     JOB_INTERRUPTED = "the last run of a scheduled job was interrupted"
     JOB_OVERRAN = "a scheduled job was still running when it was due again"

@@ -40,7 +40,7 @@ EFFECT_STYLES: Mapping[Effect, str] = {
 ACTION_STYLES: Mapping[str, str] = {"+": "green", "~": "yellow", "-": "red"}
 
 # Roles that only one member holds. An operator looks for these first.
-LEADING_ROLES = frozenset({"leader", "primary", "writer", "holder"})
+LEADING_ROLES = frozenset({"leader", "primary", "writer", "holder", "instance"})
 SEVERITY_SYMBOLS: Mapping[Severity, StyledSymbol] = {
     Severity.CRITICAL: StyledSymbol("✖", "bold red"),
     Severity.HIGH: StyledSymbol("✖", "bold red"),

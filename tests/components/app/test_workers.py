@@ -11,6 +11,8 @@ import pytest
 
 from holdfast.components.app.readings import read_single_workers, read_worker_states
 from holdfast.components.app.service import single
+from holdfast.components.app.service.guard_base import GuardSettings, Job, systemctl
+from holdfast.components.app.service.instance import LockPolicy
 from holdfast.components.app.service.single import end_record, next_due, start_record
 from holdfast.design.design import Design
 from holdfast.design.errors import SpecError
@@ -120,7 +122,7 @@ def test_a_guard_that_cannot_kill_its_workers_ends(monkeypatch: pytest.MonkeyPat
     """Its unit then kills them."""
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(HostError, match="systemctl"):
-        single.systemctl("kill", "nothing.service")
+        systemctl("kill", "nothing.service")
 
 
 @pytest.mark.parametrize(("result", "again"), [("stopped", True), ("success", False), ("exit-code", False)])
@@ -137,9 +139,7 @@ def test_a_job_that_a_release_cut_off_runs_again_right_after_it(
         def write(self, _name: str, _text: str) -> None:
             """Nobody asks for it."""
 
-    settings = single.GuardSettings(
-        "k", "a", "", [], "t", [], {"clean": single.Job("03:00", "app-job-clean.service", 60)}
-    )
+    settings = GuardSettings("k", "a", "", [], "t", [], {"clean": Job("03:00", "app-job-clean.service", 60)})
     assert single.find_overdue_jobs(Store(), settings) == (["app-job-clean.service"] if again else [])  # type: ignore[arg-type]
 
 
@@ -152,7 +152,7 @@ def test_workers_start_only_under_a_fresh_lease(
     monkeypatch.setattr(single, "time", SimpleNamespace(monotonic=iter((0, answer_s)).__next__))
     store: Any = SimpleNamespace(renew=lambda _: held, release=lambda _: None)
     over.set()
-    single.hold_lease(store, single.GuardSettings("k", "a", "", [], "t", [], {}), "7", over)
+    single.hold_lease(store, GuardSettings("k", "a", "", [], "t", [], {}), LockPolicy(store), "7", over)
     assert ("start" in verbs) == starts
 
 

@@ -7,11 +7,13 @@ from holdfast.components.app.environment import check_references
 from holdfast.components.app.faults import faults
 from holdfast.components.app.php import purge_cache_command
 from holdfast.components.app.probes import probes
+from holdfast.components.app.readings import INSTANCE_ROLE
 from holdfast.components.app.recipes import recipe
 from holdfast.components.app.source_check import source_weaknesses
 from holdfast.components.app.spec import AppOptions, app_data_dir, settings_files, source_location
 from holdfast.components.app.weaknesses import outage, weaknesses
-from holdfast.model.contract import Component, Drills, Membership, Releases, Rules
+from holdfast.components.app.workers import switch_over
+from holdfast.model.contract import Component, Drills, Leading, Membership, Releases, Rules
 
 component = Component(
     name="app",
@@ -24,6 +26,9 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    leading=Leading(
+        roles=(INSTANCE_ROLE,), switchover=switch_over, applies_to=lambda layer: AppOptions.of(layer).single
+    ),
     membership=Membership(data_folders=lambda context: (app_data_dir(context.layer),)),
     rules=Rules(
         check=check, check_references=check_references, weaknesses=weaknesses, files=settings_files, outage=outage

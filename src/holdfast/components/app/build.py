@@ -2,6 +2,7 @@
 
 import shlex
 from collections.abc import Iterator
+from dataclasses import replace
 
 from holdfast.components.app.before_release import before_release_package_parts, before_release_parts
 from holdfast.components.app.containers import (
@@ -37,6 +38,7 @@ from holdfast.components.app.spec import (
     program_path,
     shard_layers_by_variable,
     source_location,
+    web_unit,
     working_dir,
 )
 from holdfast.components.app.units import (
@@ -46,7 +48,7 @@ from holdfast.components.app.units import (
     render_app_unit,
     render_runner_script,
 )
-from holdfast.components.app.workers import restart_timeout_s, worker_parts
+from holdfast.components.app.workers import restart_timeout_s, single_target_name, worker_parts
 from holdfast.components.app.writable import scratch_folders
 from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.egress import UntrustedUser
@@ -99,7 +101,9 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     if mail_mode_of(spec, layer):
         needs.append(Need("mail", scope="here"))
     health_host, is_closed = health_check_host(spec, layer, host), is_awaiting_import(spec, layer)
-    terms = HttpTerms(options.health, health_host, options.domains, options.path, is_closed, options.page_cache_s)
+    terms = HttpTerms(
+        options.health, health_host, options.domains, options.path, is_closed, options.page_cache_s, options.single
+    )
     return Declaration(
         # The port is unauthenticated: the application trusts the headers in which the edge describes the visitor.
         offers=(Offer(terms, port_of(layer), unauthenticated=True), *_backup_offers(spec, layer, host)),
@@ -187,10 +191,18 @@ def _web_unit_parts(context: Context) -> Iterator[Part]:
     layer, options = context.layer, AppOptions.of(context.layer)
     title = "The application" if layer.name == "app" else f"The application {layer.name}"
     # A web server may exit while its database is down. It is restarted after a short delay, because visitors wait.
-    role = UnitRole(f"{title} (by Holdfast)", stop_s=10, max_restart_delay="10s")
+    role = UnitRole(f"{title} (by Holdfast)", stop_s=10, max_restart_delay="10s", is_web_server=True)
     command = options.command or ("" if options.image else program_path(layer, "php"))
+    if options.single:
+        instance_role = replace(role, part_of=single_target_name(layer), is_single=True)
+        instance_text = render_app_unit(context, web_unit(layer), command, instance_role)
+        # A restart of the main unit restarts the guard, and with it the instance.
+        yield File(
+            f"/etc/systemd/system/{web_unit(layer)}", instance_text, unit=app_unit(layer), effect=Effect.RESTART
+        )
+        command, role = "true", UnitRole(f"Prepare this host to run {app_name(layer)}", 10, only_prepares=True)
     yield systemd_unit(app_unit(layer), render_app_unit(context, app_unit(layer), command, role))
-    yield ports_drop_in(context, app_unit(layer))
+    yield ports_drop_in(context, web_unit(layer))
     yield File(program_path(layer, "ended"), render(__package__, "ended.sh.j2", name=app_name(layer)), mode=0o755)
     sharing_check = sharing_check_command(context)
     checks = [shlex.join(argv) for argv in (mount_point_check(context.spec, layer), sharing_check) if argv]

@@ -123,6 +123,17 @@ def container_command(context: Context, name: str, command: str) -> str:
     return " ".join((PODMAN, "run", *container_options(context), *map(shlex.quote, arguments)))
 
 
+def unpack_command(layer: Layer) -> str:
+    """Return the command line that unpacks the live image, so that its first container starts at once.
+
+    It creates a container that never runs. That container also keeps the image from being pruned.
+    """
+    first_id, _ = container_id_range(layer)
+    id_maps = " ".join(f"--{kind}=0:{first_id}:{IDS_PER_APP}" for kind in ("uidmap", "gidmap"))
+    options = f"--quiet --replace --network=none --image-volume=ignore --entrypoint=/none {id_maps}"
+    return f"{PODMAN} create {options} --name={app_name(layer)} oci:{current_release(layer)}"
+
+
 def nosymfollow_mount(layer: Layer) -> str:
     """Return the path at which `app_data_dir` is mounted with ``nosymfollow``."""
     return f"{SAFE_MOUNT_ROOT}/{app_name(layer)}/volume"

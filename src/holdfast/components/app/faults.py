@@ -31,8 +31,9 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of an application."""
     hosts = {context.host.name for context in contexts}
     layer = contexts[0].layer
-    if AppOptions.of(layer).image or AppOptions.of(layer).php:
-        # The fault limits only the unit's main process. In a container or a PHP site, other processes do the work.
+    options = AppOptions.of(layer)
+    if options.image or options.php or options.single:
+        # The fault limits only the main unit's main process. In these applications, other processes do the work.
         return ()
     return (
         Fault(

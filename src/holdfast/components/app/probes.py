@@ -3,12 +3,29 @@
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from holdfast.components.app.readings import read_health, read_page, read_single_workers, read_worker_states
-from holdfast.components.app.spec import DEFAULT_HEALTH_PATH, AppOptions, app_unit, health_check_host, port_of
+from holdfast.components.app.readings import (
+    read_health,
+    read_instance,
+    read_page,
+    read_single_workers,
+    read_worker_states,
+)
+from holdfast.components.app.spec import (
+    DEFAULT_HEALTH_PATH,
+    AppOptions,
+    app_unit,
+    health_check_host,
+    port_of,
+    web_unit,
+)
 from holdfast.components.app.workers import guard_command, guard_unit_name, workers_by_unit
 from holdfast.model.component import Context
-from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, Reading, command, http_request
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Call, Probe, Reading, command, http_request
+from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Layer
+
+# Asking the dcs may take two seconds while one of its hosts is down.
+INSTANCE_TIMEOUT_S = LOCAL_REQUEST_TIMEOUT_S + 3
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -20,6 +37,8 @@ def probes(context: Context) -> tuple[Probe, ...]:
     http_probes = [_http_probe(context, "health", options.health, read_health)]
     if options.php and options.health == DEFAULT_HEALTH_PATH:
         http_probes.append(_http_probe(context, "page", f"{options.path}/", read_page))
+    if options.single:
+        return (_instance_probe(context, http_probes[-1]),)
     return (*http_probes, *_worker_probes(context.layer))
 
 
@@ -31,6 +50,24 @@ def _http_probe(context: Context, probe_name: str, path: str, reader: Callable[.
     read = partial(reader, host_header=host_header, path=path)
     request = http_request(url, headers=headers)
     return Probe(probe_name, request, read, (app_unit(context.layer),), LOCAL_REQUEST_TIMEOUT_S)
+
+
+def _instance_probe(context: Context, web_probe: Probe) -> Probe:
+    """Return the probe of an application with the option ``single``. It includes ``web_probe``.
+
+    As two probes, they could see a starting instance once as absent and once as present, and take it for healthy.
+    """
+    layer = context.layer
+    options = {
+        "settings_file": guard_command(layer)[1],
+        "gate_file": IN_CHARGE if context.spec.sites else "",
+        "collector": web_probe.collect.function.partition(":")[2],
+        "options": web_probe.collect.options,
+    }
+    collect = Call(f"{__package__}.service.single:collect_instance", options)
+    units = (web_unit(layer), app_unit(layer), guard_unit_name(layer))
+    read = partial(read_instance, web_probe=web_probe.name, **getattr(web_probe.read, "keywords", {}))
+    return Probe("instance", collect, read, units, INSTANCE_TIMEOUT_S)
 
 
 def _worker_probes(layer: Layer) -> Iterator[Probe]:

@@ -6,9 +6,11 @@ from dataclasses import replace
 from typing import Any
 from urllib.parse import urlsplit
 
-from holdfast.model.probes import Answer, Output, Reading, State
+from holdfast.model.probes import Answer, Output, Reading, State, merge_readings
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
+# The role of the host that runs an application with the option ``single``.
+INSTANCE_ROLE = "instance"
 # How many characters of an error response are quoted.
 _QUOTED_CHARS_MAX = 200
 # A job that starts this long after its scheduled time is late.
@@ -81,6 +83,28 @@ def read_single_workers(output: Output) -> Reading:
         return Reading(State.DEGRADED, reason=reason)
     if not status["here"]:
         return Reading(State.OK)
+    return _read_lock_holder(status)
+
+
+def read_instance(answer: Answer, web_probe: str, **arguments: str) -> Reading:
+    """Read the answer of `collect_instance` in `service/single.py`.
+
+    ``web_probe`` names the probe whose reader judges the web server's part, with ``arguments``.
+    A host that does not run the instance is healthy if it could take over.
+    """
+    if answer["guard"] != "active":
+        return Reading(State.DEGRADED, reason=f"it cannot run the instance: its guard is {answer['guard']}")
+    if not answer["host"]:
+        return Reading(State.STARTING, reason="no host runs the instance; one takes over within 15 s")
+    if not answer["here"]:
+        warning = f"the instance kept exiting on this host, and has moved to {answer['host']}"
+        return Reading(State.OK, role="standby", warnings={Code.INSTANCE_MOVED: warning} if answer["gave_up"] else {})
+    read_response = {"health": read_health, "page": read_page}[web_probe]
+    web_server = read_response(answer["health"], **arguments) if "health" in answer else Reading(State.OK)
+    return replace(merge_readings((web_server, _read_lock_holder(answer))), role=INSTANCE_ROLE)
+
+
+def _read_lock_holder(status: Mapping[str, Any]) -> Reading:
     problems, warnings = "; ".join(_stopped_workers(status["units"])), by_code(_job_warnings(status["jobs"]))
     # "busy" says how long a restart waits for each running job.
     waits_s = {f"job {name}": float(limit_s) for name, limit_s in status.get("busy", {}).items()}

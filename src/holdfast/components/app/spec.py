@@ -168,6 +168,11 @@ class AppOptions(ApplicationOptions):
         description="Environment variables that each get a generated secret, the same on every host, such as an "
         "initial password or a session key.",
     )
+    single: bool = Field(
+        default=False,
+        description="If true, the application and its workers run on one host at a time, and another host takes over "
+        "when that one fails. For programs that cannot run several times on the same data.",
+    )
     workers: dict[WorkerName, Worker] = Field(default_factory=dict, description="Background workers.")
     schedule: dict[WorkerName, Job] = Field(default_factory=dict, description="Scheduled jobs.")
     packages: tuple[PackageName, ...] = Field(default=(), description="Further Debian packages to install.")
@@ -223,8 +228,8 @@ class AppOptions(ApplicationOptions):
 
     @property
     def needs_dcs(self) -> bool:
-        """Whether the application needs a lock in the dcs, which is the case if it has jobs or single workers."""
-        return bool(self.schedule) or any(worker.single for worker in self.workers.values())
+        """Whether the application needs a lock in the dcs, because some of its programs run on one host only."""
+        return self.single or bool(self.schedule) or any(worker.single for worker in self.workers.values())
 
     @property
     def queues_jobs(self) -> bool:
@@ -255,6 +260,11 @@ def program_path(layer: Layer, name: str) -> str:
 def app_unit(layer: Layer) -> str:
     """Return the systemd unit of an application."""
     return f"{app_name(layer)}.service"
+
+
+def web_unit(layer: Layer) -> str:
+    """Return the systemd unit of an application's web server. It differs from `app_unit` only with ``single``."""
+    return f"{app_name(layer)}-instance.service" if AppOptions.of(layer).single else app_unit(layer)
 
 
 def app_data_dir(layer: Layer) -> str:

@@ -8,8 +8,10 @@ from holdfast.components.app.containers import (
     container_command,
     container_options,
     nosymfollow_mount,
+    unpack_command,
     volume_check_command,
 )
+from holdfast.components.app.instance import permit_file
 from holdfast.components.app.php import SOCKET_DIR, php_mounts
 from holdfast.components.app.recipes import DEPENDENCY_BIN_DIRS
 from holdfast.components.app.shared_folders import folder_wait_program, merge_command
@@ -71,8 +73,10 @@ class UnitRole:
 
     - ``stop_s``: how long the program may take to exit after SIGTERM.
     - ``max_restart_delay``: the longest delay before a program that keeps exiting is restarted.
-    - ``part_of``: the unit with which a worker or job stops; "" for the web server.
+    - ``part_of``: the unit with which this one stops; "" for the application's main unit.
     - ``is_single``: whether the program runs on only one host at a time.
+    - ``is_web_server``: whether the program answers the edge's requests.
+    - ``only_prepares``: whether the unit only prepares its host for a single instance, and keeps no process.
     - ``job``, ``record_command``: the name of a job, and the command that records its runs.
     """
 
@@ -81,6 +85,8 @@ class UnitRole:
     max_restart_delay: str = "1min"
     part_of: str = ""
     is_single: bool = False
+    is_web_server: bool = False
+    only_prepares: bool = False
     job: str = ""
     record_command: str = ""
 
@@ -90,7 +96,8 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
     layer, source = context.layer, context.spec.sources.get(context.layer.name)
     bin_dirs = DEPENDENCY_BIN_DIRS if source and split_release_name(source.digest)[1] else ()
     container = name.removesuffix(".service") if AppOptions.of(layer).image else ""
-    command = container_command(context, container, command) if container else command
+    if container:
+        command = unpack_command(layer) if role.only_prepares else container_command(context, container, command)
     if context.spec.sites and role.part_of:
         # `GATE_PROGRAM` delays a worker or job until its site is in charge. With ``is_single``, it also waits for
         # the other site's instance to stop. A web server needs no gate: the standby site gets no requests.
@@ -109,6 +116,8 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
         mount_units=[binding.offer.terms.unit for binding in context.bindings_of(SharedFolderTerms)],
         merge_command=merge_command(context),
         socket_dir=SOCKET_DIR if AppOptions.of(layer).php else "",
+        permit_file=permit_file(layer),
+        drain_program=program_path(layer, "drain"),
         exit_hook=program_path(layer, "ended"),
         sites=context.spec.sites,
         in_charge=IN_CHARGE,

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from holdfast.components.app.build import database_account
 from holdfast.components.app.command_check import command_weaknesses
 from holdfast.components.app.environment import REFERENCE
+from holdfast.components.app.instance import TAKEOVER_S
 from holdfast.components.app.spec import NO_DATABASE, AppOptions, cache_layers_by_variable, port_of
 from holdfast.model.component import Context
 from holdfast.model.fields import quote_input
@@ -94,7 +95,7 @@ def is_for_development(name: str, value: str) -> bool:
 
 def session_remedy(spec: Spec, layer: Layer) -> str:
     """Return the steps that make all hosts of a PHP site share its sessions, or "" if they already do."""
-    if len(layer.hosts) < 2 or cache_layers_by_variable(spec, layer):
+    if len(layer.hosts) < 2 or AppOptions.of(layer).single or cache_layers_by_variable(spec, layer):
         return ""
     chosen_cache, caches = AppOptions.of(layer).cache, spec.of_kind("cache")
     steps = [f"remove `cache: {chosen_cache}`"] if chosen_cache else []
@@ -111,7 +112,7 @@ def outage(context: Context, loss: Loss) -> Outage:
     Any remaining host can serve visitors, but files that are not shared are lost with their host.
     """
     options = AppOptions.of(context.layer)
-    if not loss.surviving_hosts:
+    if not loss.surviving_hosts or (options.single and "lock" in loss.missing_kinds):
         has_others = len(context.spec.of_kind("app")) > 1
         effect = f"application {context.layer.name} does not answer" if has_others else "no application answers"
         return Outage(UNTIL_REPAIRED, effect)
@@ -120,6 +121,8 @@ def outage(context: Context, loss: Loss) -> Outage:
         return Outage(
             UNTIL_REPAIRED, "files that are not shared are missing", "files in no backup yet", Impact.UPLOADS
         )
+    if options.single and len(loss.surviving_hosts) < len(context.peers):
+        return Outage(TAKEOVER_S, f"application {context.layer.name} may have to start on another host")
     return NO_OUTAGE
 
 
@@ -136,7 +139,11 @@ def _check_image_tag(_spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
 
 def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     options = AppOptions.of(layer)
-    mistakes = (*_VARIABLE_MISTAKES, *_MULTI_HOST_MISTAKES) if len(layer.hosts) > 1 else _VARIABLE_MISTAKES
+    mistakes = (
+        (*_VARIABLE_MISTAKES, *_MULTI_HOST_MISTAKES)
+        if len(layer.hosts) > 1 and not options.single
+        else _VARIABLE_MISTAKES
+    )
     for name, value in options.environment.items():
         for pattern, harm, remedy in mistakes:
             if re.fullmatch(pattern, f"{name}={value}", re.IGNORECASE):

@@ -1,13 +1,14 @@
 """An application's background programs: workers on every host or on one at a time, and scheduled jobs.
 
-A *single* worker (one with the option ``single: true``) runs on only one host at a time, and so do jobs. All of them
-belong to one systemd target. Each host runs a *guard* (`service/single.py`), and the guard that holds a lock in the
-dcs starts that target.
+A *single* worker (one with the option ``single: true``) runs on only one host at a time, and so do jobs. So do the
+web server and all workers of an application with that option. All of them belong to one systemd target. Each host
+runs a *guard* (`service/single.py`), and the guard that holds a lock in the dcs starts that target.
 """
 
 import json
 from collections.abc import Iterator
 
+from holdfast.components.app.instance import instance_parts, instance_settings, move_task
 from holdfast.components.app.spec import (
     AppOptions,
     Worker,
@@ -15,6 +16,7 @@ from holdfast.components.app.spec import (
     app_unit,
     is_awaiting_import,
     program_path,
+    web_unit,
     working_dir,
 )
 from holdfast.components.app.units import UnitRole, ports_drop_in, render_app_unit
@@ -23,6 +25,7 @@ from holdfast.model.fields import duration_seconds
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value_mark
 from holdfast.model.programs import code_digest_file, launcher_file
 from holdfast.model.spec import Layer
+from holdfast.model.task import Task
 from holdfast.model.templates import render
 from holdfast.model.terms import LockTerms
 
@@ -35,8 +38,12 @@ RESTART_S = 120
 
 def workers_by_unit(layer: Layer, *, single: bool) -> dict[str, Worker]:
     """Return either the single workers or the workers that run on every host, by the name of their unit."""
-    workers = AppOptions.of(layer).workers.items()
-    return {f"{app_name(layer)}-worker-{name}.service": worker for name, worker in workers if worker.single == single}
+    options = AppOptions.of(layer)
+    return {
+        f"{app_name(layer)}-worker-{name}.service": worker
+        for name, worker in options.workers.items()
+        if (worker.single or options.single) == single
+    }
 
 
 def _job_unit(layer: Layer, name: str, unit_type: str = "service") -> str:
@@ -56,6 +63,11 @@ def single_target_name(layer: Layer) -> str:
 def guard_command(layer: Layer) -> tuple[str, str]:
     """Return the command that runs the guard: the path of its program, and the path of its settings."""
     return program_path(layer, "single"), f"/etc/holdfast/{app_name(layer)}-single/settings.json"
+
+
+def switch_over(context: Context, target_host: str) -> Task:
+    """Return the task that moves the instance of an application with the option ``single``; see `move_task`."""
+    return move_task(context, guard_command(context.layer), target_host)
 
 
 def restart_timeout_s(layer: Layer) -> float:
@@ -101,8 +113,9 @@ def _guard_parts(context: Context) -> Iterator[Part]:
     yield Directory(folder, mode=0o700)
     yield from _certificates(context.host.name, f"{folder}/tls")
 
-    workers = workers_by_unit(layer, single=True)
-    services = [*workers, *(_job_unit(layer, name) for name in jobs)]
+    is_single = AppOptions.of(layer).single
+    daemons = [*((web_unit(layer),) if is_single else ()), *workers_by_unit(layer, single=True)]
+    services = [*daemons, *(_job_unit(layer, name) for name in jobs)]
     # The guard tries the broker (the server of the lock) on its own host first.
     brokers = sorted(context.bindings_of(LockTerms), key=lambda broker: broker.host != context.host)
     settings = {
@@ -117,18 +130,23 @@ def _guard_parts(context: Context) -> Iterator[Part]:
             for name, job in jobs.items()
         },
     }
+    if is_single:
+        settings["instance"] = instance_settings(layer, guard_unit)
+        yield from instance_parts(context)
     yield File(settings_path, json.dumps(settings, indent=1) + "\n", unit=guard_unit, effect=Effect.RESTART)
 
     def render_unit(unit: str, template: str, **values: object) -> File:
         return _guarded_unit_file(layer, unit, render(__package__, template, name=app_name(layer), **values))
 
     timers = {name: _job_unit(layer, name, "timer") for name in jobs}
-    yield render_unit(target, "single.target.j2", guard=guard_unit, units=[*workers, *timers.values()])
+    yield render_unit(target, "single.target.j2", guard=guard_unit, units=[*daemons, *timers.values()])
     for name, job in jobs.items():
         yield render_unit(timers[name], "job.timer.j2", job=name, at=job.at, target=target)
     release = working_dir(layer) if layer.name in context.spec.sources else ""
     command = f"{program} {settings_path}"
-    yield render_unit(guard_unit, "single.service.j2", release=release, command=command, units=services)
+    yield render_unit(
+        guard_unit, "single.service.j2", release=release, command=command, units=services, is_single=is_single
+    )
     verify = ("systemd-analyze", "calendar", *(job.at for job in jobs.values())) if jobs else ()
     yield Unit(guard_unit, verify=verify, timeout_s=restart_timeout_s(layer))
 

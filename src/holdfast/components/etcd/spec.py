@@ -86,4 +86,4 @@ def outage(context: Context, loss: Loss) -> Outage:
 def _describe_clients(spec: Spec) -> str:
     """Return a phrase for the services that cannot fail over without a dcs."""
     has_database = any(layer.kind == "database" for layer in _client_layers(spec))
-    return "the database" if has_database else "single workers and jobs"
+    return "the database" if has_database else "single applications, workers and jobs"

@@ -114,7 +114,7 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offer the mounted folder to applications on the same host, and open the servers' ports to all members."""
     has_brick = host.name in layer.hosts
     ports = (PORT, BRICK_PORT, WITNESS_PORT) if has_brick else ()
-    terms = SharedFolderTerms(MOUNT_UNIT, bulk_load=(BRICK_PROGRAM, "load"))
+    terms = SharedFolderTerms(MOUNT_UNIT, bulk_load=(BRICK_PROGRAM, "load"), ports=(BRICK_PORT,))
     if has_brick:
         brick, check_copy_argv = f"{BRICKS}/{layer.name}", (BRICK_PROGRAM, "current")
         terms = replace(terms, local_copy=brick, mount_point=mount_point(layer.name), check_copy_argv=check_copy_argv)

@@ -60,7 +60,8 @@ def _unavailable_web_servers(rows: Sequence[dict[str, str]]) -> str:
     return ", ".join(
         f"{row['pxname'].removeprefix('web_')} on {row['svname']}"
         for row in rows
-        if row["pxname"].startswith("web_") and row["svname"] != "BACKEND" and not _is_up(row["status"])
+        if row["pxname"].startswith("web_") and row["bck"] == "0" and row["svname"] != "BACKEND"
+        if not _is_up(row["status"])
     )
 
 

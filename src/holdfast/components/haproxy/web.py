@@ -43,6 +43,7 @@ class Application:
     - ``health``, ``health_host``: the path and the Host header of its health check.
     - ``servers``: its servers, by the names that `servers_by_name` gives them.
     - ``local_server``: its server on this host, or None.
+    - ``is_single``: whether only one of its servers runs at a time.
     """
 
     name: str
@@ -50,6 +51,7 @@ class Application:
     health_host: str
     servers: dict[str, Binding[HttpTerms]]
     local_server: Binding[HttpTerms] | None
+    is_single: bool
 
 
 def place(spec: Spec) -> tuple[str, ...]:
@@ -97,7 +99,8 @@ def _application(context: Context, app: str) -> Application:
     servers = {name: binding for name, binding in servers_by_name(context).items() if binding.server.component == app}
     local_server = next((server for server in servers.values() if server.host == context.host), None)
     terms = (local_server or next(iter(servers.values()))).offer.terms
-    return Application(app, escape_marks(terms.health), escape_marks(terms.health_host), servers, local_server)
+    health, health_host = escape_marks(terms.health), escape_marks(terms.health_host)
+    return Application(app, health, health_host, servers, local_server, terms.is_single)
 
 
 def drain(context: Context, server: Member) -> Drain | None:

@@ -1,14 +1,19 @@
-"""app-single SETTINGS [began JOB | ended JOB | status]: the guard that runs single workers and jobs on one host.
+"""app-single SETTINGS [SUBCOMMAND]: the guard that runs an application's single programs on one host.
 
-A *single* worker must run on only one host at a time, like a scheduled job. The guards of all hosts compete for one
-lock in the dcs, which they reach through services called *brokers*.
+Single workers, scheduled jobs, and the web server of an application with the option ``single`` must run on only one
+host at a time. The guards of all hosts compete for one lock in the dcs, which they reach through services called
+*brokers*.
 
-The guard that holds the lock starts a systemd target, which contains all single workers and the timers of the jobs.
-It then keeps renewing the lock's lease. If it cannot, it kills these programs long before the lease expires. Only
-after the expiry can another guard start them, so they never run on two hosts at once.
+The guard that holds the lock starts a systemd target, which contains all those programs and the timers of the jobs.
+It then keeps renewing the lock's lease. If it cannot, it kills these programs before the lease expires. Only after
+the expiry can another guard start them. `instance.py` has the stricter rules for a web server.
 
-Without a subcommand, the program runs the guard. A job's unit calls ``began`` and ``ended`` to record each run in the
-dcs. ``status`` prints the JSON that the probe reads.
+Without a subcommand, the program runs the guard. The subcommands are:
+
+- ``began JOB``, ``ended JOB``: record a run of a job in the dcs.
+- ``status``: print the JSON that the probe reads.
+- ``fence``: kill the programs; systemd runs it whenever the guard has exited.
+- ``move [HOST]``: hand the lock to that host, or to any other.
 """
 
 import json
@@ -21,133 +26,48 @@ import time
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, NamedTuple
 
-from holdfast.host import commands, records
-from holdfast.host.dcs import DcsError, DcsGateway
+from holdfast.components.app.service.guard_base import GuardSettings, JsonObject, LockStore, log, systemctl
+from holdfast.components.app.service.instance import LockPolicy, choose_policy, has_failed_recently, move_instance
+from holdfast.host import collectors, commands, records
+from holdfast.host.dcs import DcsError
+from holdfast.host.errors import HostError
 from holdfast.host.notify import notify
-from holdfast.host.peers import client_tls_context
-from holdfast.host.waiting import FOREVER
-from holdfast.model.stored_keys import stored_keys
 
-JsonObject = dict[str, Any]
-# The lifetime of the lease, and the interval between renewals.
-LEASE_S, RENEW_S = 10, 2.0
+# The interval between renewals of the lease, and the shorter one after a failed attempt.
+RENEW_S, RETRY_S = 2.0, 0.5
 # All units are killed if no renewal has succeeded for this long. This leaves a margin before the lease expires,
 # because an attempt to renew takes up to `REQUEST_TIMEOUT_S` for each broker.
 FENCE_AFTER_S = 5.0
-# How often a guard that does not hold the lock tries to take it.
-POLL_S = 2.0
-REQUEST_TIMEOUT_S, CALENDAR_TIMEOUT_S = 0.6, 60.0
-# Taking the lock gets a longer timeout: it needs two disk writes in the dcs, and if the response is missed, the lock
-# stays taken until the lease ends.
-TAKE_TIMEOUT_S = 2.0
+CALENDAR_TIMEOUT_S = 60.0
 # The unit properties that `read_status` reports.
 UNIT_PROPERTIES = "Id,ActiveState,SubState,NRestarts,ExecMainStatus"
 # The result that is recorded for a job which was stopped before it finished, by a release or another restart.
 STOPPED = "stopped"
 
 
-@stored_keys(calendar="at")
-class Job(NamedTuple):
-    """A scheduled job: its calendar expression, its unit, and how long a restart waits for it."""
-
-    calendar: str
-    unit: str
-    stop_within_s: int
-
-
-@stored_keys(tls_dir="tls")
-class GuardSettings(NamedTuple):
-    """The guard's settings.
-
-    - ``lock``: the name of the lock.
-    - ``tls_dir``: the folder with the guard's certificates.
-    - ``endpoints``: the addresses of the brokers.
-    - ``target``: the systemd target that groups the ``units`` that run on one host only.
-    """
-
-    lock: str
-    host: str
-    tls_dir: str
-    endpoints: list[str]
-    target: str
-    units: list[str]
-    jobs: dict[str, Job]
-
-
-class LockStore:
-    """The application's lock and job records in the dcs, accessed through the brokers: see `LockTerms`."""
-
-    def __init__(self, settings: GuardSettings) -> None:
-        # Certificates are read again for each connection.
-        self._brokers = DcsGateway(
-            settings.endpoints, "", lambda: client_tls_context(settings.tls_dir), timeout_s=REQUEST_TIMEOUT_S
-        )
-        self._lock = settings.lock
-
-    def take(self) -> str:
-        """Take the lock and return its lease, or "" if another host holds it. Raises DcsError."""
-        if self.read("host"):
-            return ""
-        # A broker that fails moves to the end of the list, so the first one is the one that has just answered.
-        broker = DcsGateway(self._brokers.endpoints[:1], "", self._brokers.context, timeout_s=TAKE_TIMEOUT_S)
-        return str(broker.post("/take", {"lock": self._lock, "lease_s": LEASE_S})["lease"])
-
-    def renew(self, lease: str) -> bool:
-        """Renew a lease; return False when it has ended. Raises DcsError."""
-        return bool(self._post("/renew", lease=lease)["held"])
-
-    def release(self, lease: str) -> None:
-        """End a lease. Raises DcsError."""
-        self._post("/release", lease=lease)
-
-    def read(self, name: str) -> str:
-        """Return the text stored under a name, or "" if there is none. Raises DcsError."""
-        return str(self._post("/read", name=name)["text"])
-
-    def write(self, name: str, text: str) -> None:
-        """Store a text under a name. Raises DcsError."""
-        self._post("/write", name=name, text=text)
-
-    def _post(self, path: str, **fields: str) -> JsonObject:
-        return self._brokers.post(path, {"lock": self._lock} | fields)
-
-
-def systemctl(*arguments: str) -> str:
-    """Run systemctl and return its stdout, even if it fails.
-
-    Raises HostError only if systemctl cannot be started. The guard then exits, and systemd kills the guarded units.
-    """
-    # No timeout: `systemctl stop` waits for a running job, and systemd's watchdog ends a guard that hangs.
-    result = commands.systemctl(*arguments, timeout_s=FOREVER)
-    return result.stdout_or_raise() if result.exit_code == commands.NOT_FOUND else result.stdout
-
-
-def log(text: str) -> None:
-    """Print a line at once. Under systemd it goes to the journal."""
-    print(text, flush=True)
-
-
 def watch(settings: GuardSettings) -> None:
     """Take the lock whenever it is free, until this service stops."""
     store, stop_requested = LockStore(settings), threading.Event()
+    policy = choose_policy(settings, store)
     signal.signal(signal.SIGTERM, lambda *_: stop_requested.set())
     # Kill whatever a previous guard left running: another host may have taken over already.
-    systemctl("kill", "--signal=KILL", *settings.units)
-    systemctl("stop", settings.target)
+    kill_units(settings, policy)
     notify("READY=1")
     while not stop_requested.is_set():
         notify("WATCHDOG=1")
         with suppress(DcsError):
-            if lease := store.take():
-                hold_lease(store, settings, lease, stop_requested)
-        stop_requested.wait(POLL_S)
+            if policy.may_take() and (lease := store.take(policy.lease_s)):
+                hold_lease(store, settings, policy, lease, stop_requested)
+        stop_requested.wait(policy.poll_s)
 
 
-def hold_lease(store: LockStore, settings: GuardSettings, lease: str, stop_requested: threading.Event) -> None:
-    """Run the single workers and jobs for as long as the lease is held. Raises DcsError only before they start."""
+def hold_lease(
+    store: LockStore, settings: GuardSettings, policy: LockPolicy, lease: str, stop_requested: threading.Event
+) -> None:
+    """Run the single programs for as long as the lease is held. Raises DcsError only while none of them runs."""
     overdue_units = find_overdue_jobs(store, settings)
+    policy.prepare()
     # Renew the lease before starting anything. Taking the lock and reading the job records may have taken so long
     # that the lease has expired, or would expire before this guard could kill the programs again.
     notify("WATCHDOG=1")
@@ -155,24 +75,50 @@ def hold_lease(store: LockStore, settings: GuardSettings, lease: str, stop_reque
     if not store.renew(lease) or time.monotonic() - renewed_at > FENCE_AFTER_S:
         log("cannot renew the lease in time: starting nothing")
         return
-    log("this host runs the single workers and jobs now")
+    policy.permit_start(renewed_at)
+    log("this host holds the lock now, and starts the single programs")
     systemctl("start", "--no-block", settings.target, *overdue_units)
-    while not stop_requested.wait(RENEW_S):
+    if reason := keep_renewing(store, policy, lease, renewed_at, stop_requested):
+        log(f"{reason}: killing the single programs before another host takes over")
+    else:
+        systemctl("stop", settings.target, *settings.units)
+    kill_units(settings, policy)
+    policy.choose_successor()
+    store.release(lease)
+
+
+def keep_renewing(
+    store: LockStore, policy: LockPolicy, lease: str, renewed_at: float, stop_requested: threading.Event
+) -> str:
+    """Renew the lease until the service is stopped (returns ""), or the programs must be killed (returns why).
+
+    ``renewed_at`` is the monotonic time at which the last successful renewal was requested.
+    """
+    delay_s = RENEW_S
+    while not stop_requested.wait(delay_s):
         notify("WATCHDOG=1")
         requested_at = time.monotonic()
         try:
-            renewed_at = requested_at if store.renew(lease) else 0.0
+            if not store.renew(lease):
+                return "the lease has expired"
+            if reason := policy.extend(requested_at):
+                return reason
+            renewed_at, delay_s = requested_at, RENEW_S
         except DcsError as error:
             log(str(error))
+            delay_s = RETRY_S
         if time.monotonic() - renewed_at > FENCE_AFTER_S:
-            log("cannot renew the lease: killing the single workers and jobs before another host takes over")
-            systemctl("stop", "--no-block", settings.target)
-            systemctl("kill", "--signal=KILL", *settings.units)
-            systemctl("stop", settings.target, *settings.units)
-            return
+            return "cannot renew the lease"
+    return ""
+
+
+def kill_units(settings: GuardSettings, policy: LockPolicy) -> None:
+    """Kill the single programs, and return when they are gone."""
+    # Stop first, so that systemd does not restart a program that has been killed.
+    systemctl("stop", "--no-block", settings.target)
+    systemctl("kill", "--signal=KILL", *settings.units)
     systemctl("stop", settings.target, *settings.units)
-    with suppress(DcsError):
-        store.release(lease)
+    policy.clean_up()
 
 
 def find_overdue_jobs(store: LockStore, settings: GuardSettings) -> list[str]:
@@ -258,19 +204,48 @@ def read_status(settings: GuardSettings) -> JsonObject:
     return {"host": host, "here": host == settings.host, "units": unit_states, "jobs": jobs, "busy": running_jobs}
 
 
-def main() -> None:
-    """Run the subcommand given on the command line."""
-    settings = records.parse(GuardSettings, Path(sys.argv[1]).read_text())
-    if sys.argv[2:3] == ["status"]:
+def collect_instance(settings_file: str, gate_file: str, collector: str, options: JsonObject) -> JsonObject:
+    """Collect the health of an application with the option ``single``. Raises HostError, OSError.
+
+    Returns the keys of `read_status`, and ``guard`` (its unit's state) and ``gave_up``. On the host that holds the
+    lock, ``health`` is the answer of the function ``collector`` of `host/collectors.py`, called with ``options``.
+    That key is absent if ``gate_file`` is given but missing: the instance then waits for its site to be in charge.
+    """
+    settings = records.read(GuardSettings, Path(settings_file))
+    if not settings.instance:
+        raise HostError("this host is not set up for a single instance yet")
+    try:
+        status = read_status(settings)
+    except DcsError as error:
+        raise HostError(str(error)) from error
+    status["guard"] = systemctl("is-active", settings.instance.guard_unit).strip()
+    status["gave_up"] = has_failed_recently(settings.instance)
+    if status["here"] and (not gate_file or Path(gate_file).exists()):
         try:
+            status["health"] = getattr(collectors, collector)(**options)
+        except (HostError, OSError) as error:
+            status["health"] = {"error": str(error)}
+    return status
+
+
+def main(settings_file: str, *arguments: str) -> None:
+    """Run the subcommand given on the command line. Raises DcsError, HostError."""
+    settings = records.read(GuardSettings, Path(settings_file))
+    match arguments:
+        case []:
+            watch(settings)
+        case ["status"]:
             log(json.dumps(read_status(settings)))
-        except DcsError as error:
-            sys.exit(str(error))
-    elif len(sys.argv) > 2:
-        record_job_event(settings, sys.argv[2], sys.argv[3])
-    else:
-        watch(settings)
+        case ["fence"]:
+            kill_units(settings, choose_policy(settings, LockStore(settings)))
+        case ["move", *successor]:
+            move_instance(settings, "".join(successor))
+        case [event, job]:
+            record_job_event(settings, event, job)
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        main(*sys.argv[1:])
+    except DcsError as dcs_error:
+        sys.exit(str(dcs_error))

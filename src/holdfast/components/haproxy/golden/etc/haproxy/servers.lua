@@ -70,7 +70,8 @@ local function update_servers()
   for _, entry in ipairs(servers) do
     local host = hosts[entry.host]
     local out = host.unwell:find(" " .. entry.application .. ":", 1, true) ~= nil or file_exists(MARKS .. entry.name)
-    if out ~= entry.out then
+    -- The backup servers of a single instance stay in use: they hold its requests.
+    if out ~= entry.out and not entry.name:find(":backup$") then
       entry.out = out
       entry.server[out and "set_maint" or "set_ready"](entry.server)
     end

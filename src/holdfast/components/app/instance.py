@@ -1,0 +1,89 @@
+"""An application with the option ``single``: its web server, the *instance*, runs on one host at a time.
+
+The guard of `workers.py` starts the instance, and `service/instance.py` fences and moves it. The application's main
+unit then only prepares its host, so that a takeover is quick.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from holdfast.components.app.readings import INSTANCE_ROLE
+from holdfast.components.app.spec import AppOptions, app_name, container_id_range, port_of, program_path, web_unit
+from holdfast.model.component import Context
+from holdfast.model.member import Member
+from holdfast.model.parts import File, Package, Part
+from holdfast.model.probes import Reading, State
+from holdfast.model.spec import Layer
+from holdfast.model.task import Task, until_role_left
+from holdfast.model.templates import render
+from holdfast.model.terms import SharedFolderTerms
+from holdfast.model.warnings import Code
+
+# The longest time from the loss of the instance's host until another host has started the instance.
+TAKEOVER_S = 15
+# The limit for a planned move, including the graceful stop of workers.
+MOVE_TIMEOUT_S = 900
+
+
+def permit_file(layer: Layer) -> str:
+    """Return the file that exists while this host may run the instance. It is in the guard's runtime directory."""
+    return f"/run/{app_name(layer)}-single/permit"
+
+
+def instance_settings(layer: Layer, guard_unit: str) -> dict[str, str]:
+    """Return the guard's `InstanceSettings`."""
+    return {
+        "unit": web_unit(layer),
+        "guard_unit": guard_unit,
+        "fence_file": _fence_file(layer),
+        "fence_table": _table_name(layer, "fence"),
+        "permit_file": permit_file(layer),
+        "failure_file": f"/run/{app_name(layer)}-single.failed",
+    }
+
+
+def _fence_file(layer: Layer) -> str:
+    return f"/etc/holdfast/{app_name(layer)}-single/fence.nft"
+
+
+def _table_name(layer: Layer, purpose: str) -> str:
+    return f"holdfast_{purpose}_{app_name(layer).replace('-', '_')}"
+
+
+def instance_parts(context: Context) -> Iterator[Part]:
+    """Yield the rules of the fence, and the program that drains the instance before it stops."""
+    layer, user = context.layer, app_name(context.layer)
+    users = [f'"{user}"']
+    if AppOptions.of(layer).image:
+        users.append("-".join(map(str, container_id_range(layer))))
+    ports = sorted({port for folder in context.bindings_of(SharedFolderTerms) for port in folder.offer.terms.ports})
+    fence_table, drain_table = _table_name(layer, "fence"), _table_name(layer, "drain")
+    yield from (Package("nftables"), Package("iproute2"))
+    fence_rules = render(__package__, "fence.nft.j2", user=user, users=users, table=fence_table, storage_ports=ports)
+    yield File(_fence_file(layer), fence_rules)
+    drain_script = render(__package__, "drain.sh.j2", user=user, table=drain_table, port=port_of(layer))
+    yield File(program_path(layer, "drain"), drain_script, mode=0o755)
+
+
+def move_task(context: Context, guard_command: tuple[str, ...], target_host: str) -> Task:
+    """Return the task that moves the instance from this member to ``target_host``, or to any other host for ""."""
+    member = context.member
+
+    def select_pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
+        if tuple(until_role_left(member, INSTANCE_ROLE)(readings)):
+            # If the instance has come back, the journal of the host on which it failed has the reason.
+            failed = (other for other, reading in readings.items() if Code.INSTANCE_MOVED in reading.warnings)
+            return tuple(dict.fromkeys((member, *failed)))
+        holders = [other for other, reading in readings.items() if reading.role == INSTANCE_ROLE]
+        if not holders:
+            return (member,) if readings[member].state is State.STARTING else ()
+        return tuple(holder for holder in holders if readings[holder].state is State.DOWN)
+
+    return Task(
+        member,
+        (*guard_command, "move", *filter(None, (target_host,))),
+        f"move the instance from {member.name} to {target_host or 'another host'}",
+        "the old instance ends before the new one starts",
+        "requests wait at the edge until the application has started",
+        select_pending,
+        MOVE_TIMEOUT_S,
+    )

@@ -1,0 +1,185 @@
+"""The guard's rules for an application with the option ``single``, whose web server is called the *instance*.
+
+Two instances on one volume can corrupt it. Killing the old one in time is not enough to prevent that: on a host that
+was frozen, the instance wakes up together with its guard. So the kernel enforces the lease. With every renewal the
+guard moves a deadline in the host's packet filter, the *fence*. Past the deadline the kernel resets the connections
+of the instance and of the shared folder's client, whether or not any process gets to run.
+"""
+
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+from holdfast.components.app.service.guard_base import GuardSettings, InstanceSettings, LockStore, log, systemctl
+from holdfast.host import commands, records
+from holdfast.host.errors import HostError
+from holdfast.host.waiting import FOREVER, wait_until
+
+# The fence closes this long after the last renewal was requested, and so a second before the lease can expire.
+INSTANCE_LEASE_S, DEADLINE_S = 8, 7
+# How long the other guards leave a free lock to the chosen successor.
+SUCCESSOR_GRACE_S = 10.0
+# A host gives up the lock after this many restarts of the instance in a row. It does so at most once in
+# `FAILURE_MEMORY_S`, so that an instance which fails everywhere does not keep moving.
+RESTARTS_MAX, FAILURE_MEMORY_S = 5, 600
+# The name under which a `Handover` is stored in the dcs.
+HANDOVER_NOTE = "handover"
+
+
+class Handover(NamedTuple):
+    """A planned move: the host that releases the lock, and the one that should take it ("" for any other)."""
+
+    previous_host: str = ""
+    successor: str = ""
+
+    def prefers(self, host: str) -> bool:
+        """Return whether a host may take the lock at once."""
+        return host == self.successor if self.successor else host != self.previous_host
+
+
+class LockPolicy:
+    """The rules for single workers and jobs: any host may take the lock, and only the guard enforces the lease.
+
+    ``poll_s`` is how often a guard without the lock tries to take it. Methods that use the dcs raise DcsError.
+    """
+
+    lease_s, poll_s = 10, 2.0
+
+    def __init__(self, store: LockStore) -> None:
+        self._store = store
+
+    def may_take(self) -> bool:
+        """Return whether this host should try to take the lock now."""
+        return not self._store.read("host")
+
+    def prepare(self) -> None:
+        """Do the work in the dcs that follows taking the lock."""
+
+    def permit_start(self, renewed_at: float) -> None:
+        """Let the programs start, under a lease whose renewal was requested at the monotonic time ``renewed_at``."""
+
+    def extend(self, _renewed_at: float) -> str:
+        """Take note of a renewal. Returns the reason if the programs must be killed nevertheless, else ""."""
+        return ""
+
+    def clean_up(self) -> None:
+        """Undo `permit_start`. The programs must have ended."""
+
+    def choose_successor(self) -> None:
+        """Tell the other guards who should take the lock that this host is about to release."""
+
+
+class InstancePolicy(LockPolicy):
+    """The rules for an instance. Methods that change the fence raise HostError, which ends the guard."""
+
+    # Visitors wait during a takeover, so it is quicker than that of workers.
+    lease_s, poll_s = INSTANCE_LEASE_S, 1.0
+
+    def __init__(self, store: LockStore, host: str, settings: InstanceSettings) -> None:
+        super().__init__(store)
+        self._host, self._settings = host, settings
+        self._previous_host, self._is_giving_up = "", False
+        # Monotonic times: when the lock was last seen taken, and when the fence closes.
+        self._seen_taken_at, self._deadline = time.monotonic(), 0.0
+
+    def may_take(self) -> bool:
+        """Return whether the lock is free, and not reserved for another host."""
+        if self._store.read("host"):
+            self._seen_taken_at = time.monotonic()
+            return False
+        is_grace_over = time.monotonic() - self._seen_taken_at > SUCCESSOR_GRACE_S
+        return is_grace_over or read_handover(self._store).prefers(self._host)
+
+    def prepare(self) -> None:
+        """Clear the handover, which would otherwise delay the next failover."""
+        self._previous_host, self._is_giving_up = read_handover(self._store).previous_host, False
+        write_handover(self._store, Handover())
+
+    def permit_start(self, renewed_at: float) -> None:
+        """Set the fence's first deadline, and allow the instance's unit to start."""
+        self._move_deadline(renewed_at)
+        Path(self._settings.permit_file).touch()
+
+    def extend(self, renewed_at: float) -> str:
+        """Move the fence's deadline, unless it has passed or the instance keeps exiting."""
+        # The packet filter counts whole seconds, so the fence may have closed up to a second early.
+        if time.monotonic() > self._deadline - 1:
+            return "the lease was renewed too late, and the instance may have lost its connections"
+        self._move_deadline(renewed_at)
+        if self._keeps_exiting() and not has_failed_recently(self._settings):
+            Path(self._settings.failure_file).touch()
+            self._is_giving_up = True
+            return "the instance keeps exiting on this host"
+        return ""
+
+    def clean_up(self) -> None:
+        """Remove the fence, so that the host's other applications can use the shared folder again."""
+        Path(self._settings.permit_file).unlink(missing_ok=True)
+        commands.run(("nft", "delete", "table", "inet", self._settings.fence_table), FOREVER)
+        self._seen_taken_at = time.monotonic()
+
+    def choose_successor(self) -> None:
+        """Return a failing instance to the host that it came from, and keep one that is only being restarted."""
+        if self._is_giving_up:
+            successor = "" if self._previous_host == self._host else self._previous_host
+            write_handover(self._store, Handover(self._host, successor))
+        elif "restart" in systemctl("list-jobs", "--no-legend", self._settings.guard_unit).split():
+            # A restart loads new settings, which the other hosts may not have yet.
+            write_handover(self._store, Handover(self._host, self._host))
+
+    def _move_deadline(self, renewed_at: float) -> None:
+        self._deadline = renewed_at + DEADLINE_S
+        # A point in time, not a duration: a freeze between this line and the command must not extend the lease.
+        # The wall clock is read first for the same reason.
+        deadline_unix_s = int(time.time() + self._deadline - time.monotonic())
+        argv = ("nft", "--define", f"deadline={deadline_unix_s}", "--file", self._settings.fence_file)
+        # No timeout: systemd's watchdog ends a guard that hangs.
+        commands.output(argv, FOREVER)
+
+    def _keeps_exiting(self) -> bool:
+        lines = systemctl("show", "--property=SubState,NRestarts", self._settings.unit).splitlines()
+        properties = dict(line.partition("=")[::2] for line in lines)
+        return properties.get("SubState") == "auto-restart" and int(properties["NRestarts"]) >= RESTARTS_MAX
+
+
+def choose_policy(settings: GuardSettings, store: LockStore) -> LockPolicy:
+    """Return the rules for the programs that a guard runs."""
+    return InstancePolicy(store, settings.host, settings.instance) if settings.instance else LockPolicy(store)
+
+
+def read_handover(store: LockStore) -> Handover:
+    """Return the planned move; an empty one if there is none, or if the note is unreadable. Raises DcsError."""
+    try:
+        return records.parse(Handover, store.read(HANDOVER_NOTE))
+    except ValueError:
+        return Handover()
+
+
+def write_handover(store: LockStore, handover: Handover) -> None:
+    """Store a planned move. Raises DcsError."""
+    store.write(HANDOVER_NOTE, records.to_json(handover))
+
+
+def has_failed_recently(settings: InstanceSettings) -> bool:
+    """Return whether this host has given up the lock within the last `FAILURE_MEMORY_S`."""
+    failure_file = Path(settings.failure_file)
+    return failure_file.exists() and time.time() - failure_file.stat().st_mtime < FAILURE_MEMORY_S
+
+
+def move_instance(settings: GuardSettings, successor: str) -> None:
+    """Stop the instance gracefully, and leave the lock to ``successor``, or to any other host if that is "".
+
+    Does nothing on a host that does not hold the lock. If no other host takes the lock, this one takes it again.
+    Raises DcsError, HostError.
+    """
+    store = LockStore(settings)
+    if not settings.instance or store.read("host") != settings.host:
+        return
+    write_handover(store, Handover(settings.host, successor))
+    # Not `systemctl restart`, which keeps the instance here.
+    systemctl("stop", settings.instance.guard_unit)
+    commands.systemctl("start", settings.instance.guard_unit).stdout_or_raise()
+    holder = wait_until("a host to take the lock", lambda: store.read("host"), 2 * SUCCESSOR_GRACE_S)
+    if holder == settings.host or successor not in ("", holder):
+        raise HostError(f"{successor or 'another host'} did not take over; `holdfast status` shows why")
+    log(f"the instance starts on {holder}")

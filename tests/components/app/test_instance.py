@@ -1,0 +1,119 @@
+"""An application with `single: true`: its units, its readings, and the guard's decisions."""
+
+import json
+import time
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from holdfast.components.app.service import instance
+from holdfast.components.app.service.guard_base import GuardSettings, InstanceSettings
+from holdfast.components.app.service.instance import Handover, InstancePolicy
+from holdfast.host import records
+from holdfast.model.member import Member
+from holdfast.model.parts import File, Unit
+from holdfast.model.probes import Reading, State, reading_of
+from tests.support.cluster_files import build_design, cluster_file
+
+LAYERS = """\
+  edge: {vip: 10.5.0.100},
+  app: {source: shop, command: python3 -m shop, files: [data], single: true, workers: {mail: {command: mail}}},
+  uploads: {kind: files}
+"""
+TEXT = cluster_file(LAYERS)
+MEMBER = Member("app", "a")
+STATUS = {"host": "a", "here": True, "units": [], "jobs": {}, "guard": "active", "gave_up": False}
+HEALTHY = {"status": 200, "headers": {}, "body": ""}
+
+
+def file_contents() -> dict[str, str]:
+    parts = build_design(TEXT).parts[MEMBER]
+    return {Path(part.path).name: part.content for part in parts if isinstance(part, File)}
+
+
+def test_only_the_guard_starts_the_web_server_and_the_workers() -> None:
+    units = {part.name for part in build_design(TEXT).parts[MEMBER] if isinstance(part, Unit)}
+    assert units == {"app.service", "app-single.service"}
+    contents = file_contents()
+    assert "shop" not in contents["app.service"].partition("ExecStart=")[2].splitlines()[0]
+    assert "[Install]" not in contents["app-instance.service"]
+    settings = records.parse(GuardSettings, contents["settings.json"])
+    assert settings.units == ["app-instance.service", "app-worker-mail.service"]
+    assert settings.instance
+    assert f"ConditionPathExists={settings.instance.permit_file}\n" in contents["app-instance.service"]
+
+
+def test_only_a_single_application_has_a_leader() -> None:
+    assert build_design(TEXT).components["app"].leading.switchover
+    assert not build_design(TEXT.replace("single: true", "single: false")).components["app"].leading.roles
+
+
+def read(**changes: object) -> Reading:
+    design = build_design(TEXT)
+    (probe,) = design.components["app"].probes(design.contexts[MEMBER])
+    return reading_of(probe, STATUS | changes)
+
+
+@pytest.mark.parametrize(
+    ("changes", "state", "role"),
+    [
+        ({"health": HEALTHY}, State.OK, "instance"),
+        ({"health": {"error": "nothing listens"}}, State.DOWN, "instance"),
+        ({"here": False, "host": "b"}, State.OK, "standby"),
+        ({"here": False, "host": ""}, State.STARTING, ""),
+        ({"here": False, "host": "b", "guard": "activating"}, State.DEGRADED, ""),
+    ],
+)
+def test_readings(changes: dict[str, object], state: State, role: str) -> None:
+    assert (read(**changes).state, read(**changes).role) == (state, role)
+
+
+def test_a_move_is_done_once_the_instance_answers_elsewhere() -> None:
+    design, other = build_design(TEXT), Member("app", "b")
+    make_task = design.components["app"].leading.switchover
+    assert make_task
+    pending = make_task(design.contexts[MEMBER], "").pending
+    standby, running = read(here=False, host="b"), read(health=HEALTHY)
+    assert tuple(pending({MEMBER: running, other: standby})) == (MEMBER,)
+    assert tuple(pending({MEMBER: read(here=False, host=""), other: read(here=False, host="")})) == (MEMBER,)
+    assert tuple(pending({MEMBER: standby, other: read(health={"error": "nothing listens"})})) == (other,)
+    assert not tuple(pending({MEMBER: standby, other: running}))
+
+
+class Notes(dict[str, str]):
+    """Stands in for the notes of a lock in the dcs."""
+
+    def read(self, name: str) -> str:
+        return self.get(name, "")
+
+    def write(self, name: str, text: str) -> None:
+        self[name] = text
+
+
+def make_policy(host: str, notes: Any, folder: Path) -> InstancePolicy:
+    settings = InstanceSettings("i", "g", "f", "t", str(folder / "permit"), str(folder / "failed"))
+    return InstancePolicy(notes, host, settings)
+
+
+@pytest.mark.parametrize(
+    ("handover", "takers"), [(Handover(), "abc"), (Handover("a"), "bc"), (Handover("a", "c"), "c")]
+)
+def test_the_successor_goes_first_but_cannot_block_the_others(
+    handover: Handover, takers: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    notes = Notes(handover=json.dumps(handover._asdict()))
+    policies = {host: make_policy(host, notes, tmp_path) for host in "abc"}
+    assert "".join(host for host, policy in policies.items() if policy.may_take()) == takers
+    monkeypatch.setattr(instance, "SUCCESSOR_GRACE_S", 0.0)
+    assert all(policy.may_take() for policy in policies.values())
+
+
+def test_a_late_renewal_does_not_open_the_fence_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    deadlines: list[int] = []
+    monkeypatch.setattr("holdfast.host.commands.output", lambda argv, _: deadlines.append(int(argv[2][9:])))
+    policy = make_policy("a", Notes(), tmp_path)
+    policy.permit_start(time.monotonic() - instance.DEADLINE_S)
+    assert "too late" in policy.extend(time.monotonic())
+    (deadline,) = deadlines
+    assert deadline <= time.time()
