@@ -65,6 +65,7 @@ nav:
           - Your own application: how-to/another-app.md
           - One host at a time: how-to/single.md
           - PHP and WordPress: how-to/php.md
+          - Container images: how-to/containers.md
           - Debian packages: how-to/packages.md
           - Several applications: how-to/several-apps.md
           - Move a site in or out: how-to/move-in.md

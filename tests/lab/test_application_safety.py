@@ -34,7 +34,7 @@ layers:
              files: [config, attachments, media, Log/uploads],
              writable: [/usr/share/php/config, /usr/share/php/Psr/media]}}
   box: {{kind: app, hosts: [a], domains: [box.test], source: box, image: Containerfile, port: 3000,
-        files: [media], discard_volumes: [/data]}}
+        files: [media], volumes: {{/data: temporary}}}}
 """
 ROOT, SECRET = "/opt/holdfast/app/current", "classified"
 SOURCES = {
@@ -172,20 +172,6 @@ def test_a_reverted_host_runs_no_old_code_until_apply(cluster: LabCluster) -> No
     cluster.holdfast("apply", "-y")
     assert edition in fetch(cluster, "app", "/", "b")
     cluster.inside("b", "systemctl", "is-active", "app-worker-each")
-
-
-def test_a_container_with_a_volume_is_not_restarted(cluster: LabCluster) -> None:
-    cluster.inside("a", "podman", "cp", "/etc/hostname", "app-box:/data/precious")
-    cluster.edit("discard_volumes: [/data]", "environment: {CHANGED: once}")
-    rescue = "podman cp app-box:/data /root/app-box-data"
-    try:
-        for command in (("apply",), ("restart", "box")):
-            assert rescue in cluster.holdfast(*command, "-y", expect=1).stderr
-        cluster.inside("a", *rescue.split())
-    finally:
-        cluster.edit("environment: {CHANGED: once}", "discard_volumes: [/data]")
-    cluster.holdfast("apply", "-y")
-    cluster.inside("a", "cmp", "/etc/hostname", "/root/app-box-data/precious")
 
 
 def test_files_are_imported_into_a_container_without_a_shell(cluster: LabCluster, tmp_path: Path) -> None:

@@ -194,7 +194,8 @@ def _check_engine_files(layer: Layer, components: Mapping[str, Component]) -> It
         if component.kind != layer.kind
         for name in (component.name, *component.aliases)
     }
-    for path in getattr(layer.options, "settings", ()):
+    # The settings of an image are inside its container.
+    for path in () if getattr(layer.options, "image", "") else getattr(layer.options, "settings", ()):
         # An engine's folder has the form /etc/ENGINE.
         if path.split("/")[2] in engine_names:
             message = f"{path} is among the files of a service that Holdfast configures"

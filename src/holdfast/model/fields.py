@@ -328,6 +328,14 @@ DataFolders = Annotated[
 LocalFolders = Annotated[
     tuple[SubFolder, ...], Field(description="The directories in `files` that are not shared: each host has its own.")
 ]
+# An absolute path in a container. The length leaves room for a prefix in a file name.
+ImagePath = Annotated[
+    str,
+    matching(
+        r"(?=.{2,160}$)(/(?!\.{1,2}(/|$))[A-Za-z0-9_.-]+)+",
+        "an absolute path of letters, digits and . _ -, without a / at its end",
+    ),
+]
 Server = Annotated[
     str,
     matching("[A-Za-z0-9][A-Za-z0-9.-]*(:[0-9]{1,5})?", "a name or NAME:PORT, without https://"),

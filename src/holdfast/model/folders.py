@@ -2,6 +2,7 @@
 
 An application's option ``files`` lists the folders with its persistent files. They are stored in the
 `kind: files` layer, if any. Folders that are also listed in the option ``local`` stay on each host's own disk.
+The ``volumes`` of an image are stored likewise; see `volumes.py`.
 """
 
 import re
@@ -9,6 +10,7 @@ import re
 from pydantic import Field
 
 from holdfast.model.spec import ApplicationOptions, Layer, Options, Spec
+from holdfast.model.volumes import FIRST_ID, ID_RANGES, IDS_PER_APP, LOCAL_ROOT, folder_name, is_volume
 
 # The parent of all mount points. Only root can write to it, so no entry can be an untrusted symlink.
 MOUNT_ROOT = "/srv/files"
@@ -43,14 +45,22 @@ def shared_folder_paths(spec: Spec, application: Layer) -> dict[str, str]:
     # The main folder has the same name as the `kind: files` layer. Under the mount point it is stored as
     # APPLICATION. Any other folder is stored as APPLICATION+FOLDER, which is unambiguous because no name can contain
     # a plus sign.
-    main_folder = next(
-        (folder for folder, layer in layers_by_folder.items() if folder.rpartition("/")[2] == layer), ""
-    )
+    namesakes = (folder for folder, layer in layers_by_folder.items() if folder.rpartition("/")[2] == layer)
+    main_folder = next((folder for folder in namesakes if not is_volume(folder)), "")
     paths = {}
     for folder, layer in layers_by_folder.items():
-        suffix = "" if folder == main_folder else f"+{folder.replace('/', '+')}"
-        paths[folder] = f"{mount_point(layer)}/{application.name}{suffix}"
+        name = application.name if folder == main_folder else folder_name(application.name, folder)
+        paths[folder] = f"{mount_point(layer)}/{name}"
     return paths
+
+
+def volume_folders(spec: Spec, application: Layer) -> dict[str, str]:
+    """Map the path of each volume that is not temporary to its folder on a host."""
+    shared_paths = shared_folder_paths(spec, application)
+    return {
+        path: shared_paths.get(path, f"{LOCAL_ROOT}/{folder_name(application.name, path)}")
+        for path in ApplicationOptions.of(application).kept_volumes
+    }
 
 
 def applications_using(spec: Spec, files_layer: Layer) -> tuple[Layer, ...]:
@@ -65,6 +75,11 @@ def applications_using(spec: Spec, files_layer: Layer) -> tuple[Layer, ...]:
 def application_uid(application: Layer) -> int:
     """Return the UID of an application's system user. Adding or removing other layers does not change it."""
     return FIRST_UID + application.name_hash(UID_COUNT)
+
+
+def first_container_id(application: Layer) -> int:
+    """Return the user and group ID on the host of root in an application's containers. Their other IDs follow it."""
+    return FIRST_ID + IDS_PER_APP * application.name_hash(ID_RANGES)
 
 
 def is_system_path(path: str) -> bool:

@@ -11,7 +11,8 @@ from pydantic import Field
 
 from holdfast.model.acme import AcmeDns
 from holdfast.model.announce import Announce
-from holdfast.model.fields import Address, AppDomain, BodySize, DataFolders, Interface, LocalFolders, Section
+from holdfast.model.data_folders import DataFolderOptions
+from holdfast.model.fields import Address, AppDomain, BodySize, Interface, Section
 from holdfast.model.grouping import group_by_key
 from holdfast.model.mail import MailDomains, MailMode, MailService
 from holdfast.model.memory_budget import MemoryOptions
@@ -105,7 +106,7 @@ class EdgeOptions(Options):
         return False
 
 
-class ApplicationOptions(Options):
+class ApplicationOptions(DataFolderOptions, Options):
     """Options that every engine of applications has: its domains, files, cache and mail."""
 
     domains: tuple[AppDomain, ...] = Field(
@@ -113,8 +114,6 @@ class ApplicationOptions(Options):
         description="The application's DNS names, or wildcards such as '*.example.org'; other names get a 404. A "
         "single application may omit this to answer to any name.",
     )
-    files: DataFolders = ()
-    local: LocalFolders = ()
     cache: str = Field(
         default="",
         description="Cache layer that the application uses, or `none`. By default it uses all cache layers. Other "
@@ -125,14 +124,13 @@ class ApplicationOptions(Options):
 
     def hosts_with_files(self, spec: "Spec", hosts: tuple[str, ...]) -> tuple[str, ...]:
         """Return the hosts that back up files. If all folders are shared, the first two hosts are enough."""
-        if len(self.shared_files(spec)) == len(self.files):
-            return hosts[:2] if self.files else ()
+        if len(self.shared_files(spec)) == len(self.kept_folders):
+            return hosts[:2] if self.kept_folders else ()
         return hosts
 
     def shared_files(self, spec: "Spec") -> dict[str, str]:
         """Map each directory that all hosts share to the layer of kind ``files`` that stores it."""
-        shareable = [folder for folder in self.files if folder not in (*self.local, ".")]
-        return {folder: layer.name for layer in spec.of_kind("files") for folder in shareable}
+        return {folder: layer.name for layer in spec.of_kind("files") for folder in self.shareable_folders}
 
     def uses_cache(self, cache: str) -> bool:
         """Return whether the application uses the named cache layer."""

@@ -196,6 +196,7 @@ class KeptFilesTerms(Terms):
     - ``shared_folders``: the subset of ``folders`` that all hosts share.
     - ``fallback_folders``: shared folders that another host normally backs up. This host backs them up only while
       the other one does not.
+    - ``volumes``: the folders of a container's volumes. Their files keep their own owners, instead of ``user``.
     """
 
     kind: ClassVar[str] = "kept-files"
@@ -204,6 +205,7 @@ class KeptFilesTerms(Terms):
     user: str
     shared_folders: tuple[str, ...] = ()
     fallback_folders: tuple[str, ...] = ()
+    volumes: tuple[str, ...] = ()
 
 
 class FileRestoreTerms(Terms):

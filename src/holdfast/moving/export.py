@@ -19,13 +19,20 @@ _SEND_SCRIPT = 'set -o pipefail; "$@" | nice gzip --fast | base64 --wrap=65536'
 # folder. tar's exit code 1 is accepted: it means only that a file changed while it was read.
 _PACK_SCRIPT = """cd "$STATE_DIRECTORY" || exit 2
 export LC_ALL=C
-tar -cf - --hard-dereference --warning=no-file-changed --exclude=.released --exclude='.import-*' -- "$@" || [ $? = 1 ]
+tar -cf - --hard-dereference --warning=no-file-changed --exclude=.released --exclude='.import-*' "$@" || [ $? = 1 ]
 """
 
 
-def pack_command(upload_folder: UploadFolder, folders: Sequence[str]) -> tuple[str, ...]:
-    """Return the command that prints a tar archive of an application's folders, each under its own path."""
-    return upload_folder.wrap_command(("sh", "-c", _PACK_SCRIPT, "export", *(f"{folder}/." for folder in folders)))
+def pack_command(folders: Sequence[UploadFolder]) -> tuple[str, ...]:
+    """Return the command that prints a tar archive of an application's folders on one host, each under its own path.
+
+    The files of a volume have the path and the owners that they have in the container.
+    """
+    arguments = [f"--add-file={folder.folder}/." for folder in folders if not folder.directory]
+    for volume in (folder for folder in folders if folder.directory):
+        rename = f"--transform=s,^{volume.directory[1:]}/,{volume.folder[1:]}/,S"
+        arguments += ("--numeric-owner", "--directory=/", rename, f"{volume.directory[1:]}/.")
+    return folders[0].wrap_command(("sh", "-c", _PACK_SCRIPT, "export", *arguments))
 
 
 def make_portable(dumps: Dumps, path: Path) -> DumpContents:

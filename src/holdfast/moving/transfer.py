@@ -13,9 +13,10 @@ import os
 import re
 import shutil
 import socket
+import stat
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import AbstractContextManager, aclosing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryFile
 
@@ -84,11 +85,18 @@ async def replace_files(wire: Wire, folder: UploadFolder, tree: FileTree, report
     # List the folder before the transfer. Only listed files may be deleted afterwards, because a file that the
     # application writes during the transfer is in no backup yet.
     inventory = await read_inventory(wire, folder)
-    changed_tree, unwanted = select_changed(tree, inventory), list_unwanted(inventory, tree.sizes)
+    changed_tree = replace(select_changed(tree, inventory), attributes=tree.attributes)
+    # A final slash keeps a directory, but not its contents.
+    entries = (f"{name}/" if stat.S_ISDIR(mode) else name for name, (mode, _) in tree.attributes.items())
+    unwanted = list_unwanted(inventory, {*tree.sizes, *entries, *folder.mount_points})
     counts = f"{len(changed_tree.sizes):,} of {len(tree.sizes):,}"
     reporter.notice(f"{counts} files are new or changed in {folder.folder} on {folder.member.host}")
     await deliver(wire, folder, changed_tree, reporter)
-    return await publish(wire, folder, changed_tree, unwanted)
+    size = await publish(wire, folder, changed_tree, unwanted)
+    # The file under a mounted settings file stays, and is not a part of the import.
+    covered = [inventory[name] for name in folder.mount_points if name in inventory and name not in tree.sizes]
+    covered_sizes = [entry.size_bytes for entry in covered if entry.is_file]
+    return Size(size.file_count - len(covered_sizes), size.size_bytes - sum(covered_sizes))
 
 
 async def deliver(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Reporter) -> None:
@@ -162,7 +170,8 @@ async def publish(wire: Wire, folder: UploadFolder, sent_files: FileTree, unwant
     """
     argv = folder.command_inside(("python3", "-I", "-c", program_source("holdfast.moving", "publish"), INCOMING))
     destinations = {sent_files.staged_name(name): name for name in sent_files.sizes}
-    await _run_without_timeout(wire, argv, json.dumps({"sent": destinations, "unwanted": unwanted}).encode())
+    request = {"sent": destinations, "unwanted": unwanted, "attributes": sent_files.attributes}
+    await _run_without_timeout(wire, argv, json.dumps(request).encode())
     return await measure_folder(wire, folder)
 
 

@@ -9,20 +9,16 @@ import tarfile
 import zipfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import IO, Self
 
-from holdfast.design.design import Design
 from holdfast.host import files
 from holdfast.model.dump import DumpError
 from holdfast.model.errors import UsageError
-from holdfast.model.folders import shared_folder_paths
 from holdfast.model.member import Member
-from holdfast.model.spec import ApplicationOptions
-from holdfast.model.terms import SharedFolderTerms
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.moving.source import DAMAGE_ERRORS, PIECE_BYTES, ZIP_MAGIC, open_decompressed, open_zip
 from holdfast.runner.agent import run_data_command
@@ -34,6 +30,8 @@ from holdfast.wire.base import Wire, WireError
 OnSkip = Callable[[str], None]
 # The path components and size of each file.
 Listing = list[tuple[list[str], int]]
+# For each path in a volume: its mode with the file type, and its target if it is a symlink.
+Attributes = Mapping[str, tuple[int, str]]
 _HEADER_BYTES_MAX = 2**24
 # The start of 1981. An earlier file time counts as unknown, since 1980 is the earliest year of a zip archive.
 _MIN_PLAUSIBLE_TIME_S = 347155200
@@ -90,11 +88,13 @@ class FileTree:
     """Files in a local folder. ``sizes`` maps each path below ``root`` to its size in bytes.
 
     The paths in ``flattened`` are staged on the server under their base names, without their folders.
+    Only the files of a volume have ``attributes``.
     """
 
     root: Path
     sizes: Mapping[str, int]
     flattened: frozenset[str] = frozenset()
+    attributes: Attributes = field(default_factory=dict)
 
     def staged_name(self, name: str) -> str:
         """Return a file's path below `INCOMING`."""
@@ -128,7 +128,11 @@ class LocalCopy:
 
 @dataclass(frozen=True, slots=True)
 class UploadFolder:
-    """An application's folder on one host. ``wrap_command`` makes a command run as the application."""
+    """An application's folder on one host. ``wrap_command`` makes a command run as the application.
+
+    A container's volume has its files in ``directory`` on the host. Other volumes and settings files are mounted at
+    ``mount_points``, which are relative to it.
+    """
 
     member: Member
     folder: str
@@ -136,39 +140,13 @@ class UploadFolder:
     is_shared: bool = False
     bulk_load: BulkLoad | None = None
     local_copy: LocalCopy | None = None
+    directory: str = ""
+    mount_points: tuple[str, ...] = ()
 
     def command_inside(self, argv: Sequence[str]) -> tuple[str, ...]:
         """Return the command that runs ``argv`` in the folder. PATH excludes the release's programs."""
-        script = 'cd "$STATE_DIRECTORY/$0" && PATH=/usr/bin:/bin exec "$@"'
-        return self.wrap_command(("sh", "-c", script, self.folder, *argv))
-
-
-def find_upload_folders(design: Design, application: str, folder: str) -> tuple[UploadFolder, ...]:
-    """Return ``folder`` on each host; "" selects the only shared folder. Raises UsageError if that is ambiguous."""
-    options = ApplicationOptions.of(design.spec.layers[application])
-    all_folders = options.files
-    if not all_folders:
-        hint = "add `files: [uploads]` to it in the cluster file, then run holdfast apply"
-        raise UsageError(f"layer {application} has no folder for files: {hint}")
-    candidates = tuple(options.shared_files(design.spec)) or all_folders
-    if folder not in all_folders and (folder or len(candidates) > 1):
-        raise UsageError(f"which folder of {application}? --into takes one of: {', '.join(all_folders)}")
-    component = design.components[design.member_name_for(application)]
-
-    def make_folder(member: Member) -> UploadFolder:
-        host_command, context = component.releases.host_command, design.contexts[member]
-        name = folder or candidates[0]
-        upload_folder = UploadFolder(member, name, lambda argv: host_command(context, argv) if host_command else argv)
-        if not (path := shared_folder_paths(context.spec, context.layer).get(name, "")):
-            return upload_folder
-        terms = context.bindings_of(SharedFolderTerms)[0].offer.terms
-        copy_path = terms.local_copy + path.removeprefix(terms.mount_point)
-        local_copy = LocalCopy(copy_path, terms.check_copy_argv) if terms.local_copy else None
-        return replace(
-            upload_folder, is_shared=True, bulk_load=BulkLoad(terms.bulk_load, path), local_copy=local_copy
-        )
-
-    return tuple(make_folder(member) for member in design.members_of(design.member_name_for(application)))
+        script = 'cd "$STATE_DIRECTORY" && cd "$0" && PATH=/usr/bin:/bin exec "$@"'
+        return self.wrap_command(("sh", "-c", script, self.directory or f"./{self.folder}", *argv))
 
 
 def assign_to_folders(path: Path, folders: Sequence[str]) -> dict[str, OldUploads]:
@@ -178,7 +156,8 @@ def assign_to_folders(path: Path, folders: Sequence[str]) -> dict[str, OldUpload
     directory that has the base name of exactly one of ``folders``. Otherwise the result is {}.
     """
     listing, skipped = _list_files(path)
-    prefixes = sorted((Path(folder).parts for folder in folders if folder != "."), key=len, reverse=True)
+    folder_by_prefix = {tuple(split_name(folder)): folder for folder in folders if folder != "."}
+    prefixes = sorted(folder_by_prefix, key=len, reverse=True)
     sizes: dict[tuple[str, ...], list[int]] = {}
     for parts, size in listing:
         # A file that is in none of the folders gets the empty prefix.
@@ -186,7 +165,7 @@ def assign_to_folders(path: Path, folders: Sequence[str]) -> dict[str, OldUpload
         sizes.setdefault(matching_prefix, []).append(size)
     if () not in sizes:
         return {
-            "/".join(prefix): OldUploads(path, Size(len(file_sizes), sum(file_sizes)), prefix, skipped)
+            folder_by_prefix[prefix]: OldUploads(path, Size(len(file_sizes), sum(file_sizes)), prefix, skipped)
             for prefix, file_sizes in sizes.items()
         }
     parent_names = (path.resolve().name,) if path.is_dir() else _find_common_prefix(listing)
@@ -221,7 +200,7 @@ def _list_files(path: Path) -> tuple[Listing, tuple[str, ...]]:
     """Return the files, and the names of the skipped entries."""
     skipped: list[str] = []
     with _open_entries(path, skipped.append) as entries:
-        listing = [(_split_name(entry.name), entry.size_bytes) for entry in entries]
+        listing = [(split_name(entry.name), entry.size_bytes) for entry in entries]
     if not listing:
         hint = f", only links such as {skipped[0]}: pack their targets instead (tar --dereference)" if skipped else ""
         raise DumpError(f"{path} has no file{hint}")
@@ -236,8 +215,8 @@ def _find_common_prefix(listing: Listing) -> tuple[str, ...]:
 def open_uploads(old_files: OldUploads) -> Iterator[Iterator[Upload]]:
     """Yield an iterator over the files, named relative to the target folder. Raises DumpError, OSError."""
     with _open_entries(old_files.path, lambda _name: None) as entries:
-        selected = (entry for entry in entries if _is_below(_split_name(entry.name), old_files.prefix))
-        yield (replace(entry, name="/".join(_split_name(entry.name)[len(old_files.prefix) :])) for entry in selected)
+        selected = (entry for entry in entries if _is_below(split_name(entry.name), old_files.prefix))
+        yield (replace(entry, name="/".join(split_name(entry.name)[len(old_files.prefix) :])) for entry in selected)
 
 
 class _StrictTarHeader(tarfile.TarInfo):
@@ -323,7 +302,8 @@ def _open_tar_member(stream: tarfile.TarFile, member: tarfile.TarInfo) -> IO[byt
     return content
 
 
-def _split_name(name: str) -> list[str]:
+def split_name(name: str) -> list[str]:
+    """Return the components of an entry's path. Raises DumpError if it leads out of its folder."""
     parts = [part for part in name.split("/") if part not in ("", ".")]
     if ".." in parts:
         raise DumpError(f"{name} would lie outside of the folder: this archive is not loaded")

@@ -10,7 +10,8 @@ from holdfast.model.errors import UsageError
 from holdfast.model.spec import ApplicationOptions
 from holdfast.moving.database import Database, find_database, has_database
 from holdfast.moving.export import DUMP_FILE, FILES_FILE, make_portable, pack_command, stream_compressed
-from holdfast.moving.uploads import find_upload_folders, measure_archive
+from holdfast.moving.folders import find_upload_folders
+from holdfast.moving.uploads import measure_archive
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.views.progress import show_transfer
@@ -25,9 +26,9 @@ def export_application(cluster: Cluster, app: str, folder: Path) -> None:
     design = cluster.design
     layer = resolve_application(cluster.file, design.spec, app)
     database = find_database(design, layer) if has_database(design, layer) else None
-    upload_folders = ApplicationOptions.of(design.spec.layers[layer]).files
+    upload_folders = ApplicationOptions.of(design.spec.layers[layer]).kept_folders
     if not database and not upload_folders:
-        raise UsageError(f"layer {layer} has neither a database nor `files`: there is nothing to export")
+        raise UsageError(f"layer {layer} has neither a database nor `files` or `volumes`: there is nothing to export")
     if folder.exists() and any(folder.iterdir()):
         raise UsageError(f"{folder} is not empty: name a new folder")
     cluster = without_standby(cluster)
@@ -51,13 +52,12 @@ def _export_database(cluster: Cluster, database: Database, target: Path) -> None
 
 def _export_files(cluster: Cluster, layer: str, upload_folders: Sequence[str], target: Path) -> None:
     say(f"packing {format_list(upload_folders)}")
-    locations = find_upload_folders(cluster.design, layer, upload_folders[0])
-    commands = {location.member.host: pack_command(location, upload_folders) for location in locations}
+    # Each item has all the folders of one host.
+    locations = list(zip(*(find_upload_folders(cluster.design, layer, name) for name in upload_folders), strict=True))
+    commands = {folders[0].member.host: pack_command(folders) for folders in locations}
     host = retry_on_deleted_files(lambda: asyncio.run(_download(cluster, commands, target)), WireError)
     say(f"{target.name}: {counted(measure_archive(target).file_count, 'file')}")
-    unshared_folders = [
-        folder for folder in upload_folders if not find_upload_folders(cluster.design, layer, folder)[0].is_shared
-    ]
+    unshared_folders = [folder.folder for folder in locations[0] if not folder.is_shared]
     if unshared_folders and len(locations) > 1:
         say(f"each host has its own {format_list(unshared_folders)}: the export has the files of host {host}")
 

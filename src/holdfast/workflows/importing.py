@@ -14,7 +14,9 @@ from holdfast.model.dump import DumpContents
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import ApplicationOptions
 from holdfast.model.terms import HttpTerms
+from holdfast.model.volumes import is_volume
 from holdfast.moving import transfer
+from holdfast.moving.attributes import with_attributes
 from holdfast.moving.database import (
     Database,
     DatabaseAccess,
@@ -26,6 +28,7 @@ from holdfast.moving.database import (
     require_free_space,
     run_script,
 )
+from holdfast.moving.folders import find_upload_folders
 from holdfast.moving.inventory import measure_folder
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import (
@@ -36,14 +39,13 @@ from holdfast.moving.uploads import (
     assign_to_folders,
     examine_uploads,
     find_distinct_folders,
-    find_upload_folders,
     open_file_tree,
 )
 from holdfast.runner import authority, state
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.operation import Operation, plan_backup
+from holdfast.runner.operation import Operation, Restart, plan_backup
 from holdfast.runner.runs import RESULT_FILES, record_run
 from holdfast.runner.transition import read_layout
 from holdfast.views.description.move import move_plan
@@ -175,6 +177,9 @@ def run_import(
             _back_up_files(without_standby(cluster), layer)
         for file_import in file_imports:
             asyncio.run(_import_files(cluster, file_import, result))
+        if any(is_volume(file_import.target_folders[0].folder) for file_import in file_imports):
+            # An image may hold the replaced files open or in memory.
+            show_and_perform(cluster, Operation(COMMAND, (Restart(design.member_name_for(layer)),)), yes=True)
         _report_result(dump_import, result)
         parts = zip(
             ("dump", "files"), _total_sizes(dump_import, file_imports), (result.dump_s, result.files_s), strict=True
@@ -274,7 +279,7 @@ def read_dump(dump: Path, database: Database) -> DumpImport:
 
 def _find_uploads(design: Design, layer: str, path: Path, into: str) -> dict[str, OldUploads]:
     """Map each target folder to its uploads. Raises UsageError if the target is ambiguous."""
-    app_folders = ApplicationOptions.of(design.spec.layers[layer]).files
+    app_folders = ApplicationOptions.of(design.spec.layers[layer]).kept_folders
     if len(app_folders) > 1 and not into and (by_folder := assign_to_folders(path, app_folders)):
         return by_folder
     folder = find_upload_folders(design, layer, into)[0].folder
@@ -291,9 +296,12 @@ def prepare_files(
         for folder, old_uploads in uploads.items():
             transfer.require_copy_tool()
             say(f"{old_uploads.path}: {counted(old_uploads.size.file_count, 'file')} for {folder}")
-            if old_uploads.skipped_names:
-                say(f"left out, as links or special files: {format_list(old_uploads.skipped_names)}")
             tree = cleanup.enter_context(open_file_tree(old_uploads, state_folder(file)))
+            tree, skipped = (
+                with_attributes(tree, old_uploads) if is_volume(folder) else (tree, old_uploads.skipped_names)
+            )
+            if skipped:
+                say(f"left out, as links or special files: {format_list(skipped)}")
             imports.append(FilesImport(tree, find_upload_folders(design, layer, folder)))
         yield imports
 

@@ -13,12 +13,14 @@ from holdfast.model.guarantees import Feature
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading
 from holdfast.model.restore import BEFORE_DROP, LATEST, UNDO, RecoveryTarget
+from holdfast.model.spec import ApplicationOptions
 from holdfast.model.task import Task
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.operation import (
     NO_BACKUPS,
     Operation,
+    Restart,
     plan_file_restore,
     plan_partial_restore,
     plan_restore,
@@ -89,7 +91,7 @@ def restore_layer(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
     ):
         _restore_files(cluster, options, tasks, yes)
     elif options.missing_only:
-        raise UsageError(f"--missing is for files, and {layer} is not an application with `files`")
+        raise UsageError(f"--missing is for files, and {layer} is not an application with `files` or `volumes`")
     else:
         _restore_database_layer(cluster, options, yes)
 
@@ -169,7 +171,10 @@ def _restore_files(cluster: Cluster, options: RestoreOptions, tasks: tuple[Task,
             "add --missing to restore only the files that are gone"
         )
     release_match_steps = release_steps(cluster, component, options.target_time, options.keep_release)
-    show_and_perform(cluster, Operation(options.command, (*tasks, *release_match_steps)), yes)
+    # An image may hold the files of its volumes open or in memory, and would write the newer state back.
+    has_volumes = ApplicationOptions.of(cluster.design.spec.layers[layer]).kept_volumes
+    restarts = (Restart(component),) if has_volumes and not options.missing_only else ()
+    show_and_perform(cluster, Operation(options.command, (*tasks, *release_match_steps, *restarts)), yes)
     if options.missing_only:
         say("each host has listed any files it restored. A backup lacks files deleted before it was taken:")
         say("if files are still missing, use --to with a time when they existed")

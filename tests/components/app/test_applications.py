@@ -319,7 +319,8 @@ def test_a_php_site_comes_from_a_package_with_its_settings() -> None:
         ("source: site, php: public", "package: wordpress, php: public", "'public' is not a folder in the package"),
         ("php: public", "php: /usr/share/site", "'/usr/share/site' is not a folder in the source"),
         ("php: public", "php: ../public", "must be the site's document root"),
-        ("php: public", "php: public, settings: {/etc/../root/x: a}", "must be a file below /etc/NAME"),
+        ("php: public", "php: public, settings: {/etc/../root/x: a}", "must be an absolute path"),
+        ("php: public", "php: public, settings: {/root/x: a}", "must be a file below /etc/NAME"),
         ("php: public", "php: public, files: [var/a/logs, var]", "var/a/logs is inside var"),
     ],
 )

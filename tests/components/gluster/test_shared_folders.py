@@ -25,7 +25,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File, User
 from holdfast.model.probes import Output, State
 from holdfast.model.terms import KeptFilesTerms
-from holdfast.moving.uploads import find_upload_folders
+from holdfast.moving.folders import find_upload_folders
 from tests.support.cluster_files import build_design, build_spec
 
 TEXT = """\

@@ -10,7 +10,13 @@ from holdfast.components.app.probes import probes
 from holdfast.components.app.readings import INSTANCE_ROLE
 from holdfast.components.app.recipes import recipe
 from holdfast.components.app.source_check import source_weaknesses
-from holdfast.components.app.spec import AppOptions, app_data_dir, settings_files, source_location
+from holdfast.components.app.spec import (
+    AppOptions,
+    app_data_dir,
+    local_volume_folders,
+    settings_files,
+    source_location,
+)
 from holdfast.components.app.weaknesses import outage, weaknesses
 from holdfast.components.app.workers import switch_over
 from holdfast.model.contract import Component, Drills, Leading, Membership, Releases, Rules
@@ -29,7 +35,9 @@ component = Component(
     leading=Leading(
         roles=(INSTANCE_ROLE,), switchover=switch_over, applies_to=lambda layer: AppOptions.of(layer).single
     ),
-    membership=Membership(data_folders=lambda context: (app_data_dir(context.layer),)),
+    membership=Membership(
+        data_folders=lambda context: (app_data_dir(context.layer), *local_volume_folders(context.spec, context.layer))
+    ),
     rules=Rules(
         check=check, check_references=check_references, weaknesses=weaknesses, files=settings_files, outage=outage
     ),

@@ -17,6 +17,7 @@ from holdfast.components.app.spec import (
     local_data_folders,
     program_path,
 )
+from holdfast.components.app.volumes import settings_path
 from holdfast.model.component import Context
 from holdfast.model.fields import duration_seconds
 from holdfast.model.parts import Directory, File, Once, Package, Part
@@ -75,7 +76,7 @@ def before_release_parts(context: Context, digest: str, folder: str) -> Iterator
         (program, settings_file, "run", digest, folder, options.before_release),
         unless=(program, settings_file, "known", digest),
         mark=(program, settings_file, "mark", digest),
-        required_files=tuple(sorted(options.settings)),
+        required_files=tuple(settings_path(layer, path) for path in sorted(options.settings)),
     )
 
 

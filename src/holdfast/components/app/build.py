@@ -5,13 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from holdfast.components.app.before_release import before_release_package_parts, before_release_parts
-from holdfast.components.app.containers import (
-    CONTAINER_PACKAGES,
-    as_volume_owner,
-    image_check_unit_file,
-    volume_check_command,
-    volume_check_program,
-)
+from holdfast.components.app.containers import CONTAINER_PACKAGES, as_container_root, image_check_unit_file
 from holdfast.components.app.environment import (
     environment_variables,
     generated_secret_name,
@@ -34,6 +28,7 @@ from holdfast.components.app.spec import (
     install_dir,
     is_awaiting_import,
     local_data_folders,
+    local_volume_folders,
     port_of,
     program_path,
     shard_layers_by_variable,
@@ -48,11 +43,12 @@ from holdfast.components.app.units import (
     render_app_unit,
     render_runner_script,
 )
+from holdfast.components.app.volumes import SEED_STALL_S, settings_path, volume_parts
 from holdfast.components.app.workers import restart_timeout_s, single_target_name, worker_parts
 from holdfast.components.app.writable import scratch_folders
 from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.egress import UntrustedUser
-from holdfast.model.folders import application_uid, shared_folder_paths
+from holdfast.model.folders import application_uid, shared_folder_paths, volume_folders
 from holdfast.model.mailing import blocked_mail_ports, mail_mode_of
 from holdfast.model.parts import (
     Archive,
@@ -91,7 +87,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     for cache in spec.caches_of(layer):
         needs += (Need("local-cache", cache.name, scope="here"), Need("cache", cache.name, connects=False))
     needs += (Need("cache-shard", name) for name in shard_layers_by_variable(spec, layer).values())
-    if options.files:
+    if options.kept_folders:
         # On a new server the application's files are restored before it starts.
         needs.append(Need("saved-files", scope="here", optional=True, connects=False))
     for name in sorted({*options.shared_files(spec).values()}):
@@ -136,9 +132,9 @@ def _backup_offers(spec: Spec, layer: Layer, host: Host) -> tuple[Offer[KeptFile
     shared_folders = tuple(shared_folder_paths(spec, layer).values())
     primary = shared_folders if host.name in layer.hosts[:1] else ()
     standby = shared_folders if host.name in layer.hosts[1:2] else ()
-    terms = KeptFilesTerms(
-        layer.name, (*local_data_folders(spec, layer), *primary), app_name(layer), primary, standby
-    )
+    folders = (*local_data_folders(spec, layer), *local_volume_folders(spec, layer), *primary)
+    volumes = tuple(volume_folders(spec, layer).values())
+    terms = KeptFilesTerms(layer.name, folders, app_name(layer), primary, standby, volumes)
     return (Offer(terms, port_of(layer)),) if terms.folders or standby else ()
 
 
@@ -153,13 +149,13 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         *(Package(name, app_unit(layer), masked=True) for name in _packages(context)),
         # `holdfast app import` copies files with rsync.
-        *((Package("rsync"),) if options.files else ()),
+        *((Package("rsync"),) if options.kept_folders else ()),
         *(_generated_secret(layer, name) for name in options.secrets),
         *(operator_secret(layer.name, name) for name in operator_variable_names(context)),
         application_user(layer),
         *_directories(context.spec, layer),
         _environment_file_part(context),
-        *((image_check_unit_file(), volume_check_program(layer)) if options.image else ()),
+        *((image_check_unit_file(), *volume_parts(context.spec, layer)) if options.image else ()),
         File(program_path(layer, "run"), render_runner_script(context), mode=0o755),
         *_settings_parts(context),
         *shared_parts(context),
@@ -208,10 +204,10 @@ def _web_unit_parts(context: Context) -> Iterator[Part]:
     checks = [shlex.join(argv) for argv in (mount_point_check(context.spec, layer), sharing_check) if argv]
     if AppOptions.of(layer).image:
         image_folder = release_directories(install_dir(layer), context.spec.sources[layer.name].digest)[0]
-        checks.append(shlex.join((*volume_check_command(layer), image_folder)))
+        checks.append(shlex.join((program_path(layer, "volumes"), "check", image_folder)))
     verify = ("sh", "-c", " && ".join(checks)) if checks else ()
-    timeout_s = restart_timeout_s(layer) + (MERGE_STALL_S if sharing_check else 0)
-    yield Unit(app_unit(layer), verify=verify, timeout_s=timeout_s, loads_data=bool(sharing_check))
+    stall_s = MERGE_STALL_S if sharing_check else SEED_STALL_S if options.kept_volumes else 0
+    yield Unit(app_unit(layer), verify=verify, timeout_s=restart_timeout_s(layer) + stall_s, loads_data=bool(stall_s))
 
 
 def _generated_secret(layer: Layer, variable: str) -> Secret:
@@ -221,12 +217,14 @@ def _generated_secret(layer: Layer, variable: str) -> Secret:
 
 
 def _settings_parts(context: Context) -> Iterator[Part]:
-    """Yield the user's configuration files for a package. They may contain passwords."""
+    """Yield the user's configuration files for a package or an image. They may contain passwords."""
     layer = context.layer
     for number, (path, local_file) in enumerate(sorted(AppOptions.of(layer).settings.items())):
         name = f"{app_name(layer)}/settings/{number}"
         yield Secret(name, file=local_file, variables=settings_file_variables(context))
-        yield private_config_file(layer, path, value_mark(name))
+        file = private_config_file(layer, settings_path(layer, path), value_mark(name))
+        # Any of an image's users may need the file. On the host, its folder lets only root in.
+        yield replace(file, group="root", mode=0o644) if AppOptions.of(layer).image else file
 
 
 def _packages(context: Context) -> list[str]:
@@ -263,5 +261,5 @@ def wrap_command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
 def wrap_host_command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
     """Wrap a command so that it runs as the owner of the application's files, but never inside a container."""
     if AppOptions.of(context.layer).image:
-        return as_volume_owner(context.layer, argv)
+        return as_container_root(context.layer, argv)
     return wrap_command(context, argv)

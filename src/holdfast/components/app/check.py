@@ -14,6 +14,7 @@ from holdfast.components.app.spec import (
     shard_layers_by_variable,
     source_location,
 )
+from holdfast.components.app.volumes import check_volumes
 from holdfast.components.app.writable import check_writable_paths
 from holdfast.model.fields import quote_input
 from holdfast.model.folders import SharedFolderOptions, shared_folder_paths
@@ -23,7 +24,7 @@ from holdfast.model.spec import NO_CACHE, Layer, Problem, Spec
 SOURCE_OPTIONS = ("build", "build_packages", "build_secrets")
 
 # Options that do not apply to a container image.
-NON_IMAGE_OPTIONS = (*SOURCE_OPTIONS, "packages", "php", "settings")
+NON_IMAGE_OPTIONS = (*SOURCE_OPTIONS, "packages", "php")
 
 # Variables that Holdfast sets for the application; a second value would conflict.
 RESERVED_VARIABLES = ("CACHE_URL", "DATABASE_REPLICA_URL", "DATABASE_URL")
@@ -48,6 +49,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         for option, message, hint in check_options(spec, layer):
             yield Problem(("layers", layer.name, *filter(None, option.split("."))), message, hint)
     yield from check_writable_paths(spec, layer)
+    yield from check_volumes(spec, layer)
     yield from _check_write_behind(spec, layer)
 
 
@@ -108,8 +110,6 @@ def _check_code_source(spec: Spec, layer: Layer) -> Iterator[OptionError]:
         yield "", "neither `source` nor `package` is given", "set `source` to a directory beside this file"
     elif options.image:
         yield from _check_image(spec, layer)
-    elif options.discard_volumes:
-        yield "discard_volumes", "only an image has volumes", "leave this out"
     elif options.registry:
         yield "registry", "there is no image to fetch from this registry", "set `image` too, or remove `registry`"
     elif options.package and (key := next((option for option in SOURCE_OPTIONS if getattr(options, option)), "")):
@@ -128,8 +128,8 @@ def _check_code_source(spec: Spec, layer: Layer) -> Iterator[OptionError]:
 
 def _check_image(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     options = AppOptions.of(layer)
-    if folder := next(iter(shared_folder_paths(spec, layer)), ""):
-        hint = f"add `local: [{folder}]`, and keep uploads in the database or an object storage"
+    if folder := next((name for name in options.files if name in shared_folder_paths(spec, layer)), ""):
+        hint = f"name the image's path under `volumes` instead, or add `local: [{folder}]`"
         yield "files", f"a container cannot use the shared folder {folder}", hint
     for key in NON_IMAGE_OPTIONS:
         if getattr(options, key):

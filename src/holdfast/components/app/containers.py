@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterator
 
 from holdfast.components.app.environment import CA_FILE, container_only_variables, environment_variables
 from holdfast.components.app.spec import (
-    IDS_PER_APP,
     REGISTRY_PASSWORD,
     SAFE_MOUNT_ROOT,
     AppOptions,
@@ -18,14 +17,14 @@ from holdfast.components.app.spec import (
     container_id_range,
     current_release,
     install_dir,
-    program_path,
 )
+from holdfast.components.app.volumes import volume_options
 from holdfast.model.component import Context
 from holdfast.model.parts import File
-from holdfast.model.programs import launcher_file
 from holdfast.model.recipe import BUILD_RUNTIME_DIR, Recipe
 from holdfast.model.spec import Layer
 from holdfast.model.templates import render
+from holdfast.model.volumes import IDS_PER_APP
 
 CONTAINER_PACKAGES = ("catatonit", "podman")
 PODMAN = "/usr/bin/podman --events-backend=none"
@@ -106,16 +105,6 @@ def image_check_unit_file() -> File:
     )
 
 
-def volume_check_program(layer: Layer) -> File:
-    """Return the program that refuses an image whose volumes would lose data."""
-    return launcher_file(program_path(layer, "volumes"), "app volumes")
-
-
-def volume_check_command(layer: Layer) -> tuple[str, ...]:
-    """Return the command that runs `volume_check_program`. The caller appends the directory of the image."""
-    return (volume_check_program(layer).path, app_name(layer), *AppOptions.of(layer).discard_volumes)
-
-
 def container_command(context: Context, name: str, command: str) -> str:
     """Return the command line that runs ``command`` ("" for the image's default) in a container called ``name``."""
     directory = current_release(context.layer)
@@ -139,21 +128,17 @@ def nosymfollow_mount(layer: Layer) -> str:
     return f"{SAFE_MOUNT_ROOT}/{app_name(layer)}/volume"
 
 
-def as_volume_owner(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:
-    """Wrap ``argv`` so that it runs outside the container, but with the container's user and ID map.
+def as_container_root(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:
+    """Wrap ``argv`` so that it runs outside the container, but as the container's root and with its ID map.
 
-    The container's user is taken from the owner of `app_data_dir`. The host's root owns that folder until a container
-    has started for the first time, and until then the command fails.
+    The command can read and write the files of all the container's users, and has no other privileges.
     """
     first_id, _ = container_id_range(layer)
-    script = f"""cd "$0" || exit
-uid=$(($(stat --format=%u .) - {first_id})) gid=$(($(stat --format=%g .) - {first_id}))
-[ "$uid" -ge 0 ] || {{ echo "the application has not started on this host yet" >&2; exit 1; }}
-exec setpriv --clear-groups --no-new-privs unshare \
---map-users=0:{first_id}:{IDS_PER_APP} --map-groups=0:{first_id}:{IDS_PER_APP} \\
-    --setuid="$uid" --setgid="$gid" env STATE_DIRECTORY="$0" "$@"
-"""
-    return ("sh", "-c", script, app_data_dir(layer), *argv)
+    id_maps = (f"--map-{kind}=0:{first_id}:{IDS_PER_APP}" for kind in ("users", "groups"))
+    namespace = ("setpriv", "--clear-groups", "--no-new-privs", "unshare", *id_maps, "--setuid=0", "--setgid=0")
+    # `app_data_dir` is closed until a container has run on this host. Volumes do not need it.
+    state_dir = app_data_dir(layer) if AppOptions.of(layer).files else "/"
+    return (*namespace, "env", f"STATE_DIRECTORY={state_dir}", *argv)
 
 
 def container_options(context: Context) -> Iterator[str]:
@@ -171,6 +156,7 @@ def container_options(context: Context) -> Iterator[str]:
     yield from (f"--volume={data_dir}:{data_dir}", f"--volume={CA_FILE}:{CA_FILE}:ro")
     # `data_dir` is mounted a second time only for the flag U, which makes podman chown it to the image's user.
     yield f"--volume={nosymfollow_mount(context.layer)}:/run/holdfast-owned:U"
+    yield from volume_options(context.spec, context.layer)
     yield from (f"--env={name}" for name in environment_variables(context))
     yield from (
         shlex.quote(f"--env={name}={text}") for name, text in sorted(container_only_variables(context.layer).items())

@@ -8,6 +8,7 @@ from holdfast.components.app.readings import (
     read_instance,
     read_page,
     read_single_workers,
+    read_sqlite_report,
     read_worker_states,
 )
 from holdfast.components.app.spec import (
@@ -18,9 +19,10 @@ from holdfast.components.app.spec import (
     port_of,
     web_unit,
 )
+from holdfast.components.app.volumes import sqlite_report
 from holdfast.components.app.workers import guard_command, guard_unit_name, workers_by_unit
 from holdfast.model.component import Context
-from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Call, Probe, Reading, command, http_request
+from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Call, Probe, Reading, command, host_state, http_request
 from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Layer
 
@@ -38,8 +40,14 @@ def probes(context: Context) -> tuple[Probe, ...]:
     if options.php and options.health == DEFAULT_HEALTH_PATH:
         http_probes.append(_http_probe(context, "page", f"{options.path}/", read_page))
     if options.single:
-        return (_instance_probe(context, http_probes[-1]),)
-    return (*http_probes, *_worker_probes(context.layer))
+        return (_instance_probe(context, http_probes[-1]), *_volume_probes(context.layer))
+    return (*http_probes, *_worker_probes(context.layer), *_volume_probes(context.layer))
+
+
+def _volume_probes(layer: Layer) -> Iterator[Probe]:
+    """Yield the probe that reads a timer's search for SQLite. It does not touch the volumes, which may hang."""
+    if "shared" in AppOptions.of(layer).volumes.values():
+        yield Probe("volumes", host_state(texts={"sqlite": sqlite_report(layer)}), read_sqlite_report)
 
 
 def _http_probe(context: Context, probe_name: str, path: str, reader: Callable[..., Reading]) -> Probe:

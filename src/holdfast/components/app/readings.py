@@ -59,6 +59,17 @@ def read_page(answer: Answer, host_header: str, path: str) -> Reading:
     return replace(reading, reason=reading.reason.replace("its health path", "its page"))
 
 
+def read_sqlite_report(answer: Answer) -> Reading:
+    """Read which SQLite databases were found on shared volumes."""
+    if not answer["sqlite"]:
+        return Reading(State.OK)
+    text = (
+        f"SQLite on a shared volume ({answer['sqlite'][:_QUOTED_CHARS_MAX]}) is slow, and is damaged if two hosts "
+        "use it. Use the cluster's database; if the image cannot, it needs `single: true`"
+    )
+    return Reading(State.OK, warnings={Code.SQLITE_ON_SHARED_VOLUME: text})
+
+
 def read_worker_states(output: Output) -> Reading:
     """Read systemd's states of the workers that run on every host."""
     if output.exit_code:

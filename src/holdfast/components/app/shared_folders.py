@@ -9,6 +9,7 @@ from holdfast.model.folders import shared_folder_paths
 from holdfast.model.parts import File, Part, Step
 from holdfast.model.programs import launcher_file
 from holdfast.model.templates import render
+from holdfast.model.volumes import is_volume
 
 # When the application starts, the *merge* (see `service/sharing.py`) copies the host's local files into the shared
 # folders. This is how long such a start may go without progress.
@@ -61,6 +62,7 @@ def _shared_links(context: Context) -> dict[str, str]:
     return {
         f"{app_data_dir(context.layer)}/{name}": shared_path
         for name, shared_path in shared_folder_paths(context.spec, context.layer).items()
+        if not is_volume(name)
     }
 
 

@@ -9,6 +9,7 @@ from holdfast.model.fields import (
     Command,
     DocumentRoot,
     Duration,
+    ImagePath,
     PackageName,
     Section,
     ShellCommand,
@@ -17,24 +18,16 @@ from holdfast.model.fields import (
     Variable,
     matching,
 )
-from holdfast.model.folders import shared_folder_paths
+from holdfast.model.folders import first_container_id, shared_folder_paths, volume_folders
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import ApplicationOptions, Host, Layer, ShardedOptions, Spec
+from holdfast.model.volumes import IDS_PER_APP
 
 PathPrefix = Annotated[
     str, matching(r"(/(?!\.{1,2}(/|$))[A-Za-z0-9._~-]+)+", "a path such as /wiki, without a / at its end")
 ]
 
-SettingsFile = Annotated[
-    str,
-    matching(
-        r"/etc/[a-z0-9][\w.-]*/(\w[\w.-]*/)*\w[\w.-]*", "a file below /etc/NAME, without hidden names in its path"
-    ),
-]
-
 PackageFolder = Annotated[str, matching(r"(/[A-Za-z0-9_][A-Za-z0-9_.-]*)+", "a folder such as /var/cache/redmine")]
-
-VolumePath = Annotated[str, matching(r"(/[^/@\x00-\x1f]+)+", "a path such as /data, without a / at its end")]
 
 # The URL path that health checks request, unless the option ``health`` names another.
 DEFAULT_HEALTH_PATH = "/healthz"
@@ -45,9 +38,6 @@ REGISTRY_PASSWORD = "REGISTRY_PASSWORD"  # noqa: S105 (not a password)
 
 # An application whose layer is not named "app" listens on a port in this range, derived from the layer's name.
 FIRST_PORT, PORT_COUNT = 8100, 900
-# A container's users, root included, are unprivileged on the host: each application has its own range of IDs. The
-# ranges lie in an area that neither systemd nor Debian uses (see systemd's UIDS-GIDS page).
-FIRST_ID, IDS_PER_APP, ID_RANGES = 0x70000000, 0x10000, 4095
 
 
 WorkerName = Annotated[str, matching("[a-z][a-z0-9-]{0,30}", "a name of lowercase letters, digits and '-'")]
@@ -110,11 +100,6 @@ class AppOptions(ApplicationOptions):
         description="Container image to run (registry.example.org/me/shop:1.4). With `source`, it names a build file "
         "(Containerfile) or an image archive (shop.tar) in that directory.",
     )
-    discard_volumes: tuple[VolumePath, ...] = Field(
-        default=(),
-        description="The image's VOLUME paths whose files may be erased at every restart. An image with any other "
-        "volume is refused.",
-    )
     registry: RegistryLogin = Field(
         default="",
         description="Login for the image's registry: me@registry.example.org. Set the password with `secret set "
@@ -129,9 +114,9 @@ class AppOptions(ApplicationOptions):
         description="Document root of a PHP site, such as `public`, or `.` for the whole source. It replaces "
         "`command`. With `package`, it is an absolute path (/usr/share/wordpress).",
     )
-    settings: dict[SettingsFile, str] = Field(
+    settings: dict[ImagePath, str] = Field(
         default_factory=dict,
-        description="Maps a package's configuration paths to your files beside the cluster file: "
+        description="Maps configuration paths of a package or an image to your files beside the cluster file: "
         "{/etc/wordpress/config-default.php: wordpress.php}. In your files, a mark such as @@DB_PASSWORD@@ is "
         "replaced with the value of that environment variable.",
     )
@@ -232,6 +217,11 @@ class AppOptions(ApplicationOptions):
         return self.single or bool(self.schedule) or any(worker.single for worker in self.workers.values())
 
     @property
+    def mount_points(self) -> tuple[str, ...]:
+        """The paths in a container at which a volume or a settings file is mounted."""
+        return (*self.volumes, *self.settings)
+
+    @property
     def queues_jobs(self) -> bool:
         """Whether the application is assumed to keep a queue of tasks, which is the case if it has workers."""
         return bool(self.workers)
@@ -293,6 +283,12 @@ def local_data_folders(spec: Spec, layer: Layer) -> tuple[str, ...]:
     return tuple(app_data_dir(layer) if folder == "." else f"{app_data_dir(layer)}/{folder}" for folder in local)
 
 
+def local_volume_folders(spec: Spec, layer: Layer) -> tuple[str, ...]:
+    """Return the folders of an image's local volumes."""
+    kinds = AppOptions.of(layer).volumes
+    return tuple(folder for path, folder in volume_folders(spec, layer).items() if kinds[path] == "local")
+
+
 def port_of(layer: Layer) -> int:
     """Return the port that an application listens on. Adding or removing other layers never changes it."""
     default_port = 8000 if layer.name == "app" else FIRST_PORT + layer.name_hash(PORT_COUNT)
@@ -301,7 +297,7 @@ def port_of(layer: Layer) -> int:
 
 def container_id_range(layer: Layer) -> tuple[int, int]:
     """Return the first and last user or group ID that an application's containers use on the host."""
-    first = FIRST_ID + IDS_PER_APP * layer.name_hash(ID_RANGES)
+    first = first_container_id(layer)
     return first, first + IDS_PER_APP - 1
 
 
@@ -340,5 +336,5 @@ def source_location(layer: Layer) -> str:
 
 
 def settings_files(layer: Layer) -> dict[str, str]:
-    """Return the user's configuration files for a package, keyed by their option."""
+    """Return the user's configuration files for a package or an image, keyed by their option."""
     return {f"settings.{path}": local_file for path, local_file in AppOptions.of(layer).settings.items()}

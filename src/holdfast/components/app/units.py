@@ -9,7 +9,6 @@ from holdfast.components.app.containers import (
     container_options,
     nosymfollow_mount,
     unpack_command,
-    volume_check_command,
 )
 from holdfast.components.app.instance import permit_file
 from holdfast.components.app.php import SOCKET_DIR, php_mounts
@@ -27,6 +26,7 @@ from holdfast.components.app.spec import (
     program_path,
     working_dir,
 )
+from holdfast.components.app.volumes import mount_watcher
 from holdfast.components.app.writable import scratch_folders, writable_mounts
 from holdfast.model.component import Context
 from holdfast.model.folders import MOUNT_ROOT
@@ -115,6 +115,8 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
         mounts=_mounts(context, current_release(layer)),
         mount_units=[binding.offer.terms.unit for binding in context.bindings_of(SharedFolderTerms)],
         merge_command=merge_command(context),
+        has_volumes=bool(AppOptions.of(layer).kept_volumes),
+        mount_watcher=mount_watcher(layer),
         socket_dir=SOCKET_DIR if AppOptions.of(layer).php else "",
         permit_file=permit_file(layer),
         drain_program=program_path(layer, "drain"),
@@ -138,6 +140,7 @@ def _render(context: Context, template: str, **values: object) -> str:
         safe_root=f"{SAFE_MOUNT_ROOT}/{app_name(layer)}",
         safe_paths=_safe_mount_paths(context),
         mount_program=program_path(layer, "mounts"),
+        volume_program=program_path(layer, "volumes"),
         folder_wait_program=folder_wait_program(context),
         shared_root=MOUNT_ROOT,
         **values,
@@ -157,9 +160,8 @@ def ports_drop_in(context: Context, name: str) -> File:
 def render_runner_script(context: Context) -> str:
     """Return the script that runs one command as the application's user, with its environment and its PATH."""
     if AppOptions.of(context.layer).image:
-        volume_check = shlex.join(volume_check_command(context.layer))
         options = escape_marks(" ".join(container_options(context)))
-        return _render(context, "run-container.sh.j2", options=options, volume_check=volume_check)
+        return _render(context, "run-container.sh.j2", options=options)
     return _render(context, "run.sh.j2", bin_dirs=DEPENDENCY_BIN_DIRS, mounts=_mounts(context, "$directory"))
 
 

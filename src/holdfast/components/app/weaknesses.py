@@ -8,6 +8,7 @@ from holdfast.components.app.command_check import command_weaknesses
 from holdfast.components.app.environment import REFERENCE
 from holdfast.components.app.instance import TAKEOVER_S
 from holdfast.components.app.spec import NO_DATABASE, AppOptions, cache_layers_by_variable, port_of
+from holdfast.components.app.volumes import sharing_remedy, volume_weaknesses
 from holdfast.model.component import Context
 from holdfast.model.fields import quote_input
 from holdfast.model.finding import Finding, Severity
@@ -18,6 +19,7 @@ from holdfast.model.storage import BackupOptions
 
 LOCAL_SESSIONS = "PHP's sessions stay on one server, so visitors lose their login or cart"
 _DEBUG_MODE_HARM = "this is for development: error pages may show code and secrets to visitors"
+_SQLITE_HARM = "each host would have an SQLite database of its own"
 _USE_CLUSTER_URLS = "have the application read DATABASE_URL or CACHE_URL"
 # Each entry has a pattern for an environment variable (NAME=value), the harm that it does, and the remedy.
 _VARIABLE_MISTAKES = (
@@ -49,7 +51,7 @@ _VARIABLE_MISTAKES = (
     ),
 )
 _MULTI_HOST_MISTAKES = (
-    (r"\w+=sqlite3?(:.*)?", "each host would have an SQLite database of its own", "use the cluster's database"),
+    (r"\w+=sqlite3?(:.*)?", _SQLITE_HARM, "use the cluster's database"),
     (
         r"SESSION_(DRIVER|STORE|TYPE)=(file|filesystem|memory)",
         "sessions stay on one server, so visitors lose their login or cart",
@@ -73,7 +75,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Yield the weaknesses of an application's commands, variables, folders and placement."""
     yield from command_weaknesses(layer)
     options, location = AppOptions.of(layer), f"layers.{layer.name}"
-    for check in (_check_environment, _check_files, _check_settings, _check_image_tag):
+    for check in (_check_environment, _check_files, _check_settings, _check_image_tag, volume_weaknesses):
         for option, harm, remedy in check(spec, layer):
             yield Finding(harm, f"{location}.{option}", remedy)
     if options.mail == "catch":
@@ -116,7 +118,7 @@ def outage(context: Context, loss: Loss) -> Outage:
         has_others = len(context.spec.of_kind("app")) > 1
         effect = f"application {context.layer.name} does not answer" if has_others else "no application answers"
         return Outage(UNTIL_REPAIRED, effect)
-    has_local_files = len(options.shared_files(context.spec)) < len(options.files)
+    has_local_files = len(options.shared_files(context.spec)) < len(options.kept_folders)
     if has_local_files and len(loss.surviving_hosts) < len(context.peers):
         return Outage(
             UNTIL_REPAIRED, "files that are not shared are missing", "files in no backup yet", Impact.UPLOADS
@@ -146,6 +148,8 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     )
     for name, value in options.environment.items():
         for pattern, harm, remedy in mistakes:
+            if harm == _SQLITE_HARM and "shared" in options.volumes.values():
+                continue
             if re.fullmatch(pattern, f"{name}={value}", re.IGNORECASE):
                 yield f"environment.{name}", harm, remedy
     port = options.environment.get("PORT", "")
@@ -171,7 +175,8 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     folders = ", ".join(folder for folder in options.files if folder not in (*options.local, "."))
     if folders and len(layer.hosts) > 1 and not spec.of_kind("files"):
         harm = f"files that one host writes to {folders} are missing on the others"
-        yield "files", harm, f"{_sharing_remedy(spec, options)}; or if that is intended, add `local: [{folders}]`"
+        remedy = "name a container's uploads under `volumes`, as shared" if options.image else sharing_remedy(spec)
+        yield "files", harm, f"{remedy}; or if that is intended, add `local: [{folders}]`"
     for folder in options.files:
         if re.search(r"\.(db|sqlite3?|env|json|log|php|ya?ml)$", folder):
             harm = f"{folder} looks like a file, but would be created as a folder"
@@ -181,19 +186,11 @@ def _check_files(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
             yield "files", harm, f"name only folders such as {options.php}/uploads"
 
 
-def _sharing_remedy(spec: Spec, options: AppOptions) -> str:
-    if options.image:
-        return "keep a container's uploads in the database or an object storage"
-    three_hosts = spec.spread_over_zones((), (host.name for host in spec.hosts), 3)
-    hosts_option = f", hosts: [{', '.join(three_hosts)}]" if len(spec.hosts) > len(three_hosts) else ""
-    first_step = "a third host, and " if len(three_hosts) < 3 else ""
-    return f"add {first_step}`uploads: {{kind: files{hosts_option}}}` under `layers`"
-
-
 def _check_settings(_spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
     """Report ``settings`` that configure the server itself, or that copy a system file of the operator's computer."""
-    for path, local_file in AppOptions.of(layer).settings.items():
-        if _SYSTEM_SETTINGS.fullmatch(path.split("/")[2]):
+    options = AppOptions.of(layer)
+    for path, local_file in options.settings.items():
+        if not options.image and _SYSTEM_SETTINGS.fullmatch(path.split("/")[2]):
             harm = f"{path} configures the server itself: a mistake can lock you out, or give others root access"
             yield "settings", harm, "name only the application's own files, below /etc/NAME"
         if is_system_path(local_file):
@@ -217,7 +214,7 @@ def _check_redundancy(spec: Spec, layer: Layer) -> Iterator[Finding]:
     if len(hosts) == 1:
         subject = f"application {layer.name}" if len(spec.of_kind(layer.kind)) > 1 else "the application"
         options, remedy = AppOptions.of(layer), "add a second host"
-        if local_folders := [folder for folder in options.files if folder not in options.shared_files(spec)]:
+        if local_folders := [folder for folder in options.kept_folders if folder not in options.shared_files(spec)]:
             remedy += f", but share {', '.join(local_folders)} first: each host would have different files"
         yield Finding(f"one host runs {subject}: losing it stops the application", hosts[0], remedy)
     elif len(zones) == 1:

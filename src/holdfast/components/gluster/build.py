@@ -11,7 +11,14 @@ from uuid import NAMESPACE_DNS, uuid5
 
 from holdfast.components.gluster.spec import FolderOptions
 from holdfast.model.component import Context, Declaration, Offer, Peer
-from holdfast.model.folders import MOUNT_ROOT, application_uid, applications_using, mount_point, shared_folder_paths
+from holdfast.model.folders import (
+    MOUNT_ROOT,
+    application_uid,
+    applications_using,
+    first_container_id,
+    mount_point,
+    shared_folder_paths,
+)
 from holdfast.model.parts import (
     Directory,
     Effect,
@@ -31,6 +38,7 @@ from holdfast.model.survivor import Survival
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
+from holdfast.model.volumes import is_volume
 
 # The ports of glusterd, the brick process and `service/witness.py`. The brick's port is chosen to lie below the
 # kernel's range of ephemeral ports.
@@ -46,8 +54,8 @@ BRICK_PROGRAM = f"{LIBRARY}/gluster-brick"
 # The folder of the bricks, on the server's own disk.
 BRICKS = "/var/lib/files"
 VOLUMES, RUN_FOLDER = "/var/lib/glusterd/vols", "/run/gluster"
-# GlusterFS runs these hooks on every server: "pre" before the volume gets a new brick, "post" a few seconds after.
-HOOKS = "/var/lib/glusterd/hooks/1/add-brick"
+# GlusterFS runs these hooks on every server: "pre" before an operation on the volume, "post" a few seconds after.
+HOOKS = "/var/lib/glusterd/hooks/1"
 # Selects the CA that signs the certificates.
 CERTIFICATE_PURPOSE = SharedFolderTerms.kind
 STEP_TIMEOUT_S = 240.0
@@ -98,6 +106,9 @@ WRITE_BEHIND = {
     "performance.aggregate-size": "1MB",
     "performance.write-behind-window-size": "4MB",
 }
+# A brick knows only a request's UID, so it would refuse a container's root, which is unprivileged on the host. Each
+# client's kernel checks all permissions anyway (default_permissions), and knows about user namespaces.
+FOR_CONTAINERS = {"features.acl": "off"}
 # With these caches on, the next holder of a lock may not see what the previous holder wrote.
 CACHE_OPTIONS = tuple(f"performance.{name}" for name in ("quick-read", "stat-prefetch", "open-behind"))
 
@@ -168,6 +179,8 @@ def _render_settings(context: Context) -> str:
     options = OPTIONS | dict.fromkeys(CACHE_OPTIONS, "off" if folder_options.locking else "on")
     if folder_options.write_behind:
         options |= WRITE_BEHIND
+    if _has_container_volumes(context):
+        options |= FOR_CONTAINERS
     settings = {
         "volume": layer.name,
         "own": context.host.name,
@@ -179,6 +192,11 @@ def _render_settings(context: Context) -> str:
     return json.dumps(settings, indent=2, sort_keys=True) + "\n"
 
 
+def _has_container_volumes(context: Context) -> bool:
+    apps = applications_using(context.spec, context.layer)
+    return any(is_volume(folder) for app in apps for folder in shared_folder_paths(context.spec, app))
+
+
 def _server_parts() -> Iterator[Part]:
     yield Package("glusterfs-server", SERVER_UNIT)
     yield Package("iproute2")
@@ -188,7 +206,10 @@ def _server_parts() -> Iterator[Part]:
     yield File("/etc/glusterfs/glusterd.vol", glusterd_config, unit=SERVER_UNIT, effect=Effect.RESTART)
     yield systemd_drop_in(SERVER_UNIT, _render("glusterd.service.j2", brick_port=BRICK_PORT, bricks=BRICKS))
     for phase, arguments in {"pre": "reindex --due", "post": "reindex"}.items():
-        yield File(f"{HOOKS}/{phase}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {arguments}\n", mode=0o755)
+        yield File(f"{HOOKS}/add-brick/{phase}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {arguments}\n", mode=0o755)
+    # glusterd considers the brick's port busy while closed connections linger on it.
+    free_port = f"ss --kill --tcp state connected exclude established sport = :{BRICK_PORT}"
+    yield File(f"{HOOKS}/start/pre/S50holdfast", f"#!/bin/sh\nexec {free_port}\n", mode=0o755)
     scrub = _render("scrub.service.j2", server=SERVER_UNIT, mount=MOUNT_UNIT)
     yield File(f"{UNIT_FOLDER}/{SCRUB_UNIT}", scrub)
     # The timeout is long, because the brick is compared with the others before it starts.
@@ -232,7 +253,10 @@ def _volume_steps(context: Context) -> Iterator[Part]:
     """Yield the step that creates this host's brick. The first host creates the volume in an earlier step."""
     if context.host.name == context.layer.hosts[0]:
         argv = (PROGRAM, "volume")
-        yield Step("the volume of shared files", argv, (*argv, "--is-made"), timeout_s=STEP_TIMEOUT_S)
+        note = (
+            ", for containers (if it is in use, it stops for some seconds)" if _has_container_volumes(context) else ""
+        )
+        yield Step(f"the volume of shared files{note}", argv, (*argv, "--is-made"), timeout_s=STEP_TIMEOUT_S)
     argv = (PROGRAM, "copy")
     yield Step("the copy of shared files", argv, (*argv, "--is-made"), timeout_s=STEP_TIMEOUT_S)
 
@@ -243,7 +267,8 @@ def _folder_steps(context: Context) -> Iterator[Part]:
         if context.host.name not in app.hosts:
             continue
         for name, path in shared_folder_paths(context.spec, app).items():
-            argv = (PROGRAM, "folder", MOUNT_UNIT, path, str(application_uid(app)))
+            owner = (first_container_id(app),) * 2 if is_volume(name) else (application_uid(app),)
+            argv = (PROGRAM, "folder", MOUNT_UNIT, path, *map(str, owner))
             check_argv = (PROGRAM, "has", path)
             yield Step(f"the shared folder {name} of {app.name}", argv, check_argv, timeout_s=STEP_TIMEOUT_S)
 

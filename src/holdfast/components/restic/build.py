@@ -180,6 +180,7 @@ def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> Fi
                 "standby": kept_files.fallback_folders,
                 "has_outsiders": has_untrusted_writers(context.spec, context.layer, kept_files.application),
                 "bulk_load": bulk_load,
+                **({"volumes": kept_files.volumes} if kept_files.volumes else {}),
             }
             for kept_files in applications
         },

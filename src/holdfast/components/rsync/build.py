@@ -6,13 +6,20 @@ The server offers this site's shared folder to the other site. The mirror copies
 import json
 
 from holdfast.model.component import Context, Declaration, Need, Peer
-from holdfast.model.folders import application_uid, applications_using, mount_point, shared_folder_paths
+from holdfast.model.folders import (
+    application_uid,
+    applications_using,
+    first_container_id,
+    mount_point,
+    shared_folder_paths,
+)
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value_mark
 from holdfast.model.programs import NODE, code_digest_file
 from holdfast.model.site_state import REPORTS_FOLDER
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
+from holdfast.model.volumes import is_volume
 
 PORT, PURPOSE = 8874, "mirror"
 FOLDER = "/etc/holdfast/mirror"
@@ -71,6 +78,12 @@ def build_mirror_settings(context: Context) -> dict[str, object]:
             path.rpartition("/")[2]: application_uid(application)
             for application in applications_using(spec, layer)
             for path in shared_folder_paths(spec, application).values()
+        },
+        "volumes": {
+            path.rpartition("/")[2]: first_container_id(application)
+            for application in applications_using(spec, layer)
+            for folder, path in shared_folder_paths(spec, application).items()
+            if is_volume(folder)
         },
         "far": {name: spec.host(name).address for name in spec.other_site.layers[layer.name].hosts},
         "port": PORT,

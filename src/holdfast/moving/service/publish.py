@@ -1,13 +1,17 @@
 """publish INCOMING: the last step of a file import. It runs in the application's folder, and moves files into it.
 
 Standard input is JSON: ``sent`` maps the path of each file in the folder INCOMING to its destination in the current
-folder, and ``unwanted`` request the entries of the current folder that are deleted afterwards.
+folder, and ``unwanted`` lists the entries of the current folder that are deleted afterwards. For a volume,
+``attributes`` maps paths to their modes and the targets of symlinks.
+
+For a container, this program runs as the container's root.
 """
 
 import json
 import os
 import shutil
 import signal
+import stat
 import subprocess
 import sys
 from collections.abc import Collection, Iterator
@@ -56,8 +60,44 @@ def find_moves(source: Path, target: Path) -> Iterator[tuple[Path, Path]]:
             yield Path(entry), destination
 
 
+def inherit_owner(source: Path, destination: Path) -> None:
+    """As root, give a tree to the owner of the entry that it replaces, or else of the directory that it goes into."""
+    if os.geteuid() == 0:
+        owner = (destination if os.path.lexists(destination) else destination.parent).lstat()
+        for path in (source, *(source.rglob("*") if is_directory(source) else ())):
+            status = path.lstat()
+            if (status.st_uid, status.st_gid) != (owner.st_uid, owner.st_gid):
+                os.lchown(path, owner.st_uid, owner.st_gid)
+
+
+def apply_attributes(path: Path, mode: int, target: str) -> None:
+    """Create a directory or symlink if it is missing, and set the mode of a file or directory."""
+    if stat.S_ISLNK(mode):
+        if path.is_symlink() and path.readlink() == Path(target):
+            return
+        remove(path)
+        make_directory(path.parent)
+        path.symlink_to(target)
+        inherit_owner(path, path.parent)
+        return
+    if stat.S_ISDIR(mode):
+        make_directory(path)
+    if stat.S_IMODE(path.stat().st_mode) != stat.S_IMODE(mode):
+        path.chmod(stat.S_IMODE(mode))
+
+
+def make_directory(path: Path) -> None:
+    """Create a directory and its parents if they are missing, replacing whatever has their names."""
+    if not is_directory(path):
+        make_directory(path.parent)
+        remove(path)
+        path.mkdir()
+        inherit_owner(path, path.parent)
+
+
 def move(source: Path, destination: Path) -> None:
     """Move an entry, replacing whatever has that name."""
+    inherit_owner(source, destination)
     try:
         source.replace(destination)
     except (IsADirectoryError, NotADirectoryError):
@@ -90,6 +130,10 @@ def main(incoming: Path) -> None:
         flush()
         list(pool.map(remove, [*incoming.iterdir(), *map(Path, request["unwanted"])]))
     incoming.rmdir()
+    for name, (mode, target) in sorted(request["attributes"].items()):
+        apply_attributes(Path(name), mode, target)
+    if request["attributes"]:
+        flush()
 
 
 if __name__ == "__main__":

@@ -60,7 +60,9 @@ def _find_dumps(design: Design, application: str) -> Dumps | None:
 def _list_transfers(design: Design, application: str, move: Move) -> dict[str, Transfer]:
     dumps = _find_dumps(design, application)
     database = {DATABASE: replace(move.dump, bytes_per_s=dumps.import_bytes_per_s)} if dumps else {}
-    return database | ({UPLOADS: move.files} if ApplicationOptions.of(design.spec.layers[application]).files else {})
+    return database | (
+        {UPLOADS: move.files} if ApplicationOptions.of(design.spec.layers[application]).kept_folders else {}
+    )
 
 
 def _explain_estimate(transfers: Mapping[str, Transfer]) -> Iterator[str]:
@@ -83,7 +85,10 @@ def _explain_estimate(transfers: Mapping[str, Transfer]) -> Iterator[str]:
 
 
 def _move_steps(design: Design, application: str) -> Iterator[str]:
-    dumps, folders = _find_dumps(design, application), ApplicationOptions.of(design.spec.layers[application]).files
+    dumps, folders = (
+        _find_dumps(design, application),
+        ApplicationOptions.of(design.spec.layers[application]).kept_folders,
+    )
     app_option = f" --app {application}" if len(design.spec.of_kind("app")) > 1 else ""
     # The dump comes last, because importing it opens a `closed_until_import` application to visitors.
     commands = [f"`holdfast app import --files FOLDER --into {folder}{app_option} --replace`" for folder in folders]

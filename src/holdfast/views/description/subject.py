@@ -68,7 +68,7 @@ class Subject:
     @property
     def stores_data(self) -> bool:
         """Whether the cluster has a database or a folder for uploads."""
-        has_files = any(ApplicationOptions.of(layer).files for layer in self.spec.of_kind("app"))
+        has_files = any(ApplicationOptions.of(layer).kept_folders for layer in self.spec.of_kind("app"))
         return has_files or bool(self.spec.of_kind("database"))
 
     @property

@@ -56,7 +56,7 @@ def is_sqlite(path: Path) -> bool:
     with suppress(FileNotFoundError):
         file_stat = path.lstat()
         if stat.S_ISREG(file_stat.st_mode) and file_stat.st_size % SQLITE_MIN_PAGE_BYTES == 0:
-            with path.open("rb") as file:
+            with files.open_for_reading(path) as file:
                 return file.read(len(SQLITE_MAGIC)) == SQLITE_MAGIC
     return False
 

@@ -1,74 +1,182 @@
-"""Refuse a container image with a `VOLUME`: podman erases volumes whenever the container stops.
+"""Check and prepare the volumes of a container. The first argument is a `VolumeSettings` in JSON.
 
-volumes CONTAINER [ALLOWED_PATH…] IMAGE_FOLDER
-
-A volume is accepted if its path is an ALLOWED_PATH (from the option ``discard_volumes``) or the application's data
-folder. The image that is running now is checked too, because replacing it would erase its volumes.
+volumes SETTINGS check IMAGE      fail if starting this image, an OCI directory, would erase or hide files
+volumes SETTINGS prepare IMAGE    wait for the shared folder, and fill new volumes from the image
+volumes SETTINGS sqlite           list the SQLite databases on shared volumes in the report file
 """
 
 import json
+import os
 import posixpath
-import re
 import shlex
 import sys
-from collections.abc import Collection
+from collections import deque
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import islice
 from pathlib import Path
-from typing import Any
 
-from holdfast.host import commands
+from holdfast.host import commands, files, records
 from holdfast.host.errors import HostError
+from holdfast.model.volumes import CONTENTS, LOCAL_ROOT, VolumeSettings, find_enclosing, folder_name
+
+from .seeding import PODMAN, prepare_volumes, read_image_config
+from .sharing import is_sqlite
+
+# Beside the folders of volumes, this folder holds the files that an operator has set aside.
+UNUSED = ".unused"
+INSPECT_TIMEOUT_S = 60.0
+# The search for SQLite examines this many entries of each volume, the shallowest first.
+SEARCHED_ENTRIES_MAX, ENTRIES_PER_FOLDER_MAX = 3000, 200
 
 
 def read_volumes(image: Path) -> set[str]:
-    """Return the absolute paths of the volumes that an image declares. ``image`` is an OCI directory.
+    """Return the absolute paths of the volumes that an image declares. Raises HostError."""
+    return {posixpath.normpath("/" + path.lstrip("/")) for path in read_image_config(image).volumes}
 
-    Raises HostError if the directory is not a readable image.
+
+def refuse_unnamed_volumes(settings: VolumeSettings, image_volumes: set[str]) -> None:
+    """Raise HostError if an image has a volume that the cluster file does not name."""
+    if unnamed_paths := sorted(image_volumes - {f"/var/lib/{settings.container}", *settings.kinds}):
+        # JSON escapes the control characters that an image may have in its paths.
+        kinds = json.dumps(settings.kinds | dict.fromkeys(unnamed_paths, "shared")).replace('"', "")
+        raise HostError(
+            f"the image declares VOLUME {json.dumps(unnamed_paths)}, and every restart would erase the files there.\n"
+            f"Write this into the layer {settings.application}, with `local` for files that each host has for "
+            f"itself, and `temporary` for files that may be erased:\n  volumes: {kinds}"
+        )
+
+
+def read_anonymous_volumes(container: str) -> dict[str, Path]:
+    """Return the folders that podman erases when the container stops, by their paths in the container.
+
+    Temporary volumes are left out. Raises HostError.
     """
-    try:
-        index = json.loads((image / "index.json").read_bytes())
-        manifest = _read_blob(image, index["manifests"][0]["digest"])
-        config = _read_blob(image, manifest["config"]["digest"]).get("config") or {}
-        return {posixpath.normpath("/" + path.lstrip("/")) for path in config.get("Volumes") or ()}
-    except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
-        raise HostError(f"cannot tell which volumes the image {image} has: {error}") from error
+    result = commands.run((*PODMAN, "container", "inspect", container), INSPECT_TIMEOUT_S)
+    if "no such container" in result.stderr:
+        return {}
+    (details,) = json.loads(result.stdout_or_raise())
+    return {
+        mount["Destination"]: Path(mount["Source"])
+        for mount in details["Mounts"]
+        if mount["Type"] == "volume" and f"--volume={mount['Destination']}" not in details["Config"]["CreateCommand"]
+    }
 
 
-def _read_blob(image: Path, digest: str) -> Any:
-    if not re.fullmatch(r"sha\d+:[0-9a-f]+", digest):
-        raise ValueError("invalid digest")
-    return json.loads((image / "blobs" / digest.replace(":", "/")).read_bytes())
+def refuse_erasing(settings: VolumeSettings, anonymous_volumes: dict[str, Path]) -> None:
+    """Raise HostError, with instructions, if a container of version 1.0.0 has files that a restart would erase."""
+    for path, source in anonymous_volumes.items():
+        # The parent has the volume's random name, so an older copy is not mistaken for this one.
+        copy = Path(LOCAL_ROOT, UNUSED, f"{settings.application}-{source.parent.name[:12]}")
+        if settings.kinds.get(path) == "temporary" or copy.exists() or not has_entries(source):
+            continue
+        unit, draft = f"{settings.container}.service", f"{copy}.part"
+        # While the container is frozen, it can neither change a file nor lead cp astray with a symlink.
+        save_command = (
+            f"mkdir -p {LOCAL_ROOT} && install -d -m 700 {copy.parent} && systemctl freeze {unit} && "
+            f"cp -aT {source} {draft} && sync -f {draft} && mv -T {draft} {copy}; systemctl thaw {unit}"
+        )
+        raise HostError(
+            f"the running container has files in {path!a}, and a restart would erase them. Save them now on this "
+            f"host; later changes are lost:\n  {save_command}{describe_reuse(settings, path, copy)}"
+        )
 
 
-def refuse_volumes(
-    container: str, allowed_paths: Collection[str], new_volumes: set[str], running_volumes: set[str]
-) -> None:
-    """Raise HostError, with instructions, if the new or the running image has a volume that is not allowed."""
-    data_dir = f"/var/lib/{container}"
-    erased_paths = sorted((new_volumes | running_volumes) - {data_dir, *allowed_paths})
-    if not erased_paths:
-        return
-    lines = [
-        f"the image declares VOLUME {json.dumps(erased_paths)}, and every restart or reboot erases the files there."
-    ]
-    if at_risk := [path for path in erased_paths if path in running_volumes and path.isprintable()]:
-        lines.append("The container was not restarted. Save its files now, on each host:")
-        for path in at_risk:
-            # The copy goes to /root: in the application's folder, root could be made to follow a symlink.
-            copy_argv = ("podman", "cp", f"{container}:{path}", f"/root/{container}{path.replace('/', '-')}")
-            lines.append(f"  {shlex.join(copy_argv)}")
-    lines.append(f"Configure the application to keep its data in {data_dir}, and move any saved files there.")
-    lines.append(f"Then add to its layer: discard_volumes: {json.dumps(sorted({*allowed_paths, *erased_paths}))}")
-    raise HostError("\n".join(lines))
+def find_hidden_files(settings: VolumeSettings) -> Iterator[tuple[str, Path, Path]]:
+    """Yield the stored directories that a container would no longer see. Raises OSError.
+
+    Each comes between its path in the container and the folder of the volume that it is stored in.
+    """
+    prefix = folder_name(settings.application, "/")
+    for folder in (*Path(LOCAL_ROOT).glob(f"{prefix}*"), *Path(settings.shared_root).glob(f"*/{prefix}*")):
+        if str(folder) not in settings.folders.values() and has_entries(folder / CONTENTS):
+            yield "/" + folder.name.removeprefix(prefix).replace("+", "/"), folder / CONTENTS, folder
+    for path in settings.kinds:
+        if (outer_path := find_enclosing(path, settings.kinds)) in settings.folders:
+            folder = Path(settings.folders[outer_path])
+            if has_entries(covered := folder / CONTENTS / path.removeprefix(f"{outer_path}/")):
+                yield path, covered, folder
 
 
-def main(container: str, *arguments: str) -> None:
-    """Check the new release's image, and the running image if the container's unit is active. Raises HostError."""
-    *allowed_paths, image = arguments
-    running_image = Path("/opt/holdfast", container, "current")
-    state = commands.systemctl("show", "--value", "--property=ActiveState", f"{container}.service").stdout_or_raise()
-    running_volumes = read_volumes(running_image) if state.strip() == "active" else set()
-    refuse_volumes(container, allowed_paths, read_volumes(Path(image)), running_volumes)
+def refuse_hiding(settings: VolumeSettings) -> None:
+    """Raise HostError, with instructions, if a change of the option ``volumes`` would hide files."""
+    for path, directory, folder in find_hidden_files(settings):
+        copy = folder.parent / UNUSED / folder_name(settings.application, path)
+        raise HostError(
+            f"the container would no longer see its files of {path}, which are in {directory}. Undo the change of "
+            f"`volumes`, or stop the application on every host (systemctl stop {settings.container}) and set them "
+            f"aside:\n  install -d -m 700 {copy.parent} && mv -T --backup=numbered {directory} {copy} && sync"
+            f"{describe_reuse(settings, path, copy)}"
+        )
+
+
+def describe_reuse(settings: VolumeSettings, path: str, copy: Path) -> str:
+    """Return the instructions that put saved files into the volume at ``path``, or into the one around it."""
+    volume = path if path in settings.kinds else find_enclosing(path, settings.kinds)
+    if volume not in settings.folders or not path.isprintable():
+        return ""
+    folder = Path(settings.folders[volume])
+    target = shlex.quote(f"{folder / CONTENTS}{path.removeprefix(volume)}")
+    hosts = "one host only" if settings.kinds[volume] == "shared" else "each host"
+    return (
+        f"\nTo go on using them, run this on {hosts} before you apply again:\n"
+        f"  mkdir -p {folder.parent} && install -d -m 700 {folder} && cp -aT {copy} {target} && sync"
+    )
+
+
+def has_entries(directory: Path) -> bool:
+    """Return whether a directory exists and is not empty. One behind a container's symlink does not count."""
+    with suppress(FileNotFoundError, NotADirectoryError, files.UnsafePathError):
+        return any(list_entries(directory))
+    return False
+
+
+def list_entries(directory: Path) -> list[tuple[Path, bool]]:
+    """Return a directory's first entries, and whether each is a directory. Raises OSError, also for a symlink."""
+    with files.open_path(directory) as descriptor, os.scandir(f"/proc/self/fd/{descriptor}") as entries:
+        first_entries = islice(entries, ENTRIES_PER_FOLDER_MAX)
+        return [(directory / entry.name, entry.is_dir(follow_symlinks=False)) for entry in first_entries]
+
+
+def find_sqlite(contents: Path) -> Path | None:
+    """Return an SQLite database near the top of a directory tree, if there is one."""
+    pending = deque([(contents, True)])
+    for _ in range(SEARCHED_ENTRIES_MAX):
+        if not pending:
+            break
+        path, is_directory = pending.popleft()
+        # The container may remove or replace the entry meanwhile.
+        with suppress(OSError):
+            if is_directory:
+                pending += list_entries(path)
+            elif is_sqlite(path):
+                return path
+    return None
+
+
+def report_sqlite(settings: VolumeSettings) -> None:
+    """Write the report: the paths in the container of one SQLite database of each shared volume."""
+    paths = []
+    for volume, folder in settings.folders.items():
+        if settings.kinds[volume] == "shared" and (database := find_sqlite(Path(folder, CONTENTS))):
+            paths.append(f"{volume}/{database.relative_to(Path(folder, CONTENTS))}")
+    files.replace(Path(settings.sqlite_report), "".join(filter(str.isprintable, ", ".join(paths))))
+
+
+def main(settings: VolumeSettings, verb: str, image: str = "") -> None:
+    """Run the subcommand ``verb``. Raises HostError or OSError."""
+    if verb == "check":
+        refuse_erasing(settings, read_anonymous_volumes(settings.container))
+        refuse_unnamed_volumes(settings, read_volumes(Path(image)))
+        refuse_hiding(settings)
+    elif verb == "prepare":
+        prepare_volumes(settings, Path(image))
+    else:
+        report_sqlite(settings)
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    try:
+        main(records.parse(VolumeSettings, sys.argv[1]), *sys.argv[2:])
+    except OSError as error:
+        sys.exit(str(error))

@@ -15,7 +15,7 @@ gluster-tool upkeep UNIT            if due: restart a crashed brick, finish a re
 gluster-tool scrub                  compare all bricks byte for byte, and heal those that differ
 gluster-tool relay PORT             connect the client, at standard input and output, to a server that answers
 gluster-tool mount UNIT             mount the folder as soon as enough servers answer
-gluster-tool folder UNIT PATH UID   create the folder of an application
+gluster-tool folder UNIT PATH UID [GID]   create the folder of an application
 gluster-tool has PATH               succeed if the folder is mounted and has this directory; fail if the client hangs
 gluster-tool status                 print the folder's status on this host as JSON
 
@@ -100,10 +100,10 @@ def main(*arguments: str) -> None:
                 relay(int(port))
             case ("mount", unit):
                 mount(unit)
-            case ("folder", unit, path, uid):
+            case ("folder", unit, path, *owner):
                 # Check the mount again: a client that started too early can look mounted for a moment.
                 mount(unit)
-                make_folder(path, int(uid))
+                make_folder(path, *map(int, owner))
             case ("has", path):
                 sys.exit(not has_folder(path))
             case ("status",):

@@ -27,6 +27,9 @@ from .facts import (
 # would look like a brick whose files were all deleted.
 VOLUME_ID = "trusted.glusterfs.volume-id"
 STATUS_STARTED = "1"
+# This option removes a translator from the bricks. A running brick would start a second set of translators beside
+# those that hold its port and its locks, so the option is set only while the volume is stopped.
+ACCESS_CONTROL = "features.acl"
 BRICK_LINE = re.compile(r"^Brick\d+: ([^:]+):", re.MULTILINE)
 # How long a client may take to reach the servers, and the total time until the volume must be mounted.
 CLIENT_TIMEOUT_S, MOUNT_TIMEOUT_S = 15.0, 150.0
@@ -59,8 +62,27 @@ def find_missing_options() -> list[tuple[str, str]]:
 
 def set_options() -> None:
     """Set the missing options. Raises HostError."""
-    if options := find_missing_options():
+    options = find_missing_options()
+    if ACCESS_CONTROL in dict(options) and is_started():
+        set_while_stopped(options)
+    elif options:
         change_volume("set", *chain.from_iterable(options))
+
+
+def set_while_stopped(options: list[tuple[str, str]]) -> None:
+    """Stop the volume, set options, and start it again. Raises HostError."""
+
+    def is_complete() -> bool:
+        reachability = read_brick_reachability()
+        return bool(reachability) and all(reachability.values()) and is_connected_to(brick_hosts())
+
+    wait_for_peers("all bricks to be in service, which the first shared volume of a container needs", is_complete)
+    change_volume("stop")
+    try:
+        change_volume("set", *chain.from_iterable(options))
+    finally:
+        # With `force`, a brick that cannot start does not hold up the others. Its server's upkeep starts it later.
+        change_volume("start", "force")
 
 
 def make_volume() -> None:
@@ -263,7 +285,7 @@ def has_folder(path: str) -> bool:
     return is_mounted() and Path(path).is_dir()
 
 
-def make_folder(path: str, uid: int) -> None:
+def make_folder(path: str, uid: int, gid: int = 0) -> None:
     """Create the folder of an application. Only root can write to its parent, so the path cannot be a planted link.
 
     Only the owner has access, so the group, whose GID may differ between hosts, does not matter. The setgid bit is
@@ -274,5 +296,5 @@ def make_folder(path: str, uid: int) -> None:
         raise HostError(f"{read_settings().mount_point} is not mounted")
     folder = Path(path)
     folder.mkdir(mode=0o700, exist_ok=True)
-    os.chown(folder, uid, 0, follow_symlinks=False)
+    os.chown(folder, uid, gid, follow_symlinks=False)
     folder.chmod(0o700)

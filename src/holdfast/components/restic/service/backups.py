@@ -14,6 +14,7 @@ from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import HostError
 from holdfast.host.restore_tests import RestoreTest, record_attempt
 from holdfast.model.backup_schedule import DAY_S, WEEK_S, is_due
+from holdfast.model.volumes import CONTENTS
 
 from . import local_copy, receipts
 from .placing import BULK_LOAD_FOLDER
@@ -101,7 +102,8 @@ def back_up_one(
         tag_list += f",{INODES_TAG}={inode_fingerprint(application)}"
     # restic's initial scan of the folders is skipped, because it only feeds a progress bar.
     options = ("--no-scan", f"--exclude-larger-than={largest_disk_bytes(folders)}", "--host", host, "--tag", tag_list)
-    excludes = [f"--exclude={folder}/{subfolder}" for folder in folders for subfolder in STAGING_FOLDERS]
+    tops = (f"{folder}/{CONTENTS}" if folder in application.volumes else folder for folder in folders)
+    excludes = [f"--exclude={top}/{subfolder}" for top in tops for subfolder in STAGING_FOLDERS]
     arguments = (lock_wait, "backup", "--json", "--quiet", *options, *excludes, *folders)
     parent_id_file = parent_file(repository, tags[0], host)
     # Shared folders are network mounts. If this host stores a copy of them on its own disk, the backup reads that
@@ -216,9 +218,9 @@ def no_symlinks_wrapper(application: Application) -> tuple[str, ...]:
 
     Otherwise the application could make root read or write any path, by replacing a directory with a symlink.
     """
-    writable_folders = [
-        folder for folder in (f"/var/lib/{application.user}", *application.shared_folders) if Path(folder).is_dir()
-    ]
+    volumes = (folder for folder in application.volumes if folder in application.folders)
+    folders = dict.fromkeys((f"/var/lib/{application.user}", *application.shared_folders, *volumes))
+    writable_folders = [folder for folder in folders if Path(folder).is_dir()]
     return ("unshare", "--mount", "sh", "-ec", NO_SYMLINKS_SCRIPT, "-", *writable_folders, "--")
 
 
@@ -232,7 +234,9 @@ def back_up_as_fallback(name: str, repository: Repository, lock_wait: str, overd
     Raises HostError.
     """
     application = read_settings().applications[name]
-    shared_folders_only = Application(application.fallback_folders, application.user, application.fallback_folders)
+    shared_folders_only = Application(
+        application.fallback_folders, application.user, application.fallback_folders, volumes=application.volumes
+    )
     end_times = [
         backup.ended_at
         for backup in select_file_backups(list_snapshots(repository))

@@ -12,9 +12,10 @@ from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from holdfast.host import commands, disks
+from holdfast.host import commands, disks, files
 from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import HostError
+from holdfast.model.volumes import CONTENTS
 
 from .progress import ROOT
 from .repository import restic, run
@@ -51,12 +52,14 @@ def restore_via_staging(
     owner: os.stat_result,
     bulk_load_command: tuple[str, ...] = (),
     snapshot_bytes: int = 0,
+    volume_wrapper: tuple[str, ...] = (),
 ) -> None:
     """Restore files into the folder of an application that may be running, without root writing to that folder.
 
     The application could redirect root's writes with a symlink. So restic restores the differing files to a staging
     folder, and the application's user moves them. ``bulk_load_command`` copies a whole directory into a shared
-    folder. ``snapshot_bytes`` is the size of all folders in the snapshot, if known.
+    folder. ``snapshot_bytes`` is the size of all folders in the snapshot, if known. For a container's volume, see
+    `copy_into_volume`, which needs ``volume_wrapper``.
     Raises HostError; NoSpaceError is raised before any file is changed.
     """
     if bulk_load_command:
@@ -86,6 +89,10 @@ def restore_via_staging(
         elif patterns:
             Path(temp_dir, "patterns").write_text("".join(f"{pattern}\n" for pattern in patterns))
             restic(repository, *staging_args, "--include-file", f"{temp_dir}/patterns")
+        if volume_wrapper:
+            files.make_folder(staging, 0o700, owner.st_uid, owner.st_gid)
+            copy_into_volume(staging, folder, deleted_paths, "--overwrite=never" in options, volume_wrapper)
+            return
         commands.output(("chown", "-hR", f"{owner.st_uid}:{owner.st_gid}", "--", staging), DATA_STALL)
         is_bulk_loaded = (
             bool(bulk_load_command)
@@ -103,6 +110,21 @@ def restore_via_staging(
                 shutil.rmtree(folder / BULK_LOAD_FOLDER)
 
         run_as_owner(owner, staging, move_into_place)
+
+
+def copy_into_volume(
+    staging: Path, folder: Path, deleted_paths: list[str], only_missing: bool, wrapper: tuple[str, ...]
+) -> None:
+    """Remove ``deleted_paths``, then move the staged files into the folder of a volume. Raises HostError.
+
+    The files have several owners, so root moves them. The command prefix ``wrapper`` must disable symlinks.
+    """
+    # Running containers have mounted this directory, so it stays even if the backup is older than the volume.
+    paths = b"".join(os.fsencode(path) + b"\0" for path in deleted_paths if Path(path) != folder / CONTENTS)
+    commands.output((*wrapper, "xargs", "--null", "rm", "-rf", "--"), DATA_STALL, stdin_data=paths)
+    overwrite = "--ignore-existing" if only_missing else "--ignore-times"
+    options = ("-rlptgoH", "--numeric-ids", "--force", "--remove-source-files", overwrite)
+    commands.output((*wrapper, "rsync", *options, f"{staging}/", folder), DATA_STALL)
 
 
 def try_bulk_load(command: tuple[str, ...], source: Path, target: Path) -> bool:
@@ -213,7 +235,7 @@ def move_into_folder(folder: Path, deleted_paths: list[str], only_missing: bool)
     folder.mkdir(parents=True, exist_ok=True)
     for name in deleted_paths:
         remove_path(Path(name))
-    for directory, subfolders, files in os.walk("."):
+    for directory, subfolders, file_names in os.walk("."):
         # os.walk lists symlinks to directories among the subfolders.
         links = [name for name in subfolders if Path(directory, name).is_symlink()]
         for name in [child for child in subfolders if child not in links]:
@@ -230,7 +252,7 @@ def move_into_folder(folder: Path, deleted_paths: list[str], only_missing: bool)
             except OSError:
                 # A directory cannot be renamed to another disk. The walk then moves its contents one by one.
                 target.mkdir(mode=stat.S_IMODE(Path(directory, name).stat().st_mode))
-        for name in (*files, *links):
+        for name in (*file_names, *links):
             target = folder / directory / name
             if not (only_missing and os.path.lexists(target)):
                 # Remove a symlink to a directory too, because shutil.move would move the file into that directory.

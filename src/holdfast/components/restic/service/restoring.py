@@ -12,7 +12,7 @@ from pathlib import Path, PurePath
 from holdfast.host import commands
 from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import HostError
-from holdfast.host.files import flush
+from holdfast.host.files import flush, make_folder
 from holdfast.host.waiting import polls
 from holdfast.model.backup_schedule import DAY_S, format_utc_second
 
@@ -275,7 +275,7 @@ def path_before_sharing(folder: str, application: Application, paths: Iterable[s
 
     `shared_folder_paths` in `model/folders.py` explains how a shared folder is named.
     """
-    if folder not in application.shared_folders:
+    if folder not in application.shared_folders or folder in application.volumes:
         return ""
     state_dir = f"/var/lib/{application.user}/"
     name = PurePath(folder).name.partition("+")[2].replace("+", "/")
@@ -284,6 +284,29 @@ def path_before_sharing(folder: str, application: Application, paths: Iterable[s
         if path.startswith(state_dir) and path not in application.folders and PurePath(path).match(pattern):
             return path
     return ""
+
+
+def restore_volume(
+    repository: Repository,
+    restore_args: tuple[str, ...],
+    folder: Path,
+    options: tuple[str, ...],
+    application: Application,
+) -> None:
+    """Restore the folder of a container's volume. Raises HostError.
+
+    The files keep their owners: a container has the same IDs on every host.
+    """
+    if not folder.is_dir():
+        if str(folder) in application.shared_folders:
+            raise HostError(f"{folder} is missing: holdfast status shows why")
+        make_folder(folder, 0o700)
+    wrapper = no_symlinks_wrapper(application)
+    if is_empty(folder):
+        # No container uses the volume yet, and a new server may lack the space for a staged copy.
+        restic(repository, *restore_args, "--quiet", "--target", str(folder), *options, wrapper=wrapper)
+    else:
+        restore_via_staging(repository, restore_args, folder, options, folder.stat(), volume_wrapper=wrapper)
 
 
 def restore_folders(
@@ -322,6 +345,9 @@ def restore_folders(
             changes = list_differences(repository, *restore_args, "--target", folder, *options)
             count = sum(not os.path.lexists(folder + item) for item in {change.item for change in changes})
             notes.append(f"files restored in {folder}: {count}" if count else f"nothing was restored in {folder}")
+        if folder in application.volumes:
+            restore_volume(repository, restore_args, Path(folder), options, application)
+            continue
         bulk_load = application.bulk_load_command if folder in application.shared_folders else ()
         if state_dir.exists() and (owner := state_dir.lstat()).st_uid:
             restore_via_staging(repository, restore_args, Path(folder), options, owner, bulk_load, backup.data_bytes)

@@ -68,6 +68,7 @@ class Application:
     - ``has_untrusted_writers``: some host that lacks the application's signing key can write to the repositories, and
       so could forge a backup of these files.
     - ``bulk_load_command``: copies a whole directory into a shared folder; see `SharedFolderTerms`.
+    - ``volumes``: the folders of a container's volumes. Their files keep their own owners, instead of ``user``.
     """
 
     folders: tuple[str, ...]
@@ -76,6 +77,7 @@ class Application:
     fallback_folders: tuple[str, ...] = ()
     has_untrusted_writers: bool = False
     bulk_load_command: tuple[str, ...] = ()
+    volumes: tuple[str, ...] = ()
 
 
 @stored_keys(mount_point="mounted", check_command="is_current")

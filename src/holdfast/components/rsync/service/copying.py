@@ -11,7 +11,7 @@ import signal
 import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from pathlib import Path
 from subprocess import TimeoutExpired
@@ -21,6 +21,7 @@ from holdfast.host import commands, disks, quarantine
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER
 from holdfast.model.stored_keys import stored_keys
+from holdfast.model.volumes import CONTENTS, IDS_PER_APP
 
 from .changes import OUT_FORMAT, Changes, file_list, include_rules, parse_changes
 
@@ -61,7 +62,7 @@ class SuspectSourceError(HostError):
     """The other site seems to have lost files, so mirroring would destroy their only copy."""
 
 
-@stored_keys(report_folder="run", owner_uids="owners", remote_hosts="far", tls_options="tls")
+@stored_keys(report_folder="run", owner_uids="owners", remote_hosts="far", tls_options="tls", first_ids="volumes")
 @dataclass(frozen=True, slots=True)
 class MirrorSettings:
     """The mirror's settings.
@@ -71,6 +72,7 @@ class MirrorSettings:
     - ``remote_hosts``: name → address of the other site's hosts.
     - ``tls_options``: socat's options for the certificates.
     - ``local_copy``: a directory on this host's disk with the same files as ``root``.
+    - ``first_ids``: maps the folder of each container's volume to the first of the container's user and group IDs.
     """
 
     site: str
@@ -82,6 +84,7 @@ class MirrorSettings:
     port: int
     tls_options: str
     local_copy: str
+    first_ids: Mapping[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,13 +176,11 @@ def mirror_folders(
     errors = list[HostError]()
     for name, owner in settings.owner_uids.items():
         command = (
-            *("rsync", "--links", "--perms", "--times", "--fsync", "--timeout=60"),
+            *rsync_as_owner(owner, settings.first_ids.get(name)),
+            *("--links", "--perms", "--times", "--fsync", "--timeout=60"),
             # Skip files larger than this site's disk. They are sparse, and their holes would be sent as zeros.
             # (--sparse would save only disk space, and writes each file in pieces too small for a shared folder.)
             f"--max-size={shutil.disk_usage('.').total}",
-            # rsync starts as root to read the TLS key. It writes as the folder's owner, because the application
-            # could redirect root's writes with a symlink.
-            f"--copy-as={owner}:{GROUP}",
         )
         backup_folder = _make_backup_folder(backup_root / name, owner)
         transfer = Transfer(
@@ -202,6 +203,22 @@ def mirror_folders(
             errors.append(error)
     if errors:
         raise errors[0]
+
+
+def rsync_as_owner(owner: int, first_id: int | None) -> tuple[str, ...]:
+    """Return the start of an rsync command that writes as ``owner``, and may keep the owners of a container's files.
+
+    rsync starts as root to read the TLS key. It must not write as root, which the application could redirect with a
+    symlink. For a volume, ``owner`` is root in a user namespace that has no other IDs than the container's.
+    """
+    if first_id is None:
+        return ("rsync", f"--copy-as={owner}:{GROUP}")
+    id_range = f"{first_id}:{first_id}:{IDS_PER_APP}"
+    users = (f"--map-users=0:{owner}:1", f"--map-users={id_range}")
+    groups = (f"--map-groups={GROUP}:{GROUP}:1", f"--map-groups={id_range}")
+    # The standby's containers have mounted `CONTENTS`, so it stays even if the other site has not created it yet.
+    options = (f"--copy-as=0:{GROUP}", "--owner", "--group", "--numeric-ids", f"--filter=protect /{CONTENTS}")
+    return ("unshare", *users, *groups, "--keep-caps", "rsync", *options)
 
 
 def copy_folder(transfer: Transfer, history: PassHistory | None) -> PassHistory | None:

@@ -1,0 +1,140 @@
+"""The options ``volumes`` and ``settings`` of an image: what is mounted into its containers."""
+
+import re
+from collections.abc import Iterator
+
+from holdfast.components.app.spec import AppOptions, app_data_dir, app_name, program_path
+from holdfast.host import records
+from holdfast.model.folders import MOUNT_ROOT, first_container_id, volume_folders
+from holdfast.model.parts import Directory, File, Part, running_unit
+from holdfast.model.programs import launcher_file
+from holdfast.model.spec import Layer, Problem, Spec
+from holdfast.model.templates import render
+from holdfast.model.volumes import CONTENTS, VolumeSettings, find_enclosing
+
+# Seeding a shared volume takes a while for each file. This is how long a start may go without progress.
+SEED_STALL_S = 600
+_PACKAGE_SETTINGS = re.compile(r"/etc/[a-z0-9][\w.-]*/(\w[\w.-]*/)*\w[\w.-]*")
+_KERNEL_PATH = re.compile(r"/(dev|proc|sys)(/.*)?")
+
+
+def volume_parts(spec: Spec, layer: Layer) -> Iterator[Part]:
+    """Yield the programs and units that check, prepare and watch the volumes of an image."""
+    options, name = AppOptions.of(layer), app_name(layer)
+    folders, program = volume_folders(spec, layer), program_path(layer, "volumes")
+    settings = VolumeSettings(
+        layer.name, name, first_container_id(layer), dict(options.volumes), folders, MOUNT_ROOT, sqlite_report(layer)
+    )
+    # This file names no unit to restart, so that it is installed in time for the `before_release` command.
+    yield launcher_file(program, "app volumes", records.to_json(settings))
+    if options.settings:
+        yield Directory(_settings_folder(layer), mode=0o700)
+    if watcher := mount_watcher(layer):
+        yield File(watcher, render(__package__, "watch-mounts.sh.j2", name=name), mode=0o755)
+    if "shared" in options.volumes.values():
+        service = render(__package__, "sqlite.service.j2", name=name, program=program)
+        yield File(f"/etc/systemd/system/{name}-sqlite.service", service)
+        yield from running_unit(f"{name}-sqlite.timer", render(__package__, "sqlite.timer.j2", name=name))
+
+
+def volume_options(spec: Spec, layer: Layer) -> Iterator[str]:
+    """Yield the podman options that mount the volumes and the settings files."""
+    options, folders = AppOptions.of(layer), volume_folders(spec, layer)
+    for path in sorted(options.volumes):
+        # The shared folder is mounted with noexec, but images run Git hooks and plugins from their volumes.
+        # A temporary volume is an anonymous one of podman's, which goes with its container.
+        source = f"{folders[path]}/{CONTENTS}:" if path in folders else ""
+        yield f"--volume={source}{path}{':exec,nosuid,nodev' if source else ''}"
+    for path in sorted(options.settings):
+        yield f"--volume={settings_path(layer, path)}:{path}:ro"
+
+
+def settings_path(layer: Layer, path: str) -> str:
+    """Return where a host keeps the file that the option ``settings`` puts at ``path``."""
+    return f"{_settings_folder(layer)}/{path[1:].replace('/', '+')}" if AppOptions.of(layer).image else path
+
+
+def _settings_folder(layer: Layer) -> str:
+    return f"/etc/holdfast/{app_name(layer)}-settings"
+
+
+def sqlite_report(layer: Layer) -> str:
+    """Return the file that lists the SQLite databases on an application's shared volumes."""
+    return f"/run/holdfast-{app_name(layer)}.sqlite"
+
+
+def mount_watcher(layer: Layer) -> str:
+    """Return the program that restarts a container that has lost a mount; "" if no mount lies inside a volume."""
+    options = AppOptions.of(layer)
+    is_nested = any(find_enclosing(path, options.kept_volumes) for path in options.mount_points)
+    return program_path(layer, "watch-mounts") if is_nested else ""
+
+
+def check_volumes(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    """Refuse volumes and settings files that cannot be set up as configured."""
+    options = AppOptions.of(layer)
+    for path, kind in options.volumes.items():
+        if error := _find_volume_error(spec, layer, path, kind):
+            yield Problem(("layers", layer.name, "volumes", path), *error)
+    for path in options.settings:
+        location = ("layers", layer.name, "settings", path)
+        if not options.image and not _PACKAGE_SETTINGS.fullmatch(path):
+            message = f"{path} must be a file below /etc/NAME, without hidden names in its path"
+            yield Problem(location, message, "only an image can have settings elsewhere", on_key=True)
+        elif path in options.volumes or any(other.startswith(f"{path}/") for other in options.mount_points):
+            yield Problem(location, f"{path} is a folder, not a file", "name each file in it", on_key=True)
+
+
+def _find_volume_error(spec: Spec, layer: Layer, path: str, kind: str) -> tuple[str, str] | None:
+    """Return the message and the hint for a volume that is not possible."""
+    options = AppOptions.of(layer)
+    if not options.image:
+        return "only an image has volumes", "name the application's folders under `files`"
+    if _KERNEL_PATH.fullmatch(path) or path == app_data_dir(layer):
+        return f"every container has its own {path} already", "leave it out"
+    if path[1:] in options.files:
+        return f"an export could not tell {path} from the folder {path[1:]} under `files`", "rename that folder"
+    if kind == "shared" and not spec.of_kind("files"):
+        return f"the shared volume {path} needs a layer of kind files", f"{sharing_remedy(spec)}; or write `local`"
+    if kind == "local" and spec.sites:
+        return "only shared volumes are copied to a second site", "write `shared`, or `temporary` for a cache"
+    return None
+
+
+def sharing_remedy(spec: Spec) -> str:
+    """Return the steps that give a cluster a shared folder."""
+    three_hosts = spec.spread_over_zones((), (host.name for host in spec.hosts), 3)
+    hosts_option = f", hosts: [{', '.join(three_hosts)}]" if len(spec.hosts) > len(three_hosts) else ""
+    first_step = "a third host, and " if len(three_hosts) == 2 else ""
+    return f"add {first_step}`uploads: {{kind: files{hosts_option}}}` under `layers`"
+
+
+def volume_weaknesses(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]]:
+    """Yield the option, the harm and the remedy for each weakness of an application's volumes."""
+    options = AppOptions.of(layer)
+    if options.kept_volumes and not spec.of_kind("backup"):
+        yield "volumes", "these volumes have no backup", "add `backup: {}` under `layers`"
+    for path, kind in options.volumes.items():
+        if kind == "local" and options.single and len(layer.hosts) > 1:
+            harm = f"each host has its own {path}: after a failover the application finds other files there, or none"
+            yield "volumes", harm, "write `shared`, or `temporary` for a cache"
+    if variable := _find_sqlite_variable(options):
+        harm = "an SQLite database on a shared volume is slow, and is damaged if two hosts use it"
+        remedy = "use the cluster's database; if the image cannot, it needs `single: true`"
+        yield f"environment.{variable}", harm, remedy
+
+
+def _find_sqlite_variable(options: AppOptions) -> str:
+    """Return a variable that suggests an SQLite database on a shared volume; "" if there is none."""
+    paths = {
+        name: match[0]
+        for name, text in options.environment.items()
+        if (match := re.search(r"(/[\w.-]+)+\.(db|sqlite3?)\b", text))
+    }
+    if paths:
+        kinds = {name: options.volumes.get(find_enclosing(path, options.volumes)) for name, path in paths.items()}
+        return next((name for name, kind in kinds.items() if kind == "shared"), "")
+    # Without a path, the database may be on any volume.
+    if {options.volumes[path] for path in options.kept_volumes} != {"shared"}:
+        return ""
+    return next((name for name, text in options.environment.items() if "sqlite" in text.lower()), "")

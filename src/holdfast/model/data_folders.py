@@ -1,0 +1,41 @@
+"""The options that name an application's data on disk: its folders, and the volumes of its image."""
+
+from typing import Literal
+
+from pydantic import Field
+
+from holdfast.model.fields import DataFolders, ImagePath, LocalFolders, Section
+
+
+class DataFolderOptions(Section):
+    """A part of `ApplicationOptions`. `folders.py` says where the data is stored."""
+
+    files: DataFolders = ()
+    local: LocalFolders = ()
+    volumes: dict[ImagePath, Literal["shared", "local", "temporary"]] = Field(
+        default_factory=dict,
+        description="An image's folders with data: {/data: shared}. All hosts see a `shared` one, which needs a "
+        "layer with `kind: files`. Each host has its own `local` one. Both are backed up. A `temporary` one is "
+        "erased at every restart. Each VOLUME of the image must be named here.",
+    )
+
+    @property
+    def kept_volumes(self) -> tuple[str, ...]:
+        """The paths of the volumes that are not temporary, sorted."""
+        return tuple(sorted(path for path, kind in self.volumes.items() if kind != "temporary"))
+
+    @property
+    def kept_folders(self) -> tuple[str, ...]:
+        """The folders that are backed up, imported and exported: ``files``, and the absolute `kept_volumes`."""
+        return (*self.files, *self.kept_volumes)
+
+    @property
+    def mount_points(self) -> tuple[str, ...]:
+        """The paths in a container at which a volume or a file is mounted."""
+        return tuple(self.volumes)
+
+    @property
+    def shareable_folders(self) -> tuple[str, ...]:
+        """Those of `kept_folders` that all hosts share if there is a layer of kind ``files``."""
+        folders = (folder for folder in self.files if folder not in (*self.local, "."))
+        return (*folders, *(path for path in self.kept_volumes if self.volumes[path] == "shared"))

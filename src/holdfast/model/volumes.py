@@ -1,0 +1,58 @@
+"""Volumes of containers, and where they are stored. Programs on servers import this module too.
+
+Each volume that is kept has a *folder*, on the host's disk or in the shared folder. Only the container's root can
+enter it. The container gets just the subfolder `CONTENTS`: it may give that any owner and mode without letting other
+applications in, and it cannot replace it with a symlink.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+# The parent of the folders of local volumes. Only root can write to it.
+LOCAL_ROOT = "/var/lib/holdfast-volumes"
+CONTENTS = "files"
+# A container's users, root included, are unprivileged on the host: each application has its own range of IDs. The
+# ranges lie in an area that neither systemd nor Debian uses (see systemd's UIDS-GIDS page).
+FIRST_ID, IDS_PER_APP, ID_RANGES = 0x70000000, 0x10000, 4095
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeSettings:
+    """The volumes of one application, as its hosts need to know them.
+
+    - ``application``: the name of the layer.
+    - ``container``: the name of its container, unit and data folder.
+    - ``first_id``: the host's user and group ID for the container's root.
+    - ``kinds``: "shared", "local" or "temporary", by path in the image.
+    - ``folders``: the folder of each volume that is not temporary, by path in the image.
+    - ``shared_root``: the parent of the mount points of shared folders.
+    - ``sqlite_report``: the file that lists the SQLite databases on shared volumes.
+    """
+
+    application: str
+    container: str
+    first_id: int
+    kinds: dict[str, str]
+    folders: dict[str, str]
+    shared_root: str
+    sqlite_report: str
+
+
+def is_volume(folder: str) -> bool:
+    """Return whether one of `ApplicationOptions.kept_folders` is a volume, and not an entry of ``files``."""
+    return folder.startswith("/")
+
+
+def folder_name(application: str, path: str) -> str:
+    """Return the name under which a folder or volume is stored. No path contains a plus sign."""
+    return f"{application}+{path.replace('/', '+')}"
+
+
+def find_enclosing(path: str, volumes: Iterable[str]) -> str:
+    """Return the innermost of ``volumes`` that ``path`` lies below; "" if there is none."""
+    return max((volume for volume in volumes if path.startswith(f"{volume}/")), key=len, default="")
+
+
+def paths_inside(volume: str, mount_points: Iterable[str]) -> tuple[str, ...]:
+    """Return those of ``mount_points`` that lie below a volume, relative to it."""
+    return tuple(path.removeprefix(f"{volume}/") for path in mount_points if path.startswith(f"{volume}/"))
