@@ -6,14 +6,11 @@ import pwd
 import subprocess
 import sys
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
 from holdfast.components.galera import recovery
-from holdfast.components.galera.build import SST_WRAPPER_FOLDER
-from holdfast.components.galera.names import import_database_name, replaced_database_name
+from holdfast.components.galera.names import STANDARD, import_database_name, replaced_database_name
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import binlog_files, partial_restore, run
 from holdfast.components.galera.service import restored_copy as galera_copy
@@ -22,10 +19,10 @@ from holdfast.components.patcher.service import state
 from holdfast.components.postgres.service import restored_copy, start, wal
 from holdfast.host import files
 from holdfast.host.errors import HostError
-from holdfast.model.member import Member
 from holdfast.model.templates import render
 from holdfast.runner.onhost.users import lacks_group
 from tests.support import databases
+from tests.support.galera import context_on
 from tests.support.probing import http_answer
 
 
@@ -85,8 +82,8 @@ def test_restored_data_are_not_taken_for_an_unfinished_transfer(tmp_path: Path) 
 
 @pytest.mark.parametrize(("verb", "first"), [("--move-back", ["-f /var/lib/mysql"]), ("--backup", [])])
 def test_a_transfer_is_flushed_before_it_is_put_in_place(verb: str, first: list[str]) -> None:
-    assert f"{SST_WRAPPER_FOLDER}/environment" == run.SST_ENVIRONMENT
-    script = render("holdfast.components.galera", "mariadb-backup.sh.j2", clear=["true"], names={"HINTS": ""})
+    assert f"{STANDARD.sst_wrappers}/environment" == run.SST_ENVIRONMENT
+    script = render("holdfast.components.galera", "mariadb-backup.sh.j2", clear=["true"], names=STANDARD)
     told = script.replace("rm -f", "true").replace("sync -f", "echo -f").replace("/usr/bin/mariadb-backup", "echo")
     said = subprocess.check_output(["sh", "-c", told, "sh", "--defaults-file=x", verb], text=True)
     assert said.splitlines() == [*first, f"--defaults-file=x {verb}"]
@@ -148,8 +145,8 @@ def test_a_user_without_its_group_is_noticed() -> None:
 
 @pytest.mark.parametrize(("handed_over", "late"), [("", ["a"]), ("3.0", ["a"]), ("7.0", []), (None, [])])
 def test_a_writer_that_a_cut_has_stopped_still_hands_its_log_over(handed_over: str | None, late: list[str]) -> None:
-    a, b = (Member("database", name) for name in "ab")
-    contexts: list[Any] = [SimpleNamespace(member=each, host=SimpleNamespace(name=each.host)) for each in (a, b)]
+    contexts = [context_on(name) for name in "ab"]
+    a, b = (context.member for context in contexts)
     note = {"since": "7.0", "former": "a", "phase": recovery.HELD}
     writer = {"phase": "ready", "position": 9, "why": "waits for b", "handed_over": handed_over}
     readings = {

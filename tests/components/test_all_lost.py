@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.galera import names
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import facts, run, seed
 from holdfast.components.galera.service.catalog import NoBackupError, choose_seed_backup
@@ -74,11 +73,7 @@ def test_the_store_is_there_before_the_database_asks_it_and_both_before_the_appl
 
 
 def test_programs_and_design_mean_the_same_files() -> None:
-    assert tuple(map(str, (facts.SEED_WANTED, facts.SEED_MESSAGE_FILE, cluster_state.STATE))) == (
-        names.SEED_WANTED,
-        names.SEED_MESSAGE_FILE,
-        STATE_FOLDER,
-    )
+    assert str(cluster_state.STATE) == STATE_FOLDER
 
 
 @pytest.mark.parametrize(

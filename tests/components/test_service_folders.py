@@ -68,7 +68,7 @@ def test_a_probe_reads_a_note_through_no_link(own: Path, engine: str) -> None:
 
 def test_forged_version_flags_are_gone_before_an_update_of_mariadb(own: Path) -> None:
     before = secret(own)
-    script = "query() { echo 11.8.3; }\n" + render("holdfast.components.galera", "flags.sh.j2", names={"DATA": own})
+    script = "query() { echo 11.8.3; }\n" + render("holdfast.components.galera", "flags.sh.j2", names={"data": own})
     for name in ("debian-99.flag", "undo_001", "ibdata1"):
         (own / name).touch()
     (own / "debian-8.0.flag").symlink_to("../etc")

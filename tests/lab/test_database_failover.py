@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.galera.names import STATUS_UNIT, tool_argv
+from holdfast.components.galera.names import STANDARD
 from holdfast.host.waiting import wait_until
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.drills import played
@@ -291,9 +291,11 @@ def test_forcing_takes_a_member_that_runs_without_a_quorum(database: Database) -
     history = database.sql(HISTORY, "a")
     cluster.lab.power_off("b", "c")
     wait_until(
-        "a to lose its quorum", lambda: "would be lost" in cluster.inside("a", *tool_argv("force"), check=False), 30
+        "a to lose its quorum",
+        lambda: "would be lost" in cluster.inside("a", *STANDARD.tool_argv("force"), check=False),
+        30,
     )
-    cluster.inside("a", *tool_argv("force", "b", "c"))
+    cluster.inside("a", *STANDARD.tool_argv("force", "b", "c"))
     newest = database.mark(cluster.leader("galera", STARTED_S))
     assert database.sql(HISTORY, "a") != history
     cluster.power("on", "b", "c")
@@ -310,9 +312,9 @@ def test_forcing_names_what_is_lost_and_the_member_given_up_gets_a_copy(database
     cluster.power("on", "a", "b")
     for host in "ab":
         waiting(cluster, host, "c")
-    assert "its later commits would be lost" in cluster.inside("a", *tool_argv("force"), check=False)
+    assert "its later commits would be lost" in cluster.inside("a", *STANDARD.tool_argv("force"), check=False)
     # Among equals a starts the cluster, so it has to hear of this from b.
-    cluster.inside("b", *tool_argv("force", "c"))
+    cluster.inside("b", *STANDARD.tool_argv("force", "c"))
     first = cluster.leader("galera", STARTED_S)
     newest = database.mark(first)
     assert database.sql(HISTORY, first) != history, "else changes that c alone has would pass for new ones"
@@ -331,7 +333,7 @@ def test_a_member_that_is_voted_out_for_other_data_comes_back_with_a_copy(databa
     database.sql("SET wsrep_sync_wait = 1; SELECT 1; SET wsrep_on = OFF; DELETE FROM mark", odd)
     database.sql("UPDATE mark SET id = 7", first)
     until_s = time.monotonic() + STARTED_S
-    while "has left the cluster" not in cluster.inside(odd, "journalctl", "--boot", f"--unit={STATUS_UNIT}"):
+    while "has left the cluster" not in cluster.inside(odd, "journalctl", "--boot", f"--unit={STANDARD.status_unit}"):
         assert time.monotonic() < until_s, "nobody has noticed"
         time.sleep(1)
     cluster.ready()

@@ -24,7 +24,7 @@ def noted(cluster: LabCluster) -> str:
     return subprocess.run(argv, capture_output=True, text=True, check=True).stdout
 
 
-@only("postgres", reason="a file can have one layer with Galera only")
+@only("postgres", reason="test_mariadb_layers.py has several layers with Galera")
 def test_a_second_database_comes_and_fails_without_touching_the_first(cluster: LabCluster) -> None:
     def first() -> list[str]:
         """The processes of the first database, and who leads it."""

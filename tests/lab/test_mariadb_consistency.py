@@ -13,7 +13,7 @@ from functools import partial
 
 import pytest
 
-from holdfast.components.galera.names import UNIT
+from holdfast.components.galera.names import STANDARD
 from holdfast.components.galera.service.facts import LAST_VIEW
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import seconds_until
@@ -59,7 +59,7 @@ def set_writers(cluster: LabCluster, writers: str) -> None:
 
 def kill(cluster: LabCluster, *hosts: str) -> None:
     for host in hosts:
-        cluster.inside(host, "systemctl", "kill", "--kill-whom=main", "--signal=KILL", UNIT)
+        cluster.inside(host, "systemctl", "kill", "--kill-whom=main", "--signal=KILL", STANDARD.unit)
 
 
 def cut_power(cluster: LabCluster, *hosts: str) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.components.galera.names import STATUS_UNIT, tool_argv
+from holdfast.components.galera.names import STANDARD
 from holdfast.components.galera.service.guard import PID_FILE
 from holdfast.drills.faults.machines import HARD_DISK_WRITES_PER_S
 from holdfast.lab import slow_disk
@@ -100,13 +100,15 @@ def test_old_tables_are_named_and_converted_with_all_their_rows(site: LabCluster
     assert "no primary key in app.visits" in site.holdfast("status", expect=None).stdout
 
     other = next(each for each in site.hosts if each != writer)
-    assert "on the writer" in site.inside(other, "sh", "-c", f"{' '.join(tool_argv('convert'))} 2>&1", check=False)
+    assert "on the writer" in site.inside(
+        other, "sh", "-c", f"{' '.join(STANDARD.tool_argv('convert'))} 2>&1", check=False
+    )
     with disks_filled(site, 81, [writer]):
-        assert "not converted: the disk lacks" in site.inside(writer, *tool_argv("convert"), check=False)
-    site.inside(writer, *tool_argv("convert"))
-    said = site.inside(writer, *tool_argv("convert", "--drop-old"), check=False)
+        assert "not converted: the disk lacks" in site.inside(writer, *STANDARD.tool_argv("convert"), check=False)
+    site.inside(writer, *STANDARD.tool_argv("convert"))
+    said = site.inside(writer, *STANDARD.tool_argv("convert", "--drop-old"), check=False)
     assert ("old_notes: kept" in said, "old_visits: dropped" in said) == (True, True)
-    site.inside(writer, *tool_argv("convert", "--drop-old", "--force"))
+    site.inside(writer, *STANDARD.tool_argv("convert", "--drop-old", "--force"))
     assert sql(site, "UPDATE notes SET body = 'x'; DELETE FROM visits WHERE at > 1000 ORDER BY at DESC") == ""
     counted = "SET wsrep_sync_wait = 1; SELECT count(*) FROM notes; SELECT count(*), sum(twice) FROM visits"
     assert [as_root(site, host, counted).split() for host in site.hosts] == [["100", "1000", "1001000"]] * 3
@@ -118,8 +120,8 @@ def test_a_table_that_only_the_writer_has_is_converted_with_all_its_rows(site: L
     writer = site.leader("galera")
     made = "CREATE TABLE copied (n INT AUTO_INCREMENT KEY) ENGINE=MyISAM SELECT seq AS n FROM seq_1_to_50"
     assert sql(site, f"{made}; DELETE FROM copied WHERE n = 50") == ""
-    site.inside(writer, *tool_argv("convert"))
-    site.inside(writer, *tool_argv("convert", "--drop-old", "--force"))
+    site.inside(writer, *STANDARD.tool_argv("convert"))
+    site.inside(writer, *STANDARD.tool_argv("convert", "--drop-old", "--force"))
     assert sql(site, "INSERT INTO copied VALUES ()") == ""
     counted = "SET wsrep_sync_wait = 1; SELECT count(*), max(n) FROM copied"
     assert [as_root(site, host, counted).split() for host in site.hosts] == [["50", "51"]] * 3
@@ -245,7 +247,9 @@ def test_a_replica_that_cannot_keep_up_stands_aside(site: LabCluster, measured: 
         finally:
             slow_disk.unthrottle_disk(lab, host)
         measured("healthy by itself after (s)", site.ready(180))
-    said = site.inside(host, "journalctl", "--no-pager", "--output=cat", f"--since={begun}", "-u", STATUS_UNIT)
+    said = site.inside(
+        host, "journalctl", "--no-pager", "--output=cat", f"--since={begun}", "-u", STANDARD.status_unit
+    )
     measured("the member said", said.strip().splitlines()[-3:])
     measured("longest time without an order (s)", orders.longest_gap_s)
     assert said.splitlines()[-2:] == ["cannot keep up: standing aside", "has caught up: serving again"]

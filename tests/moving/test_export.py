@@ -7,7 +7,7 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from holdfast.components.galera.dump_export import DUMP_COMMAND
+from holdfast.components.galera.dump_export import DUMP_OPTIONS
 from holdfast.components.galera.service.facts import LARGE_PACKETS
 from holdfast.host.errors import HostError
 from holdfast.host.packing import retry_on_deleted_files
@@ -52,7 +52,7 @@ def test_a_folder_that_cannot_be_read_is_not_taken_for_empty(tmp_path: Path) -> 
 
 
 def test_mariadb_exports_rows_as_large_as_it_restores() -> None:
-    assert LARGE_PACKETS in DUMP_COMMAND
+    assert LARGE_PACKETS in DUMP_OPTIONS
 
 
 @pytest.mark.parametrize(

@@ -47,6 +47,7 @@ READERS = {"src/holdfast/design/load.py"}
 PROGRAMS = re.compile(r"src/holdfast/components/[a-z]+/service/")
 # They import nothing and hold only values, which the commands of a design need too.
 CONSTANTS = {f"holdfast.components.postgres.service.{name}" for name in ("limits", "pinned")}
+CONSTANTS |= {"holdfast.components.galera.service.layer_names"}
 # Its own parts that decide are pure all the same.
 DECIDING = {
     f"src/holdfast/components/{component}/service/{name}.py"

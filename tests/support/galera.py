@@ -15,6 +15,9 @@ from holdfast.components.galera.service.decision import (
 from holdfast.components.galera.service.session import Session
 from holdfast.components.galera.service.state import MemberState
 from holdfast.host.errors import HostError
+from holdfast.model.component import Context
+from holdfast.model.member import Member
+from tests.support.cluster_files import build_design, cluster_file
 
 ORDER = ("a", "b", "c")
 WRITER = MemberState(RUNS, "writer", wsrep_state=4, members=("a", "b", "c"))
@@ -62,3 +65,8 @@ def member_a(folder: Path) -> facts.GaleraFacts:
 def server(component: str = "Primary", writer: str = "a") -> Scripted:
     variables = {"wsrep_cluster_status": component, "wsrep_ready": "ON", "wsrep_local_state": "4"}
     return Scripted({"OBJECTAGG": [json.dumps(variables)], "SELECT name": [writer], "node_name": ["a", "b"]})
+
+
+def context_on(host: str) -> Context:
+    """The context of `galera@HOST`, in a cluster of the hosts a, b and c."""
+    return build_design(cluster_file("database: {engine: galera}")).contexts[Member("galera", host)]

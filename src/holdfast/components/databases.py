@@ -73,16 +73,23 @@ def _describe_missing_isolation(spec: Spec, database: Layer, engine_guarantees: 
     return f"{subject} share {database.name}. {reason}".removesuffix(".")
 
 
+def _advise_own_layers(database: Layer) -> str:
+    example = f"`NAME: {{kind: database, engine: {database.engine}}}`"
+    return f"add a layer {example} for each application, and give the application `database: NAME`"
+
+
 def _check_isolation(spec: Spec, database: Layer, engine_guarantees: Guarantees) -> Iterator[Problem]:
     message = _describe_missing_isolation(spec, database, engine_guarantees)
     if message and not getattr(database.options, "mutual_trust", False):
-        hint = "accept that with `mutual_trust: true`, or give each application its own database or `database: none`"
+        hint = f"{_advise_own_layers(database)} or `database: none`; or accept that with `mutual_trust: true`"
         yield Problem(("layers", database.name), message, hint, on_key=True)
 
 
 def _find_isolation_weaknesses(spec: Spec, database: Layer, engine_guarantees: Guarantees) -> Iterator[Finding]:
     if message := _describe_missing_isolation(spec, database, engine_guarantees):
-        yield Finding(message, f"layers.{database.name}", "if the sites have different owners, give each a cluster")
+        yield Finding(
+            message, f"layers.{database.name}", f"if the sites have different owners, {_advise_own_layers(database)}"
+        )
 
 
 def _find_durability_weaknesses(spec: Spec, engine_guarantees: Guarantees) -> Iterator[Finding]:

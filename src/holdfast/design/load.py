@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import cache
+from functools import cache, partial
 from hashlib import file_digest, sha256
 from itertools import islice
 from pathlib import Path
 from types import MappingProxyType
-from typing import cast
+from typing import Any, cast
 from zoneinfo import available_timezones
 
 from holdfast.components import registry
@@ -67,7 +67,7 @@ def load(path: Path, components: Components = None) -> Spec:
     text = cluster_text(path)
     spec = parse(text, str(path), _make_release_reader(path), components)
     sources = MappingProxyType(dict(_resolve_releases(path, text, spec, components)))
-    spec = with_vault(replace(spec, sources=sources), _read_vault(path.parent / ".holdfast"))
+    spec = with_vault(replace(spec, sources=sources), partial(_read_state_file, path.parent / ".holdfast"))
     if problems := [item for item in _check_named_files(path, spec, components) if isinstance(item, Problem)]:
         raise SpecError(locate_problems(text, str(path), problems))
     return spec
@@ -287,10 +287,10 @@ def _missing_file_hint(path: Path) -> str:
     )
 
 
-def _read_vault(folder: Path) -> Mapping[str, str]:
-    """Return the vault's values, or {} if it is unreadable. Commands that need the vault report the error."""
+def _read_state_file(folder: Path, name: str) -> dict[str, Any]:
+    """Return a JSON file's values, or {} if it is unreadable. Commands that need the file report the error."""
     try:
-        return cast("Mapping[str, str]", json.loads((folder / "vault.json").read_text()))
+        return cast("dict[str, Any]", json.loads((folder / name).read_text()))
     except (OSError, ValueError):
         return {}
 

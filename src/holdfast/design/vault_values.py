@@ -1,9 +1,11 @@
 """Complete a spec with the values that are stored in the vault rather than in the cluster file."""
 
-from collections.abc import Mapping
+from collections.abc import Callable
 from dataclasses import replace
 from types import MappingProxyType
+from typing import Any
 
+from holdfast.model.first_layers import find_first_layers
 from holdfast.model.parts import IMPORTED_PREFIX, OPERATOR_SECRET_PREFIX
 from holdfast.model.rotation import PHASE_KEY, Phase
 from holdfast.model.spec import Spec
@@ -11,8 +13,13 @@ from holdfast.model.staging import stagings_in
 from holdfast.model.survivor import lost_hosts_in
 
 
-def with_vault(spec: Spec, vault: Mapping[str, str]) -> Spec:
-    """Return the spec with the vault's secret variables, imports, staging copies, lost hosts and rotation phase."""
+def with_vault(spec: Spec, read_state_file: Callable[[str], dict[str, Any]]) -> Spec:
+    """Return the spec with the vault's secret variables, imports, staging copies, lost hosts and rotation phase.
+
+    ``read_state_file`` returns the contents of a JSON file in the cluster's state folder, or {}.
+    """
+    vault = read_state_file("vault.json")
+    layout = read_state_file("layout.json") or read_state_file("former-layout.json")
     variables: dict[str, tuple[str, ...]] = {}
     for name in sorted(vault):
         # A variable that an operator has set is stored as PREFIX/LAYER/VARIABLE.
@@ -26,6 +33,7 @@ def with_vault(spec: Spec, vault: Mapping[str, str]) -> Spec:
         imported_layers=tuple(
             name.removeprefix(IMPORTED_PREFIX) for name in sorted(vault) if name.startswith(IMPORTED_PREFIX)
         ),
+        first_layers=MappingProxyType(find_first_layers(spec, vault, layout.get("members", ()))),
         stagings=stagings_in(vault, spec.layers),
         lost_hosts=lost_hosts_in(vault),
         rotation=Phase(vault.get(PHASE_KEY, "")),

@@ -221,13 +221,13 @@ class Diagnostics:
 
     - ``symptoms``: the meaning of the engine's journal lines.
     - ``activity(context, seconds)``: the probe that samples what the engine's sessions are doing.
-    - ``migration_stall(database)``: a probe that estimates how long a migration of that database would stop all
-      writes. Its collector must be `probes.command`. None if the engine's schema changes do not stop all writes.
+    - ``migration_stall(context, database)``: a probe that estimates how long a migration of that database would stop
+      all writes. Its collector must be `probes.command`. None if the engine's schema changes do not stop all writes.
     """
 
     symptoms: tuple[Symptom, ...] = ()
     activity: Callable[[Context, float], ActivityProbe] | None = None
-    migration_stall: Callable[[str], Probe] | None = None
+    migration_stall: Callable[[Context, str], Probe] | None = None
 
 
 @dataclass(frozen=True, slots=True)

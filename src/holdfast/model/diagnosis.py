@@ -38,7 +38,7 @@ class Symptom:
       ``host`` names the affected host, if another host wrote the line.
     - ``description``: the meaning of the line. In it, ``{host}`` and ``{unit}`` stand for the line's host and unit.
     - ``remedy``: advice for the operator; "" for none.
-    - ``unit``: if it is set, only lines of this systemd unit match.
+    - ``unit``: if it is set, only lines of this systemd unit match. ``*`` stands for any text.
     - ``reports_silent_host``: whether the line says that a host does not respond. The journal of the silent host
       shows whether it was dead, frozen or cut off.
     """

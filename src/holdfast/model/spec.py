@@ -41,10 +41,9 @@ class Options(Section, MemoryOptions):
         """Return whether a dead leader is replaced before its lease expires, given the layer's hosts at one site."""
         return False
 
-    @property
-    def makes_own_backups(self) -> bool:
-        """Whether the engine makes its own backups, and needs repositories for them."""
-        return False
+    def hosts_with_own_backups(self, _hosts: tuple[str, ...]) -> tuple[str, ...]:
+        """Return the layer's hosts on which the engine makes its own backups, and needs repositories for them."""
+        return ()
 
     @property
     def needs_dcs(self) -> bool:
@@ -261,6 +260,7 @@ class Spec:
     - ``sources``: the directories that layers refer to.
     - ``secret_variables``: for each layer, the names of the variables that operators have set.
     - ``imported_layers``: the applications that no longer wait for an import, and are therefore open to visitors.
+    - ``first_layers``: by engine, the layer that has the standard paths and ports; see `model/first_layers.py`.
     - ``sites``: either none or two; the standby is the last.
     - ``site`` and ``other_site``: set only if `at` has narrowed the spec to one site. Components get such a spec.
     - ``site_number``: the number of this site, or of the first site if the spec covers both. Use the number in the
@@ -284,6 +284,7 @@ class Spec:
     sources: Mapping[str, Source] = field(default_factory=dict)
     secret_variables: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     imported_layers: tuple[str, ...] = ()
+    first_layers: Mapping[str, str] = field(default_factory=dict)
     stagings: Mapping[str, Staging] = field(default_factory=dict)
     lost_hosts: tuple[LostHost, ...] = ()
     rotation: Phase = Phase.NONE

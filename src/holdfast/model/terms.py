@@ -225,8 +225,9 @@ class StoreTerms(Terms):
     - ``kept OWNER`` lists the contents of each repository as JSON.
     - ``bring REPOSITORY ID NAME`` prints one stored item.
 
-    The last two take ``--from FOLDER`` for another site's off-site backups. If several log files have the same name,
-    only the newest is kept. The backup layer's retention applies to all items.
+    A layer with a `distinguishing_name` passes it as ``--layer=NAME``, and has repositories and a key of its own. The
+    last two take ``--from FOLDER`` for another site's off-site backups. If several log files have the same name, only
+    the newest is kept. The backup layer's retention applies to all items.
     """
 
     kind: ClassVar[str] = "store"

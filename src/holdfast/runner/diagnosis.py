@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from fnmatch import fnmatchcase
 from itertools import pairwise
 
 from holdfast.model.diagnosis import Diagnosis, Event, Rank, Symptom
@@ -119,7 +120,7 @@ def _match_symptoms(lines: Sequence[LogLine], symptoms: Iterable[Symptom]) -> It
     lines_by_host = group_by_key((line.host, line) for line in lines)
     for line in lines:
         for symptom, pattern in patterns:
-            if symptom.unit not in ("", line.unit) or not (match := pattern.search(line.text)):
+            if not fnmatchcase(line.unit, symptom.unit or "*") or not (match := pattern.search(line.text)):
                 continue
             captures = {name: text for name, text in match.groupdict().items() if text}
             values = {"host": line.host, "unit": line.unit} | captures

@@ -14,6 +14,7 @@ from holdfast.design.errors import SourceError
 from holdfast.design.load import read_small_text
 from holdfast.host import files, records
 from holdfast.model.errors import KnownError
+from holdfast.model.first_layers import FIRST_LAYER_PREFIX, first_layer_records
 from holdfast.model.parts import (
     GENERATION,
     IMPORTED_PREFIX,
@@ -114,6 +115,7 @@ class Vault:
             )
         for secret in design.secrets():
             self._ensure_secret(secret)
+        self._values.update(first_layer_records(design.spec))
         computed_values = {ID: self.id, OWN_NAMES: value_mark(OWN_NAMES)} | self._ensure_certificates(design, now)
         computed_values[GENERATION] = self._values.get(GENERATION, "")
         computed_values |= {
@@ -280,7 +282,7 @@ class Vault:
             if not name.endswith(".crt")
             and name not in (ID, CLUSTER, PHASE_KEY, GENERATION)
             and len(text) >= MIN_SECRET_LENGTH
-            if not name.startswith((f"{PUBLIC_KEY_PREFIX}/", STAGING_PREFIX))
+            if not name.startswith((f"{PUBLIC_KEY_PREFIX}/", STAGING_PREFIX, FIRST_LAYER_PREFIX))
         }
 
     @property

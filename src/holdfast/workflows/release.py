@@ -157,7 +157,7 @@ async def _describe_migration_stall(cluster: Cluster, layer: str) -> str:
     design = cluster.design
     for binding in design.context_of(design.member_name_for(layer)).bindings_of(SqlTerms)[:1]:
         if make_probe := design.components[binding.server.component].diagnostics.migration_stall:
-            probe = make_probe(binding.need.account)
+            probe = make_probe(design.contexts[binding.server], binding.need.account)
             async with cluster.open_fleet() as fleet:
                 argv = probe.collect.options["argv"]
                 return probe.read(await fleet.wires[binding.host.name].run(argv, timeout_s=probe.timeout_s)).reason

@@ -1,8 +1,7 @@
 """A restore of the whole MariaDB cluster: who archives the last binlog, and whose data are the restored ones."""
 
 import json
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
@@ -13,6 +12,7 @@ from holdfast.components.galera.service.state import Restore
 from holdfast.host import records
 from holdfast.model.member import Member
 from holdfast.model.probes import Output
+from tests.support.galera import context_on
 from tests.support.probing import http_answer
 
 State = dict[str, Any]
@@ -52,10 +52,7 @@ def test_a_resumed_restore_archives_the_binlog_with_the_last_commit(
     note = NOTE | {"phase": "restores" if a is HELD else "prepared"}
     states = {name: each for name, each in {"a": a | {"restore": note}, "b": b, "c": c}.items() if each}
     readings = {Member("galera", name): read_member(http_answer(told(states[name]))) for name in states}
-    layer = SimpleNamespace(options=None)
-    contexts: Any = [
-        SimpleNamespace(member=each, host=SimpleNamespace(name=each.host), layer=layer) for each in readings
-    ]
+    contexts = tuple(map(context_on, states))
     (moment,) = recovery.read_recovery_targets(Output(0, json.dumps([note])))
     holds = [task for task in recovery.restore(contexts, readings, moment) if "hold" in task.argv]
     archives = [task for task in holds if json.loads(task.argv[-1])["former"] == task.member.host]
@@ -77,5 +74,5 @@ def test_a_member_that_somebody_has_stopped_is_started_for_a_restore(b: State, s
     note = NOTE | {"phase": "restores", "former": "a"}
     states = {"a": HELD | {"restore": note}, "b": b}
     readings = {Member("galera", name): read_member(http_answer(told(each))) for name, each in states.items()}
-    one, other = (cast(Any, SimpleNamespace(member=each, host=SimpleNamespace(name=each.host))) for each in readings)
+    one, other = map(context_on, states)
     assert bool(recovery._hold_task(other, one, note).pending(readings)) is started

@@ -8,10 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from holdfast.components.galera.service import facts, recovery_target, restore, restore_journal, run, status, store
+from holdfast.components.galera.service import facts, recovery_target, restore, restore_journal, run, status
 from holdfast.components.galera.service.archive_progress import RepositoryState
 from holdfast.components.galera.service.catalog import CatalogEntry
 from holdfast.components.galera.service.decision import BUSY, RESTORING, RUNS
+from holdfast.components.galera.service.layer_names import TOOL
 from holdfast.components.galera.service.restore_journal import read_ended_histories, read_last_restore
 from holdfast.components.galera.service.state import DONE, PREPARED, RESTORED, MemberState, RecoveryTarget, Restore
 from holdfast.host import commands, files
@@ -37,7 +38,7 @@ class Host:
         return commands.Result("systemctl", int(verb == self.refuses))
 
     def as_server(self, *argv: str) -> str:
-        if argv[0] == store.TOOL:
+        if argv[0] == TOOL:
             return ""
         return commands.output([each.replace("sync -f", ":") for each in argv], 10.0)
 

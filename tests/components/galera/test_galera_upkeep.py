@@ -10,7 +10,7 @@ from ruamel.yaml import YAML
 from holdfast.components.galera.activity import read_activity
 from holdfast.components.galera.alerts import ALERTS
 from holdfast.components.galera.archive import back_up, inventory
-from holdfast.components.galera.names import SETTINGS_FILE
+from holdfast.components.galera.names import STANDARD
 from holdfast.components.galera.parameters import format_value, validate_parameter
 from holdfast.components.galera.service.arbitrate import explain_missing_vote, has_ended
 from holdfast.components.galera.service.archive import describe_repository
@@ -247,6 +247,6 @@ def test_backups_come_and_go_without_a_change_to_the_binlog() -> None:
 
     def settings(text: str) -> list[File]:
         parts = chain(*make_design(parse(text, "cluster.yaml", lambda *_: "")).parts.values())
-        return [each for each in parts if isinstance(each, File) and each.path == SETTINGS_FILE]
+        return [each for each in parts if isinstance(each, File) and each.path == STANDARD.settings_file]
 
     assert settings(plain) == settings(plain + "  backup: {}\n") != []

@@ -107,7 +107,7 @@ def test_no_stream_expires_while_the_last_restore_test_has_failed(
     place: settings.Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store = replace(place, holds_databases=True)
-    monkeypatch.setattr(repository, "DATABASE_KEY", repository.KEY)
+    monkeypatch.setattr(repository, "DATABASE_KEY", str(repository.KEY))
     records.write(settings.SETTINGS, replace(settings.read_settings(), database_repositories=(store,)))
     for _ in range(3):
         streams.upload("b", "galera", streams.FULL, "all", (), ("echo",))
@@ -116,3 +116,29 @@ def test_no_stream_expires_while_the_last_restore_test_has_failed(
         streams.upload("b", "galera", "test", backup.id, (f"passed={passed}",), ("echo",))
         retention.expire(store)
         assert [stream.fault for stream in list_snapshots(store) if stream.database] == faults
+
+
+def test_a_stream_stays_in_its_layers_repository_and_its_command_sees_no_credentials(
+    place: settings.Repository, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
+    monkeypatch.setattr(repository, "DATABASE_KEY", f"{tmp_path}/{{}}.key")
+    for name in ("databases", "databases-blog", "storage"):
+        (tmp_path / f"{name}.key").write_text(f"key of {name}")
+    first = replace(place, location=f"{tmp_path}/first", holds_databases=True)
+    second = replace(
+        first,
+        location=f"{tmp_path}/second",
+        layer="blog",
+        secrets={"AWS_SECRET_ACCESS_KEY": f"{tmp_path}/storage.key"},
+    )
+    records.write(settings.SETTINGS, replace(settings.read_settings(), database_repositories=(first, second)))
+    restic(second, "init")
+    streams.upload("b", "galera", streams.FULL, "all", (), ("env",), "blog")
+    (stream,) = list_snapshots(second)
+    streams.download("b", stream.id, "all", layer="blog")
+    environment = capfd.readouterr().out
+    assert "PATH=" in environment
+    assert "key of storage" not in environment
+    assert streams.list_streams("galera")[0]["kept"] == []
+    with pytest.raises(HostError, match="wrong password"):
+        list_snapshots(replace(second, layer=""))

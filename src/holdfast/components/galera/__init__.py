@@ -15,11 +15,11 @@ from holdfast.components.galera.build import build, declare, rebuild, switchover
 from holdfast.components.galera.faults import MILESTONES, faults
 from holdfast.components.galera.guarantees import guarantees
 from holdfast.components.galera.migrations import migration_stall
-from holdfast.components.galera.names import DATA
+from holdfast.components.galera.names import own_names
 from holdfast.components.galera.probes import explain_irreplaceable, find_split_brains, probes, watches
 from holdfast.components.galera.recovery import restore, search, survive
 from holdfast.components.galera.sites import forget_sites
-from holdfast.components.galera.spec import GaleraOptions, check, outage, weaknesses
+from holdfast.components.galera.spec import GaleraOptions, check, check_sites, outage, weaknesses
 from holdfast.components.galera.symptoms import SYMPTOMS
 from holdfast.model.contract import BackupTasks, Component, Diagnostics, Drills, Leading, Membership, Recovery, Rules
 
@@ -29,19 +29,27 @@ component = Component(
     kind="database",
     aliases=("mariadb", "maria", "mysql", "percona"),
     options=GaleraOptions,
+    allows_several_layers=True,
     two_sites=True,
     declare=declare,
     build=build,
     probes=probes,
     membership=Membership(
-        data_folders=lambda _context: (DATA,),
+        data_folders=lambda context: (own_names(context).data,),
         replicated=True,
         rebuild=rebuild,
         survive=survive,
         forget_sites=forget_sites,
     ),
     rules=database_rules(
-        guarantees, Rules(check=check, weaknesses=weaknesses, outage=outage, dropped_on_survivor=("arbitrator",))
+        guarantees,
+        Rules(
+            check=check,
+            check_references=check_sites,
+            weaknesses=weaknesses,
+            outage=outage,
+            dropped_on_survivor=("arbitrator",),
+        ),
     ),
     leading=Leading(
         roles=("writer",),

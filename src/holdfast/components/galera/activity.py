@@ -4,6 +4,7 @@ import json
 import re
 from collections import Counter
 
+from holdfast.components.galera.names import own_names
 from holdfast.model.activity import Activity, ActivityProbe, redact_statement
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
@@ -23,11 +24,11 @@ _WAITS = {
 _LITERAL = re.compile(r"""(['"])(?:\\.?|\1\1|(?!\1).)*\1?|(?<![\w$])\d[\w.]*""", re.DOTALL)
 
 
-def activity(_context: Context, seconds: float) -> ActivityProbe:
+def activity(context: Context, seconds: float) -> ActivityProbe:
     """Return a probe that samples all client sessions ten times a second."""
     sample_count = max(1, round(seconds / SAMPLE_INTERVAL_S))
     script = f"{_SAMPLE_QUERY} DO SLEEP({SAMPLE_INTERVAL_S});" * sample_count
-    argv = ("mariadb", "--batch", "--raw", "--skip-column-names", "--execute", script)
+    argv = own_names(context).client_argv("mariadb", "--batch", "--raw", "--skip-column-names", "--execute", script)
     return ActivityProbe(argv, lambda output: read_activity(output, sample_count))
 
 

@@ -6,8 +6,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
-from holdfast.components.galera import names
-from holdfast.components.galera.names import tool_argv
+from holdfast.components.galera.names import own_names
 from holdfast.model.backup import (
     BackupListing,
     InspectableCopy,
@@ -39,32 +38,36 @@ def backup_parts(context: Context) -> Iterable[Part]:
     """Yield the parts that archive the binlog, make backups and test them; none if the database has no backups."""
     if not find_store_terms(context):
         return
-    yield Directory(names.ARCHIVE_STATE_FOLDER)
+    names = own_names(context)
+    yield Directory(names.archive_state)
     for unit, verb, program in (
-        (names.ARCHIVE_UNIT, "upkeep", tool_argv("archive", "upkeep")),
-        (names.BACKUP_UNIT, "due", tool_argv("archive", "due")),
-        (names.RESTORE_TEST_UNIT, "prove", tool_argv("restore_test", "weekly")),
+        (names.archive_unit, "upkeep", names.tool_argv("archive", "upkeep")),
+        (names.backup_unit, "due", names.tool_argv("archive", "due")),
+        (names.test_unit, "prove", names.tool_argv("restore_test", "weekly")),
     ):
         yield File(f"{UNITS}/{unit}", render(__package__, "archive.service.j2", program=program, verb=verb))
     schedule = BackupOptions.of(context.spec.of_kind("backup")[0]).schedule
     calendar = restore_test_calendar(schedule, [peer.name for peer in context.peers], context.host.name)
-    yield from running_unit(names.ARCHIVE_TIMER, render(__package__, "archive.timer.j2", when=""))
-    yield from running_unit(names.RESTORE_TEST_TIMER, render(__package__, "archive.timer.j2", when=calendar))
+    yield from running_unit(names.archive_timer, render(__package__, "archive.timer.j2", when=""))
+    yield from running_unit(names.test_timer, render(__package__, "archive.timer.j2", when=calendar))
     yield from _seed_parts(context)
 
 
 def _seed_parts(context: Context) -> Iterable[Part]:
     """Yield the units that fill an empty database from its backups, and the step that prints the outcome once."""
     site_arguments = (STANDBY, offsite_folder_of(context.spec.other_site)) if context.spec.sites else ()
-    program = tool_argv("seed", *filter(None, site_arguments))
-    yield File(f"{UNITS}/{names.SEED_UNIT}", render(__package__, "seed.service.j2", program=program))
-    path_unit_text = render(__package__, "seed.path.j2", wanted=names.SEED_WANTED)
-    yield from running_unit(names.SEED_PATH_UNIT, path_unit_text)
+    names = own_names(context)
+    program = names.tool_argv("seed", *filter(None, site_arguments))
+    service_text = render(__package__, "seed.service.j2", program=program, runtime_name=names.seed_runtime_name)
+    yield File(f"{UNITS}/{names.seed_unit}", service_text)
+    path_unit_text = render(__package__, "seed.path.j2", wanted=names.seed_wanted)
+    yield from running_unit(names.seed_path_unit, path_unit_text)
     # The seed unit leaves its outcome in a message file, which this step prints. Plans include the step even while
     # the unit is still running. Otherwise they would become outdated as soon as the unit ends.
-    check_printed = ("test", "!", "-e", names.SEED_MESSAGE_FILE, "-a", "!", "-e", names.SEED_WANTED)
-    print_message = ("sh", "-c", '[ ! -e "$0" ] || { cat "$0"; rm "$0"; }', names.SEED_MESSAGE_FILE)
-    yield Step("tell what the backups had", print_message, check_printed)
+    check_printed = ("test", "!", "-e", names.seed_message_file, "-a", "!", "-e", names.seed_wanted)
+    print_message = ("sh", "-c", '[ ! -e "$0" ] || { cat "$0"; rm "$0"; }', names.seed_message_file)
+    of_layer = f" of {names.layer}" if names.layer else ""
+    yield Step(f"tell what the backups{of_layer} had", print_message, check_printed)
 
 
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
@@ -74,7 +77,8 @@ def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
     """
     parser = partial(read_inventory, context.member.component)
     expected_databases = frozenset([context.member.component] if find_store_terms(context) else [])
-    return Inventory(tool_argv("archive", "list", *listing_options(thorough, folder)), parser, expected_databases)
+    argv = own_names(context).tool_argv("archive", "list", *listing_options(thorough, folder))
+    return Inventory(argv, parser, expected_databases)
 
 
 def read_inventory(database: str, output: Output) -> tuple[BackupListing, ...]:
@@ -116,19 +120,23 @@ def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task
     explanation = (
         f"{chosen.host.name} copies its data while it keeps serving; repositories store unchanged data only once"
     )
-    return (backup_task(chosen.member, tool_argv("archive", "run"), description, explanation, requested_at),)
+    argv = own_names(chosen).tool_argv("archive", "run")
+    return (backup_task(chosen.member, argv, description, explanation, requested_at),)
 
 
 def start_due(context: Context) -> tuple[str, ...] | None:
     """Return the command that starts the archive unit now, if this host has it. The unit starts any due backup."""
-    return ("systemctl", "start", "--no-block", names.ARCHIVE_UNIT) if find_store_terms(context) else None
+    return (
+        ("systemctl", "start", "--no-block", own_names(context).archive_unit) if find_store_terms(context) else None
+    )
 
 
 def make_restore_test_task(context: Context, requested_at: datetime) -> Task | None:
     """Return the task of a restore test, which restores a backup beside this host's database and reads all of it."""
     if not find_store_terms(context):
         return None
-    return restore_test_task(context.member, tool_argv("restore_test", "now"), context.layer.name, requested_at)
+    argv = own_names(context).tool_argv("restore_test", "now")
+    return restore_test_task(context.member, argv, context.layer.name, requested_at)
 
 
 def restore_part(
@@ -142,7 +150,7 @@ def restore_part(
     if engine != context.member.component or not find_store_terms(context):
         return None
     database_and_table = (*part, "") if len(part) == 1 else part
-    argv = tool_argv("partial_restore", *target, *database_and_table)
+    argv = own_names(context).tool_argv("partial_restore", *target, *database_and_table)
     # The health probe reports the time of the last partial restore under the key "given".
     return partial_restore_task(context.member, argv, part, context.layer.name, "given", requested_at)
 
@@ -154,14 +162,16 @@ def open_copy(
     if engine != context.member.component or not find_store_terms(context):
         return None
     # The health probe reports the time at which the last copy was opened under the key "opened".
+    names = own_names(context)
     task = open_copy_task(
-        context.member, tool_argv("restored_copy", *target), context.layer.name, "opened", requested_at
+        context.member, names.tool_argv("restored_copy", *target), context.layer.name, "opened", requested_at
     )
-    return InspectableCopy(task, ("runuser", "-u", names.USER, "--", "mariadb", f"--socket={names.COPY_SOCKET}"))
+    socket_option = f"--socket={names.data}/.copies/open/socket"
+    return InspectableCopy(task, ("runuser", "-u", names.user, "--", "mariadb", socket_option))
 
 
 def dump(context: Context, engine: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
     """Return the command that dumps the MariaDB database ``name`` from the backups of ``engine``."""
     if engine != context.member.component or not find_store_terms(context):
         return None
-    return tool_argv("dump", *target, name)
+    return own_names(context).tool_argv("dump", *target, name)

@@ -2,13 +2,21 @@
 
 import json
 from collections.abc import Iterable, Mapping
-from functools import partial
 
-from holdfast.components.galera import names
 from holdfast.components.galera.alerts import ALERTS, CHARTS, LIMITS
 from holdfast.components.galera.archive import backup_parts, find_store_terms
-from holdfast.components.galera.names import PORT, STATUS_UNIT, TLS, UNIT, USER, password_secret_name, tool_argv
+from holdfast.components.galera.names import (
+    ACCOUNT,
+    FLAGS_SCRIPT,
+    PAM_TOOL_FOLDER,
+    REPLICATION_ACCOUNT,
+    STANDARD,
+    names_of,
+    own_names,
+    ports_of,
+)
 from holdfast.components.galera.offers import build_sql_terms
+from holdfast.components.galera.service.layer_names import TOOL, GaleraNames
 from holdfast.components.galera.settings import copy_options, split_parameters
 from holdfast.components.galera.sites import site_gtid_domain, site_parts, site_report_path
 from holdfast.components.galera.spec import GaleraOptions, is_arbitrator
@@ -32,7 +40,7 @@ from holdfast.model.parts import (
     systemd_unit,
     value_mark,
 )
-from holdfast.model.programs import LIBRARY, code_digest_file, launcher_file
+from holdfast.model.programs import code_digest_file, launcher_file
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.storage import BackupOptions
 from holdfast.model.task import Task, until_role_left
@@ -41,134 +49,170 @@ from holdfast.model.templates import render
 # The former name of the program `service/switchover.py`. It is still used, because apply also runs that program on
 # hosts that have Holdfast 1.0.
 SWITCHOVER = "handover"
-# The folder of our wrappers for the programs of a full state transfer (SST). `service/run.py` makes the server search
-# this folder first.
-SST_WRAPPER_FOLDER = f"{LIBRARY}/galera-sst"
-# With these options the server reads its option files, reports errors in them, and exits.
-VERIFY_COMMAND = ("/usr/sbin/mariadbd", f"--user={USER}", "--verbose", "--help")
-# Renders a template, which can use the constants of `names.py`.
-_render = partial(render, __package__, names=names)
+
+
+def _render(context: Context, template: str, **values: object) -> str:
+    """Render a template, which can use the ``context``, and the ``names`` and ``ports`` of its layer."""
+    ports = ports_of(context.spec, context.layer)
+    return render(__package__, template, context=context, names=own_names(context), ports=ports, **values)
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offer ``sql`` and declare the four ports that peers use. An arbitrator needs only the replication port."""
+    names, ports = names_of(spec, layer), ports_of(spec, layer)
     if host.name == GaleraOptions.of(layer).arbitrator:
-        return Declaration(peers=(Peer(names.GROUP_PORT, "replication"),), identities=("sql",))
+        return Declaration(peers=(Peer(ports.group, "replication"),), identities=(names.purpose,))
     # The first alert reports a missing writer, which is normal at a standby site.
     alerts = alerts_for_two_sites(ALERTS[:1]) + ALERTS[1:] if spec.sites else ALERTS
     return Declaration(
         offers=(
-            Offer(build_sql_terms(GaleraOptions.of(layer)), PORT),
-            Offer(MetricsTerms(alerts, charts=CHARTS, limits=LIMITS, no_client_certificate=True), names.STATUS_PORT),
+            Offer(build_sql_terms(GaleraOptions.of(layer), names, ports.status), ports.sql),
+            Offer(MetricsTerms(alerts, charts=CHARTS, limits=LIMITS, no_client_certificate=True), ports.status),
         ),
         peers=(
-            Peer(names.GROUP_PORT, "replication"),
-            Peer(names.IST_PORT, "incremental state transfer (IST)", transient=True),
-            Peer(names.SST_PORT, "full state transfer (SST)", transient=True),
-            Peer(names.STATUS_PORT, "member status and position"),
-            *((Peer(PORT, "replication to the standby site", between_sites=True),) if spec.sites else ()),
+            Peer(ports.group, "replication"),
+            Peer(ports.ist, "incremental state transfer (IST)", transient=True),
+            Peer(ports.sst, "full state transfer (SST)", transient=True),
+            Peer(ports.status, "member status and position"),
+            *((Peer(ports.sql, "replication to the standby site", between_sites=True),) if spec.sites else ()),
         ),
         # Before a database starts empty, it asks the backup store's program on this host whether there are backups.
-        needs=(Need("store", scope="here", optional=True, connects=False),),
-        identities=("sql",),
-        # The server's system user is untrusted, because an application can become MariaDB's superuser. The system
-        # user holds a certificate of the `sql` CA, which other database engines accept too, so the firewall must keep
-        # it away from their ports.
-        untrusted_users=(UntrustedUser(User(USER), ("sql",)),),
+        needs=(Need("store", layer.name, scope="here", optional=True, connects=False),),
+        identities=(names.purpose,),
+        # The server's system user is untrusted, because an application can become MariaDB's superuser. The first
+        # layer's user holds a certificate of the `sql` CA, which other database engines accept too. The firewall must
+        # keep each user away from their ports, and from those of the other layers.
+        untrusted_users=(UntrustedUser(User(names.user), ("sql",)),),
     )
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
-    tool_parts = (launcher_file(names.TOOL, "galera"), File(names.FACTS_FILE, _render_facts(context)))
+    tool_parts = (launcher_file(TOOL, "galera"), File(own_names(context).facts_file, _render_facts(context)))
     return _arbitrator_parts(context, tool_parts) if is_arbitrator(context) else _server_parts(context, tool_parts)
 
 
 def _arbitrator_parts(context: Context, tool_parts: Iterable[Part]) -> tuple[Part, ...]:
-    peers = [f"{address}:{names.GROUP_PORT}" for address in _data_member_addresses(context).values()]
-    settings = _render("garbd.cnf.j2", context=context, peers=peers, group_options=_group_options(context.host))
-    service = _render("arbitrator.service.j2", arbitrate=tool_argv("arbitrate", names.VOTE_FILE))
+    names, port = own_names(context), ports_of(context.spec, context.layer).group
+    peers = [f"{address}:{port}" for address in _data_member_addresses(context).values()]
+    settings = _render(context, "garbd.cnf.j2", peers=peers, group_options=_group_options(context))
+    service = _render(context, "arbitrator.service.j2", arbitrate=names.tool_argv("arbitrate", names.vote_file))
     return (
-        Package("galera-arbitrator-4", names.ARBITRATOR_UNIT, masked=True),
+        Package("galera-arbitrator-4", names.arbitrator_unit, masked=True),
         Package("python3"),
-        User(USER),
-        Directory(names.CONFIGURATION),
-        *certificate_parts(context.host.name, names.ARBITRATOR_UNIT, Effect.RESTART),
+        User(names.user),
+        Directory(names.configuration),
+        *certificate_parts(names, context.host.name, names.arbitrator_unit, Effect.RESTART),
         *tool_parts,
-        File(f"{names.CONFIGURATION}/garbd.cnf", settings, unit=names.ARBITRATOR_UNIT, effect=Effect.RESTART),
-        code_digest_file(names.ARBITRATOR_UNIT, "galera arbitrate"),
-        *running_unit(names.ARBITRATOR_UNIT, service),
+        File(names.arbitrator_file, settings, unit=names.arbitrator_unit, effect=Effect.RESTART),
+        code_digest_file(names.arbitrator_unit, "galera arbitrate"),
+        *running_unit(names.arbitrator_unit, service),
     )
 
 
 def _server_parts(context: Context, tool_parts: Iterable[Part]) -> tuple[Part, ...]:
+    names = own_names(context)
+    unit, tool_argv = names.unit, names.tool_argv
     passwords = {
-        name: context.spec.rotation.accepted_passwords(password_secret_name(name)) for name in account_names(context)
+        name: context.spec.rotation.accepted_passwords(names.secret(name)) for name in account_names(context)
     }
     startup_parameters, dynamic_parameters = split_parameters(GaleraOptions.of(context.layer))
-    dynamic_settings = _render("parameters.cnf.j2", parameters=dynamic_parameters)
-    status_service = _render("status.service.j2", servers=_data_member_addresses(context), status=tool_argv("status"))
+    dynamic_settings = _render(context, "parameters.cnf.j2", parameters=dynamic_parameters)
+    servers = _data_member_addresses(context)
+    status_service = _render(context, "status.service.j2", servers=servers, status=tool_argv("status"))
+    service = _render(
+        context,
+        "mariadb.service.j2",
+        run=tool_argv("run"),
+        reload=tool_argv("reload"),
+        package_folders=(STANDARD.data, PAM_TOOL_FOLDER),
+    )
+    # The steps of one host need distinct names.
+    of_layer = f" of {names.layer}" if names.layer else ""
     return (
-        *(Package(name, UNIT) for name in ("mariadb-server", "galera-4")),
+        *(Package(name, unit) for name in ("mariadb-server", "galera-4")),
         *(Package(name) for name in ("mariadb-backup", "mariadb-client", "socat", "iproute2", "curl")),
         *(Package(name) for name in ("python3", "python3-pymysql")),
-        *(Secret(password_secret_name(name)) for name in account_names(context)),
-        Directory(names.CONFIGURATION),
-        *certificate_parts(context.host.name, UNIT, Effect.RELOAD),
+        *(Secret(names.secret(name)) for name in account_names(context)),
+        Directory(names.configuration),
+        *_separation_parts(context),
+        *certificate_parts(names, context.host.name, unit, Effect.RELOAD),
         *tool_parts,
-        *_wrapper_script_parts(),
-        File.private(names.ACCOUNTS_FILE, json.dumps(passwords) + "\n", USER),
-        File(names.INIT_FILE, f"SET GLOBAL wsrep_gtid_domain_id = {site_gtid_domain(context.spec)};\n"),
-        File(names.SETTINGS_FILE, _render_settings(context, startup_parameters), unit=UNIT, effect=Effect.RESTART),
-        File(names.PARAMETERS_FILE, dynamic_settings, unit=UNIT, effect=Effect.RELOAD),
-        code_digest_file(STATUS_UNIT, "galera status"),
-        systemd_unit(STATUS_UNIT, status_service),
-        systemd_drop_in(UNIT, _render("mariadb.service.j2", run=tool_argv("run"), reload=tool_argv("reload"))),
+        *_wrapper_script_parts(context),
+        File.private(names.accounts_file, json.dumps(passwords) + "\n", names.user),
+        File(names.init_file, f"SET GLOBAL wsrep_gtid_domain_id = {site_gtid_domain(context.spec)};\n"),
+        File(names.settings_file, _render_settings(context, startup_parameters), unit=unit, effect=Effect.RESTART),
+        File(names.parameters_file, dynamic_settings, unit=unit, effect=Effect.RELOAD),
+        code_digest_file(names.status_unit, "galera status"),
+        systemd_unit(names.status_unit, status_service),
+        systemd_unit(unit, service) if names.layer else systemd_drop_in(unit, service),
         # This replaces Debian's file, which would open the socket's folder to all users at every update.
-        File("/etc/tmpfiles.d/mariadb.conf", f"d /run/mysqld 0750 {USER} {USER} -\n"),
-        File(names.FLAGS_SCRIPT, _render("flags.sh.j2"), mode=0o755),
-        File("/etc/apt/apt.conf.d/91holdfast-mariadb", _render("apt.conf.j2")),
-        Unit(UNIT, verify=VERIFY_COMMAND),
-        Unit(STATUS_UNIT),
-        Step("global variables", tool_argv("drift", "reset"), tool_argv("drift", "check")),
+        File(f"/etc/tmpfiles.d/{names.tmpfiles_name}", f"d {names.runtime} 0750 {names.user} {names.user} -\n"),
+        File(FLAGS_SCRIPT, render(__package__, "flags.sh.j2", names=STANDARD), mode=0o755),
+        File("/etc/apt/apt.conf.d/91holdfast-mariadb", render(__package__, "apt.conf.j2", script=FLAGS_SCRIPT)),
+        # With these options the server reads its option files, reports errors in them, and exits.
+        Unit(
+            unit,
+            verify=("/usr/sbin/mariadbd", *names.defaults_options, f"--user={names.user}", "--verbose", "--help"),
+        ),
+        Unit(names.status_unit),
+        Step(f"global variables{of_layer}", tool_argv("drift", "reset"), tool_argv("drift", "check")),
         Step(
-            "accounts and databases", tool_argv("accounts", "apply"), tool_argv("accounts", "check"), timeout_s=120.0
+            f"accounts and databases{of_layer}",
+            tool_argv("accounts", "apply"),
+            tool_argv("accounts", "check"),
+            timeout_s=120.0,
         ),
         *site_parts(context),
         *backup_parts(context),
     )
 
 
-def _wrapper_script_parts() -> Iterable[Part]:
+def _separation_parts(context: Context) -> Iterable[Part]:
+    """Yield the parts that let a layer run beside others. None of them restarts the first layer."""
+    names = own_names(context)
+    if names.layer:
+        yield User(names.user)
+        yield Directory(f"{names.configuration}/mariadb.conf.d")
+        yield File(names.defaults_file, _render(context, "my.cnf.j2"), unit=names.unit, effect=Effect.RESTART)
+        unused_drop_in = render(__package__, "unused.conf.j2", names=STANDARD)
+        yield File(f"/etc/systemd/system/{STANDARD.unit}.d/holdfast-unused.conf", unused_drop_in)
+    if names.layer or sum(layer.engine == context.layer.engine for layer in context.spec.layers.values()) > 1:
+        # Debian lets every user list the data directory.
+        yield Directory(names.data, names.user, names.user, 0o700)
+
+
+def _wrapper_script_parts(context: Context) -> Iterable[Part]:
     """Yield the wrapper scripts for MariaDB's own programs."""
-    values = {"programs": SST_WRAPPER_FOLDER, "clear": tool_argv("datadir", "transfer")}
-    yield Directory(SST_WRAPPER_FOLDER)
-    yield File(f"{SST_WRAPPER_FOLDER}/mariadb-backup", _render("mariadb-backup.sh.j2", **values), mode=0o755)
-    yield File(f"{SST_WRAPPER_FOLDER}/environment", _render("sst-environment.sh.j2", **values))
-    yield File(f"{LIBRARY}/galera-log-filter", _render("log-filter.sh.j2", **values), mode=0o755)
+    names = own_names(context)
+    values = {"programs": names.sst_wrappers, "clear": names.tool_argv("datadir", "transfer")}
+    yield Directory(names.sst_wrappers)
+    yield File(f"{names.sst_wrappers}/mariadb-backup", _render(context, "mariadb-backup.sh.j2", **values), mode=0o755)
+    yield File(f"{names.sst_wrappers}/environment", _render(context, "sst-environment.sh.j2", **values))
+    yield File(names.log_filter, _render(context, "log-filter.sh.j2", **values), mode=0o755)
 
 
 def account_names(context: Context) -> tuple[str, ...]:
     """Return the account names. Each account has its own database of the same name."""
-    site_accounts = [names.REPLICATION_ACCOUNT] if context.spec.sites else []
-    return tuple(sorted({names.ACCOUNT, *context.accounts, *site_accounts}))
+    site_accounts = [REPLICATION_ACCOUNT] if context.spec.sites else []
+    return tuple(sorted({ACCOUNT, *context.accounts, *site_accounts}))
 
 
-def certificate_parts(host: str, unit: str, effect: Effect) -> Iterable[Part]:
+def certificate_parts(names: GaleraNames, host: str, unit: str, effect: Effect) -> Iterable[Part]:
     """Yield the certificates that a member presents to clients, and those that authenticate members to each other."""
     for folder, authority, identity in (
-        (TLS, "pki/ca.crt", f"pki/host/{host}"),
-        (f"{TLS}/group", "pki/ca/sql.crt", f"pki/sql/{host}"),
+        (names.tls, "pki/ca.crt", f"pki/host/{host}"),
+        (f"{names.tls}/group", f"pki/ca/{names.purpose}.crt", f"pki/{names.purpose}/{host}"),
     ):
-        yield Directory(folder, owner=USER, group=USER, mode=0o700)
+        yield Directory(folder, owner=names.user, group=names.user, mode=0o700)
         # Galera's group communication reliably stops trusting an old CA only after a restart.
-        ca_effect = effect if folder == TLS else Effect.RESTART
-        yield File.private(f"{folder}/ca.crt", value_mark(authority), USER, unit, ca_effect)
+        ca_effect = effect if folder == names.tls else Effect.RESTART
+        yield File.private(f"{folder}/ca.crt", value_mark(authority), names.user, unit, ca_effect)
         # Append the root CA's certificate. The chain of a renewed certificate lacks it, and MariaDB's own tool_parts
         # refuse a chain without its root.
         chain = value_mark(f"{identity}.crt") + value_mark(authority)
-        yield File.private(f"{folder}/host.crt", chain, USER, unit, effect)
-        yield File.private(f"{folder}/host.key", value_mark(f"{identity}.key"), USER, unit, effect)
+        yield File.private(f"{folder}/host.crt", chain, names.user, unit, effect)
+        yield File.private(f"{folder}/host.key", value_mark(f"{identity}.key"), names.user, unit, effect)
 
 
 def _data_member_addresses(context: Context) -> dict[str, str]:
@@ -177,14 +221,15 @@ def _data_member_addresses(context: Context) -> dict[str, str]:
     return {peer.name: peer.address for peer in context.peers if peer.name != arbitrator}
 
 
-def _group_options(host: Host) -> str:
+def _group_options(context: Context) -> str:
     """Return the group communication options, for servers and arbitrators alike."""
+    names, ports = own_names(context), ports_of(context.spec, context.layer)
     options = {
         "socket.ssl": "yes",
-        "socket.ssl_ca": f"{TLS}/group/ca.crt",
-        "socket.ssl_cert": f"{TLS}/group/host.crt",
-        "socket.ssl_key": f"{TLS}/group/host.key",
-        "gmcast.listen_addr": f"ssl://{host.address}:{names.GROUP_PORT}",
+        "socket.ssl_ca": f"{names.tls}/group/ca.crt",
+        "socket.ssl_cert": f"{names.tls}/group/host.crt",
+        "socket.ssl_key": f"{names.tls}/group/host.key",
+        "gmcast.listen_addr": f"ssl://{context.host.address}:{ports.group}",
         # If the cluster goes down while a member is joining, the member should retry soon.
         "pc.wait_prim_timeout": "PT15S",
         # A dead member blocks all commits until the others agree that it is gone. They do so after 1.5 s of silence.
@@ -200,21 +245,21 @@ def _group_options(host: Host) -> str:
 
 def _render_facts(context: Context) -> str:
     """Return the settings for a member's programs as JSON; `service/facts.py` documents the fields."""
-    store = find_store_terms(context)
+    names, ports, store = own_names(context), ports_of(context.spec, context.layer), find_store_terms(context)
     options = BackupOptions.of(next(iter(context.spec.of_kind("backup")), context.layer))
     facts = {
         "own": context.host.name,
         "layer": context.layer.name,
         "members": _data_member_addresses(context),
-        "port": PORT,
-        "status_port": names.STATUS_PORT,
-        "tls": TLS,
-        "starting": names.STARTING_FILE,
-        "leaving": names.LEAVING_FILE,
-        "seen": f"/var/lib/{names.STATUS_STATE_FOLDER}/seen.json",
-        "ended": f"/var/lib/{names.STATUS_STATE_FOLDER}/ended.json",
-        "accounts": names.ACCOUNTS_FILE,
-        "parameters": names.PARAMETERS_FILE,
+        "port": ports.sql,
+        "status_port": ports.status,
+        "tls": names.tls,
+        "starting": f"{names.runtime}/starting.json",
+        "leaving": f"{names.runtime}/leaving.json",
+        "seen": f"/var/lib/{names.status_state_name}/seen.json",
+        "ended": f"/var/lib/{names.status_state_name}/ended.json",
+        "accounts": names.accounts_file,
+        "parameters": names.parameters_file,
         "domain": site_gtid_domain(context.spec),
         "report": site_report_path(context),
         "store": store.program if store else "",
@@ -230,12 +275,13 @@ def _render_facts(context: Context) -> str:
 
 def _render_settings(context: Context, startup_parameters: Mapping[str, str]) -> str:
     member_number = [peer.name for peer in context.peers].index(context.host.name) + 1
+    port_suffix = f":{ports_of(context.spec, context.layer).group}" if own_names(context).layer else ""
     return _render(
+        context,
         "galera.cnf.j2",
-        context=context,
-        peers=[peer.address for peer in context.peers],
+        peers=[peer.address + port_suffix for peer in context.peers],
         parameters=startup_parameters,
-        group_options=_group_options(context.host),
+        group_options=_group_options(context),
         one_writer=GaleraOptions.of(context.layer).writers == "one",
         domain=site_gtid_domain(context.spec),
         own_domain=site_gtid_domain(context.spec) + member_number,
@@ -244,14 +290,14 @@ def _render_settings(context: Context, startup_parameters: Mapping[str, str]) ->
 
 def rebuild(context: Context) -> tuple[str, ...]:
     """Return the command that gives a member a new copy of the data. The command is empty for an arbitrator."""
-    return () if is_arbitrator(context) else tool_argv("rebuild")
+    return () if is_arbitrator(context) else own_names(context).tool_argv("rebuild")
 
 
 def switchover(context: Context, to_host: str) -> Task:
     """Return the task that makes ``to_host`` the writer; "" means any member that has all changes."""
     return Task(
         context.member,
-        tool_argv(SWITCHOVER, *((to_host,) if to_host else ())),
+        own_names(context).tool_argv(SWITCHOVER, *((to_host,) if to_host else ())),
         description=f"switchover: {context.member.name} hands the writer role to {to_host or 'another member'}",
         reason="every member has all changes, so routers only redirect clients to the new writer",
         interruption="sessions are closed after their current work, within 2.5 s, and are reopened",

@@ -11,8 +11,8 @@ from holdfast.components.galera.dump_text import SANDBOX, STRING, split_statemen
 from holdfast.model.dump import DumpError
 
 # --max-allowed-packet is raised because by default mariadb-dump refuses large rows that the server accepts.
-DUMP_COMMAND = (
-    *("mariadb-dump", "--single-transaction", "--routines", "--events", "--hex-blob", "--skip-add-locks"),
+DUMP_OPTIONS = (
+    *("--single-transaction", "--routines", "--events", "--hex-blob", "--skip-add-locks"),
     *("--max-allowed-packet=1G", "--"),
 )
 
@@ -37,7 +37,7 @@ _UNSAFE = re.compile(rb"\\|;;|;\Z|/\*M!|--[^!-~]")
 
 
 def make_portable(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the export for the output of `DUMP_COMMAND`. Raises DumpError if a statement cannot be made safe."""
+    """Yield the export for the dump that `DUMP_OPTIONS` give. Raises DumpError if a statement cannot be made safe."""
     yield SANDBOX + b"\n"
     backslash_escapes = True
     for statement in split_statements(chunks):

@@ -1,6 +1,6 @@
 """Faults specific to Galera, and the log messages that mark the steps of its failover."""
 
-from holdfast.components.galera.names import STATUS_UNIT, UNIT
+from holdfast.components.galera.names import own_names
 from holdfast.components.galera.spec import is_arbitrator
 from holdfast.components.injections import expect_output, kill_unit, on_each_host
 from holdfast.model.component import Context
@@ -8,21 +8,23 @@ from holdfast.model.fault import Evidence, Fault, Injection, Milestone
 from holdfast.model.quoting import shell_argv
 
 MILESTONES = (
-    Milestone("detect", UNIT, r"suspecting node"),
-    Milestone("elect", UNIT, r"New cluster view|view\(view_id\(PRIM"),
-    Milestone("promote", STATUS_UNIT, r"asked to be the next"),
+    Milestone("detect", "mariadb*.service", r"suspecting node"),
+    Milestone("elect", "mariadb*.service", r"New cluster view|view\(view_id\(PRIM"),
+    Milestone("promote", "galera-status*.service", r"asked to be the next"),
 )
 # Kills the server and deletes its data. The server then restarts, and receives a state transfer.
 _DELETE_DATA_SCRIPT = """
 systemctl kill --kill-whom=all --signal=KILL "$1"
-find /var/lib/mysql -mindepth 1 -delete
+find "$2" -mindepth 1 -delete
 """
 
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
+    names = own_names(contexts[0])
+    delete_argv = shell_argv(_DELETE_DATA_SCRIPT, names.unit, names.data)
     data_hosts = {context.host.name for context in contexts if not is_arbitrator(context)}
-    journal_argv = ("journalctl", "--quiet", "--output=cat", "--since=-60s", f"--unit={UNIT}")
+    journal_argv = ("journalctl", "--quiet", "--output=cat", "--since=-60s", f"--unit={names.unit}")
     evidence = Evidence(journal_argv, expect_output("has position -1", "the server found no data"), timeout_s=30.0)
     return (
         Fault(
@@ -31,7 +33,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             target="leader",
             promise="another member takes the writes, and nothing acknowledged is lost",
             diagnosis="MariaDB on {hosts} was killed by signal 9; systemd started it again",
-            injections=on_each_host(data_hosts, lambda host: kill_unit(host, UNIT)),
+            injections=on_each_host(data_hosts, lambda host: kill_unit(host, names.unit)),
             codes=("A1",),
         ),
         Fault(
@@ -42,7 +44,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             diagnosis="all data of MariaDB on {hosts} was deleted",
             injections=on_each_host(
                 data_hosts,
-                lambda host: Injection(host, (shell_argv(_DELETE_DATA_SCRIPT, UNIT),), heal=(), evidence=(evidence,)),
+                lambda host: Injection(host, (delete_argv,), heal=(), evidence=(evidence,)),
             ),
             is_drill=True,
         ),

@@ -1,5 +1,7 @@
 """Estimate how long a migration blocks writes. All writes wait while Galera changes a schema on its members."""
 
+from holdfast.components.galera.names import own_names
+from holdfast.model.component import Context
 from holdfast.model.probes import Output, Probe, Reading, State, command
 
 # The rate at which ALTER TABLE … MODIFY copies a table's file on a small server with two processors.
@@ -10,13 +12,13 @@ _STALL_WARNING = (
 )
 
 
-def migration_stall(database: str) -> Probe:
+def migration_stall(context: Context, database: str) -> Probe:
     """Return a probe for a database's largest tables. It reads file sizes, because statistics are often stale."""
     query = f"""SELECT SUBSTRING_INDEX(NAME, '/', -1), FILE_SIZE FROM information_schema.INNODB_SYS_TABLESPACES
         WHERE SUBSTRING_INDEX(NAME, '/', 1) = '{database}' ORDER BY FILE_SIZE DESC LIMIT {MAX_LISTED_TABLES}"""  # noqa: S608
     return Probe(
         "largest tables",
-        command("mariadb", "--batch", "--skip-column-names", "--execute", query),
+        command(*own_names(context).client_argv("mariadb", "--batch", "--skip-column-names", "--execute", query)),
         read_stall_estimate,
     )
 

@@ -4,9 +4,10 @@ import re
 from collections.abc import Mapping
 
 from holdfast.components.galera.dialect import DIALECT
-from holdfast.components.galera.dump_export import DUMP_COMMAND
+from holdfast.components.galera.dump_export import DUMP_OPTIONS
 from holdfast.components.galera.dump_loading import DUMPS
-from holdfast.components.galera.names import ACCOUNT, SECRETS, STATUS_PORT, tool_argv
+from holdfast.components.galera.names import ACCOUNT
+from holdfast.components.galera.service.layer_names import GaleraNames
 from holdfast.components.galera.settings import copy_options, split_parameters
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.model.sql import HttpCheck, SqlLogin, SqlTerms
@@ -32,20 +33,20 @@ def _format_url(login: SqlLogin, port: int) -> str:
     return f"mysql://{login.account}:{login.password}@{login.host}:{port}/{login.account}{tls}"
 
 
-def build_sql_terms(options: GaleraOptions) -> SqlTerms:
+def build_sql_terms(options: GaleraOptions, names: GaleraNames, status_port: int) -> SqlTerms:
     """Return the connection details and health checks for clients and their routers."""
     all_write = options.writers == "all"
     return SqlTerms(
         environment=database_variables,
-        leader=HttpCheck(STATUS_PORT, "/serves" if all_write else "/writer"),
-        replica=HttpCheck(STATUS_PORT, "/replica"),
+        leader=HttpCheck(status_port, "/serves" if all_write else "/writer"),
+        replica=HttpCheck(status_port, "/replica"),
         account=ACCOUNT,
-        secret_prefix=SECRETS,
+        secret_prefix=names.secret_prefix,
         dialect=DIALECT,
         relay="galera relay",
         dumps=DUMPS,
-        dump_command=DUMP_COMMAND,
-        import_account=tool_argv("import_account"),
+        dump_command=names.client_argv("mariadb-dump", *DUMP_OPTIONS),
+        import_account=names.tool_argv("import_account"),
         max_sessions=int(split_parameters(options)[1]["max_connections"]),
         all_write=all_write,
         standalone_program=_render_standalone_script(options),

@@ -4,9 +4,8 @@ from collections.abc import Mapping
 from functools import partial
 from itertools import combinations
 
-from holdfast.components.galera import names
 from holdfast.components.galera.archive import find_store_terms
-from holdfast.components.galera.names import tool_argv
+from holdfast.components.galera.names import own_names, ports_of
 from holdfast.components.galera.readings import read_archive, read_member, read_vote
 from holdfast.components.galera.spec import is_arbitrator
 from holdfast.model.component import Context
@@ -26,25 +25,26 @@ SERVING_ROLES = ("writer", "replica")
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probes of a member's state and, if the database has backups, of its archive progress file."""
+    names = own_names(context)
     if is_arbitrator(context):
-        vote = host_state(documents={"vote": names.VOTE_FILE})
-        return (Probe("vote", vote, read_vote, units=(names.ARBITRATOR_UNIT,)),)
-    url = f"https://{context.host.address}:{names.STATUS_PORT}/state"
-    request = http_request(url, headers={"Holdfast-Drift": "1"}, ca_file=f"{names.TLS}/ca.crt")
+        vote = host_state(documents={"vote": names.vote_file})
+        return (Probe("vote", vote, read_vote, units=(names.arbitrator_unit,)),)
+    url = f"https://{context.host.address}:{ports_of(context.spec, context.layer).status}/state"
+    request = http_request(url, headers={"Holdfast-Drift": "1"}, ca_file=f"{names.tls}/ca.crt")
     rebuild_command = f"holdfast host replace {context.host.name} --layer {context.layer.name}"
     parser = partial(
         read_member,
         rebuild_command=rebuild_command,
         is_alone=len(context.peers) == 1,
-        force_command=" ".join(tool_argv("force")),
-        convert_command=" ".join(tool_argv("convert")),
+        force_command=" ".join(names.tool_argv("force")),
+        convert_command=" ".join(names.tool_argv("convert")),
     )
-    units = (names.UNIT, names.STATUS_UNIT, *((names.SITE_UNIT,) if context.spec.sites else ()))
+    units = (names.unit, names.status_unit, *((names.site_unit,) if context.spec.sites else ()))
     member_probe = Probe("member", request, parser, units, LOCAL_REQUEST_TIMEOUT_S)
     if not find_store_terms(context):
         return (member_probe,)
-    progress = host_state(documents={"note": names.ARCHIVE_STATE_FILE})
-    backup_units = (names.ARCHIVE_UNIT, names.BACKUP_UNIT, names.SEED_UNIT)
+    progress = host_state(documents={"note": f"{names.archive_state}/archive.json"})
+    backup_units = (names.archive_unit, names.backup_unit, names.seed_unit)
     return (member_probe, Probe("archive", progress, read_archive, backup_units))
 
 
@@ -55,7 +55,8 @@ def watches(context: Context) -> tuple[Watch, ...]:
     """
     if is_arbitrator(context):
         return ()
-    argv = ("mariadb", "--no-defaults", "--skip-ssl", "-BN", "--unbuffered", "--init-command=SET wsrep_sync_wait = 1")
+    options = ("--skip-ssl", "-BN", "--unbuffered", "--init-command=SET wsrep_sync_wait = 1")
+    argv = own_names(context).client_argv("mariadb", *options)
     query = "SELECT name = @@wsrep_node_name AND NOT @@read_only FROM holdfast.writer;"
     layer = context.layer.name
     sample_by_answer = {"1": WatchSample(True), "0": WatchSample(False)}

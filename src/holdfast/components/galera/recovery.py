@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.components.databases import choose_first_restore_host
-from holdfast.components.galera.names import tool_argv
+from holdfast.components.galera.names import own_names
 from holdfast.components.galera.spec import is_arbitrator
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context
@@ -32,9 +32,9 @@ HOLD_TIMEOUT_S, FINISH_TIMEOUT_S = 900.0, 1200.0
 HELD, RESTORED, DONE = "restores", "restored", "done"
 
 
-def search(_context: Context, request: str) -> TargetSearch:
+def search(context: Context, request: str) -> TargetSearch:
     """Return the search for a recovery target. ``request`` is an ISO time, or a keyword of `model.restore`."""
-    return TargetSearch(tool_argv("recovery_target", request), read_recovery_targets)
+    return TargetSearch(own_names(context).tool_argv("recovery_target", request), read_recovery_targets)
 
 
 def read_recovery_targets(output: Output) -> tuple[RecoveryTarget, ...]:
@@ -106,7 +106,7 @@ def _prepare_task(restorer: Context, job: Mapping[str, Any]) -> Task:
 
     return Task(
         restorer.member,
-        tool_argv("restore", "prepare", json.dumps(job)),
+        own_names(restorer).tool_argv("restore", "prepare", json.dumps(job)),
         description=f"{restorer.member.name} recovers a copy from the backups, beside the database",
         reason="the database keeps running; if this fails, nothing has changed",
         interruption="",
@@ -132,7 +132,7 @@ def _hold_task(context: Context, restorer: Context, job: Mapping[str, Any]) -> T
 
     return Task(
         context.member,
-        tool_argv("restore", "hold", json.dumps(job)),
+        own_names(context).tool_argv("restore", "hold", json.dumps(job)),
         description=f"{context.member.name} stops" + (", as the last one" if is_last else ""),
         reason="no client may read or write data that is about to be replaced",
         interruption="the database is unavailable until it is restored" if is_last else "",
@@ -151,7 +151,7 @@ def _finish_task(restorer: Context, job: Mapping[str, Any], contexts: tuple[Cont
 
     return Task(
         restorer.member,
-        tool_argv("restore", "finish", json.dumps(job)),
+        own_names(restorer).tool_argv("restore", "finish", json.dumps(job)),
         description=(
             f"{restorer.member.name} starts the cluster with the restored data; the others get a copy from it"
         ),
@@ -169,7 +169,7 @@ def _undo_task(restorer: Context, job: Mapping[str, Any]) -> Task:
 
     return Task(
         restorer.member,
-        tool_argv("restore", "undo", json.dumps(job)),
+        own_names(restorer).tool_argv("restore", "undo", json.dumps(job)),
         description="the unfinished restore is rolled back",
         reason="the cluster continues with its previous data",
         interruption="",
@@ -178,6 +178,7 @@ def _undo_task(restorer: Context, job: Mapping[str, Any]) -> Task:
     )
 
 
-def survive(_context: Context) -> Survival:
+def survive(context: Context) -> Survival:
     """Return the commands that let the last remaining member continue alone (`service/survivor.py`)."""
-    return Survival(tool_argv("survivor", "assess"), tool_argv("survivor", "detach"))
+    names = own_names(context)
+    return Survival(names.tool_argv("survivor", "assess"), names.tool_argv("survivor", "detach"))

@@ -2,15 +2,7 @@
 
 import json
 
-from holdfast.components.galera.names import (
-    CONFIGURATION,
-    DOMAIN,
-    REPLICATION_ACCOUNT,
-    SITE_UNIT,
-    USER,
-    password_secret_name,
-    tool_argv,
-)
+from holdfast.components.galera.names import DOMAIN, REPLICATION_ACCOUNT, own_names
 from holdfast.model.component import Context
 from holdfast.model.parts import Effect, File, Part, running_unit, value_mark
 from holdfast.model.programs import code_digest_file
@@ -18,7 +10,6 @@ from holdfast.model.site_state import REPORTS_FOLDER
 from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 
-SETTINGS = f"{CONFIGURATION}/site.json"
 # The distance between the GTID domains of two sites. Each member uses one of the numbers in between as the domain of
 # its own unreplicated changes.
 DOMAINS_PER_SITE = 100
@@ -39,27 +30,29 @@ def site_parts(context: Context) -> tuple[Part, ...]:
     other_site, layer = context.spec.other_site, context.layer
     if not other_site:
         return ()
+    names = own_names(context)
+    settings_file = f"{names.configuration}/site.json"
     settings = {
         "layer": layer.name,
         "site": context.host.site,
         "near": [host.name for host in context.peers],
         "far": {name: other_site.host(name).address for name in other_site.layers[layer.name].hosts},
         "far_domain": site_gtid_domain(other_site),
-        "password": value_mark(password_secret_name(REPLICATION_ACCOUNT)),
+        "password": value_mark(names.secret(REPLICATION_ACCOUNT)),
     }
     service = render(
         __package__,
         "site.service.j2",
         layer=layer.name,
-        user=USER,
-        command=tool_argv("site", SETTINGS),
+        user=names.user,
+        command=names.tool_argv("site", settings_file),
         reports=REPORTS_FOLDER.removeprefix("/run/"),
     )
     text = json.dumps(settings, indent=2) + "\n"
     return (
-        File(SETTINGS, text, USER, USER, 0o600, SITE_UNIT, Effect.RESTART, sensitive=True),
-        code_digest_file(SITE_UNIT, "galera site"),
-        *running_unit(SITE_UNIT, service),
+        File(settings_file, text, names.user, names.user, 0o600, names.site_unit, Effect.RESTART, sensitive=True),
+        code_digest_file(names.site_unit, "galera site"),
+        *running_unit(names.site_unit, service),
     )
 
 

@@ -10,9 +10,10 @@ from holdfast.components.galera.parameters import normalize_name, validate_param
 from holdfast.model.component import Context
 from holdfast.model.fields import size_schema, size_validator
 from holdfast.model.finding import Finding
+from holdfast.model.first_layers import FirstLayerOptions, distinguishing_name
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.parameters import ParameterProblem, Scalar
-from holdfast.model.spec import Layer, Options, Problem, Spec
+from holdfast.model.spec import Layer, Problem, Spec
 
 # Time from the loss of the writer's host until the next writer accepts writes.
 FAILOVER_S = 8.0
@@ -21,7 +22,7 @@ _UNITS = {"mb": "M", "gb": "G"}
 Memory = Annotated[str, PlainValidator(size_validator("256mb", tuple(_UNITS))), size_schema(*_UNITS)]
 
 
-class GaleraOptions(Options):
+class GaleraOptions(FirstLayerOptions):
     """Options of the database layer served by MariaDB with Galera."""
 
     buffer_pool: Memory = Field(
@@ -48,10 +49,9 @@ class GaleraOptions(Options):
         default_factory=dict, description="Additional MariaDB variables, by name; they override the defaults."
     )
 
-    @property
-    def makes_own_backups(self) -> bool:
-        """Always true: only this engine knows how to join the binlogs of its members into one sequence."""
-        return True
+    def hosts_with_own_backups(self, hosts: tuple[str, ...]) -> tuple[str, ...]:
+        """Return the hosts with data: only this engine knows how to join their binlogs into one sequence."""
+        return tuple(host for host in hosts if host != self.arbitrator)
 
     def memory_bytes(self, host: str) -> int:
         """Return the size of the buffer pool."""
@@ -94,6 +94,14 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         message = "an arbitrator keeps no data, and there is no other host"
         yield Problem((*path, "arbitrator"), message, "give the layer three hosts")
     yield from _check_parameters(layer)
+
+
+def check_sites(context: Context) -> Iterator[Problem]:
+    """Reject a standby site for every layer but the first. Only the vault knows which one that is."""
+    if context.spec.sites and distinguishing_name(context.spec, context.layer):
+        message = f"{context.layer.name} is an additional MariaDB layer; only the first one can have a standby site"
+        hint = "remove `sites`, or let its applications share the first layer with `mutual_trust: true`"
+        yield Problem(("layers", context.layer.name), message, hint, on_key=True)
 
 
 def _check_parameters(layer: Layer) -> Iterator[Problem]:

@@ -1,8 +1,9 @@
 """Log lines of MariaDB and Galera that explain why a member cannot run, or show that the writer has changed."""
 
-from holdfast.components.galera.names import DATA, STATUS_UNIT, UNIT
 from holdfast.model.diagnosis import Rank, Symptom
 
+# These patterns match the units of all layers.
+UNIT, STATUS_UNIT = "mariadb*.service", "galera-status*.service"
 SYMPTOMS = (
     Symptom(
         Rank.MACHINE,
@@ -38,7 +39,8 @@ SYMPTOMS = (
         Rank.PROCESS,
         r"must be writable|Errcode: 13\b",
         "MariaDB on {host} cannot access its own files: they belong to another user",
-        f"holdfast host exec {{host}} -- chown -R mysql:mysql {DATA}",
+        "give its data directory back to the user of {unit}; for the first layer: "
+        "holdfast host exec {host} -- chown -R mysql:mysql /var/lib/mysql",
         unit=UNIT,
     ),
     Symptom(
@@ -72,7 +74,7 @@ SYMPTOMS = (
     Symptom(
         Rank.SILENCE,
         r"failed to reach primary view",
-        "MariaDB on {host} reached no other member that runs the cluster (ports 4567, 4568, 4444)",
+        "MariaDB on {host} reached no other member that runs the cluster (ports 4567, 4568, 4444 in the first layer)",
         "either a firewall blocks these ports, or the others have no quorum: holdfast status shows their state",
         unit=UNIT,
     ),

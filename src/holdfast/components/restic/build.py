@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from holdfast.components.restic.spec import (
-    has_database,
-    has_database_backup_access,
+    accessible_databases,
+    databases_with_own_backups,
     has_repository,
     has_untrusted_writers,
     layers_with_files,
@@ -19,6 +19,7 @@ from holdfast.components.restic.storage import storage_settings
 from holdfast.model.backup import KEY_NOT_ROTATED_REASON
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
+from holdfast.model.first_layers import distinguishing_name, port_slot
 from holdfast.model.history import History
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, running_unit, value_mark
 from holdfast.model.programs import LIBRARY, launcher_file
@@ -30,7 +31,9 @@ from holdfast.model.terms import FileRestoreTerms, KeptFilesTerms, SharedFolderT
 
 FOLDER = "/etc/restic"
 PROGRAM = f"{LIBRARY}/restic-files"
-KEY, DATABASE_KEY = "backup/files", "backup/databases"
+KEY = "backup/files"
+# The ports for the backups of databases with a `distinguishing_name` begin here.
+FIRST_PORT = 31100
 # Holds one marker per application. A marker contains "here" once the application's files are complete on this host.
 RESTORE_STATUS_FOLDER = "/var/lib/restic/known"
 UNIT_FOLDER = "/etc/systemd/system"
@@ -43,15 +46,16 @@ STATE_TIMER, STATE_UNIT = "restic-state.timer", "restic-state.service"
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """Where a repository host accepts one kind of backup: of files, or of databases.
+    """Where a repository host accepts one kind of backup: of files, or of one database layer.
 
-    Each endpoint has its own CA, so a host that backs up only files cannot reach the backups of databases.
+    Each endpoint has its own CA and key, so a host can reach only the kinds of backup that it makes.
 
     - ``name``: the repository's folder in an off-site storage.
     - ``folder``: the repository's path on a host.
     - ``port``: the port for clients. A connection starts the TLS server, which listens on ``port + 1``.
     - ``purpose``: the name of the CA.
-    - ``prefix``: distinguishes the names of its units and certificate files from those of the other endpoint.
+    - ``prefix``: distinguishes the names of its units and certificate files from those of the other endpoints.
+    - ``layer``: the `distinguishing_name` of its database.
     """
 
     name: str
@@ -59,6 +63,7 @@ class Endpoint:
     port: int
     purpose: str
     prefix: str = ""
+    layer: str = ""
 
     def unit(self, suffix: str) -> str:
         """Return the full name of one of the endpoint's units."""
@@ -69,9 +74,17 @@ FILES = Endpoint("files", "/var/lib/restic/repository", 8433, purpose="saved-fil
 DATABASES = Endpoint("databases", "/var/lib/restic/databases", 8435, purpose="saved-databases", prefix="databases-")
 
 
+def database_endpoint(spec: Spec, database: Layer) -> Endpoint:
+    """Return the endpoint for the backups of a database layer."""
+    if not distinguishing_name(spec, database):
+        return DATABASES
+    name, port = f"{DATABASES.name}-{database.name}", FIRST_PORT + 2 * port_slot(database)
+    return Endpoint(name, f"/var/lib/restic/{name}", port, f"saved-{name}", f"{name}-", database.name)
+
+
 def endpoints(spec: Spec, layer: Layer, host: str) -> tuple[Endpoint, ...]:
-    """Return the endpoints for the kinds of backup that a host makes or stores."""
-    return (FILES, DATABASES) if has_database_backup_access(spec, layer, host) else (FILES,)
+    """Return the endpoints for the kinds of backup that a host makes or stores. That for files is the first."""
+    return (FILES, *(database_endpoint(spec, database) for database in accessible_databases(spec, layer, host)))
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
@@ -96,9 +109,9 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 def _offers(spec: Spec, layer: Layer, host: Host) -> Iterable[Offer[Terms]]:
     if layers_with_files(spec, host.name):
         yield Offer(FileRestoreTerms(), FILES.port)
-    if has_database(spec, host.name):
+    for database in databases_with_own_backups(spec, host.name):
         locations = tuple(repository.location for repository in repositories(spec, layer))
-        yield Offer(StoreTerms(locations, PROGRAM), DATABASES.port)
+        yield Offer(StoreTerms(locations, PROGRAM), database_endpoint(spec, database).port, layer=database.name)
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -114,7 +127,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(FOLDER, mode=0o700),
         Directory("/var/lib/restic", mode=0o700),
         File(f"{FOLDER}/key", value_mark(KEY), mode=0o600, sensitive=True),
-        *(_database_key_parts() if DATABASES in host_endpoints else ()),
+        *(part for endpoint in host_endpoints[1:] for part in _database_key_parts(endpoint)),
         *_signing_key_parts(context),
         *(part for endpoint in host_endpoints for part in _certificate_parts(endpoint, host, is_repository_host)),
         *(part for repository in all_repositories for part in _storage_parts(repository)),
@@ -122,15 +135,16 @@ def build(context: Context) -> tuple[Part, ...]:
         launcher_file(PROGRAM, "restic"),
         *((Package("restic-rest-server"), Package("socat")) if is_repository_host else ()),
         *(part for endpoint in served_endpoints for part in _server_parts(endpoint, context.host.address)),
-        *_timer_parts(TIMER, MAINTENANCE_UNIT, CHECK_UNIT),
+        *_timer_parts(TIMER, MAINTENANCE_UNIT, CHECK_UNIT, endpoints=host_endpoints),
         *(_timer_parts(STATE_TIMER, STATE_UNIT) if state_storages(context) else ()),
         *map(_initial_restore_step, layers_with_files(context.spec, host)),
     )
 
 
-def _database_key_parts() -> Iterable[Part]:
-    yield Secret(DATABASE_KEY, length=48, no_rotation_reason=KEY_NOT_ROTATED_REASON)
-    yield File(f"{FOLDER}/{DATABASES.name}.key", value_mark(DATABASE_KEY), mode=0o600, sensitive=True)
+def _database_key_parts(endpoint: Endpoint) -> Iterable[Part]:
+    secret = f"backup/{endpoint.name}"
+    yield Secret(secret, length=48, no_rotation_reason=KEY_NOT_ROTATED_REASON)
+    yield File(f"{FOLDER}/{endpoint.name}.key", value_mark(secret), mode=0o600, sensitive=True)
 
 
 def _signing_key_parts(context: Context) -> Iterable[Part]:
@@ -171,7 +185,7 @@ def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> Fi
         "host": context.host.name,
         "days": retention_days(BackupOptions.of(context.layer).keep),
         "places": list(_repository_settings(context, FILES)),
-        "stores": list(_repository_settings(context, DATABASES)) if DATABASES in host_endpoints else [],
+        "stores": [store for endpoint in host_endpoints[1:] for store in _repository_settings(context, endpoint)],
         "applications": {
             kept_files.application: {
                 "folders": kept_files.folders,
@@ -214,8 +228,10 @@ def _repository_settings(context: Context, endpoint: Endpoint) -> Iterable[dict[
             settings["address"] = (repository.host, endpoint.port)
             settings["repository"] = f"rest:https://{repository.host}:{endpoint.port}/"
             settings["certificates"] = (f"{FOLDER}/{endpoint.prefix}ca.crt", f"{FOLDER}/{endpoint.prefix}host.pem")
-        if endpoint is DATABASES:
+        if endpoint is not FILES:
             settings["is_store"] = True
+        if endpoint.layer:
+            settings["layer"] = endpoint.layer
         yield settings
 
 
@@ -242,10 +258,11 @@ def _server_parts(endpoint: Endpoint, address: str) -> Iterable[Part]:
     yield Unit(socket)
 
 
-def _timer_parts(timer: str, *services: str) -> Iterable[Part]:
+def _timer_parts(timer: str, *services: str, endpoints: Iterable[Endpoint] = ()) -> Iterable[Part]:
     for unit in services:
         yield File(f"{UNIT_FOLDER}/{unit}", render(__package__, f"{unit}.j2", program=PROGRAM, check=CHECK_UNIT))
-    yield from running_unit(timer, render(__package__, f"{timer}.j2"))
+    layers = [endpoint.layer for endpoint in endpoints if endpoint.layer]
+    yield from running_unit(timer, render(__package__, f"{timer}.j2", layers=layers))
 
 
 def data_folders(context: Context) -> tuple[str, ...]:

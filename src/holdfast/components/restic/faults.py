@@ -1,7 +1,7 @@
 """The fault that drills inject into restic's repositories: a backup that is larger than the free space."""
 
 from holdfast.components.injections import HEADROOM_PERCENT, fill_disk, on_each_host
-from holdfast.components.restic.build import DATABASES, PROGRAM, endpoints
+from holdfast.components.restic.build import PROGRAM, endpoints
 from holdfast.model.component import Context
 from holdfast.model.fault import Fault, Injection
 from holdfast.model.storage import repositories
@@ -10,17 +10,18 @@ from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the fault for database repositories on the cluster's own hosts, if there are any."""
+    # The arguments that select one repository of a database on each host.
     repository_by_host = {
-        repository.host: repository.location
+        repository.host: (f"--layer={endpoint.layer}", repository.location)
         for context in contexts
         for repository in repositories(context.spec, context.layer)
         if repository.host == context.host.name
-        and DATABASES in endpoints(context.spec, context.layer, repository.host)
+        for endpoint in endpoints(context.spec, context.layer, repository.host)[1:2]
     }
 
     def flood(host: str) -> Injection:
         # This backup never ends, so it never becomes a snapshot. The next prune removes its data.
-        upload = (PROGRAM, "keep", repository_by_host[host], "drill", "log", "drill")
+        upload = (PROGRAM, "keep", *repository_by_host[host], "drill", "log", "drill")
         endless_backup = (*upload, "--", "cat", "/dev/urandom")
         percent = BACKUPS_REFUSED_PERCENT - HEADROOM_PERCENT
         return fill_disk(

@@ -23,7 +23,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 def source_hosts_of(spec: Spec) -> tuple[str, ...]:
     """Return the hosts with files to back up, or with a database that makes its own backups, sorted."""
     names = sorted(host.name for host in spec.hosts)
-    return tuple(name for name in names if layers_with_files(spec, name) or has_database(spec, name))
+    return tuple(name for name in names if layers_with_files(spec, name) or databases_with_own_backups(spec, name))
 
 
 def maintained_repositories(context: Context) -> tuple[Repository, ...]:
@@ -37,15 +37,15 @@ def storage_maintainers(spec: Spec) -> tuple[str, ...]:
     Maintenance needs the encryption keys of both file backups and database backups. Hosts with a database are
     preferred, because they already have both keys.
     """
-    return tuple(host for host in source_hosts_of(spec) if has_database(spec, host)) or source_hosts_of(spec)
-
-
-def has_database_backup_access(spec: Spec, layer: Layer, host: str) -> bool:
-    """Return whether a host makes or maintains database backups. No other host gets the key to those backups."""
-    any_database = any(has_database(spec, candidate.name) for candidate in spec.hosts)
-    return has_database(spec, host) or (
-        any_database and bool(repositories_served_by(spec, layer, host, storage_maintainers(spec)))
+    return tuple(host for host in source_hosts_of(spec) if databases_with_own_backups(spec, host)) or source_hosts_of(
+        spec
     )
+
+
+def accessible_databases(spec: Spec, layer: Layer, host: str) -> tuple[Layer, ...]:
+    """Return the databases whose backups a host makes or maintains. No other host gets the key to those backups."""
+    is_maintainer = repositories_served_by(spec, layer, host, storage_maintainers(spec))
+    return databases_with_own_backups(spec, "" if is_maintainer else host)
 
 
 def signed_layers(spec: Spec, layer: Layer, host: str) -> tuple[str, ...]:
@@ -72,6 +72,7 @@ def state_storages(context: Context) -> tuple[str, ...]:
     return tuple(repository.location for repository in maintained_repositories(context) if repository.offsite)
 
 
-def has_database(spec: Spec, host: str) -> bool:
-    """Return whether a host has a database that makes its own backups, and needs repositories for them."""
-    return any(host in layer.hosts for layer in spec.layers.values() if layer.options.makes_own_backups)
+def databases_with_own_backups(spec: Spec, host: str = "") -> tuple[Layer, ...]:
+    """Return the databases that make their own backups; with ``host``, only those that make them on that host."""
+    hosts = {name: layer.options.hosts_with_own_backups(layer.hosts) for name, layer in spec.layers.items()}
+    return tuple(spec.layers[name] for name in hosts if (host in hosts[name] if host else hosts[name]))

@@ -25,7 +25,7 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
     if answers.fits_web_host:
         hosting_advice = "Use shared hosting for a small site, or managed hosting for a shop or a busy site."
     if answers.shares_mysql and answers.trust == "no":
-        advice = "Plan a separate server or cluster for each owner. Or give each owner a web hosting account."
+        advice = "Plan with `-a trust=yes`, and then give each application its own database layer in the file."
         yield Refusal("trust", "it cannot isolate applications that share MySQL from each other", advice)
     if answers.staff is Staff.NOBODY:
         reason = "somebody must read alerts and replace dead servers, and you have nobody"

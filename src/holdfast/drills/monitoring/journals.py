@@ -3,6 +3,7 @@
 A milestone is a journal message that marks a phase of a failover, such as the promotion of the new leader.
 """
 
+import fnmatch
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -47,11 +48,14 @@ def journal_units(design: Design, member: Member) -> tuple[str, ...]:
 
 
 def component_milestones(design: Design, component: str) -> tuple[Milestone, ...]:
-    """Return a component's milestones. A milestone's unit defaults to the component's first running unit."""
+    """Return a component's milestones.
+
+    A milestone's unit may be a pattern, or "" for any unit. It stands for the first running unit that matches.
+    """
     parts = (part for member in design.members_of(component) for part in design.parts[member])
-    main_unit = next((part.name for part in parts if isinstance(part, Unit) and part.running), "")
+    units = [part.name for part in parts if isinstance(part, Unit) and part.running]
     return tuple(
-        replace(milestone, unit=milestone.unit or main_unit)
+        replace(milestone, unit=next(iter(fnmatch.filter(units, milestone.unit or "*")), milestone.unit))
         for milestone in design.components[component].drills.milestones
     )
 

@@ -13,11 +13,11 @@ from holdfast.host import commands, records
 from holdfast.host.waiting import FOREVER, holds_within, wait_until
 
 from .decision import RUNS
-from .facts import GaleraFacts, read_facts
+from .facts import NAMES, GaleraFacts, read_facts
 from .peers import fetch_states
 from .state import MemberState
 
-GARBD = ("/usr/bin/garbd", "--cfg", "/etc/mysql/garbd.cnf")
+GARBD = ("/usr/bin/garbd", "--cfg", NAMES.arbitrator_file)
 POLL_S, STOP_TIMEOUT_S = 1.0, 3.0
 States = Mapping[str, MemberState]
 

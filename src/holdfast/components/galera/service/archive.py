@@ -24,13 +24,12 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, SKEW_S, is_bac
 
 from .archive_progress import FOLDER, ArchiveProgress, BackupRun, RepositoryState, read_progress, update_progress
 from .catalog import CatalogEntry, LocalBinlog, find_archive_position, find_gaps, has_gap_after, restorable_until
-from .facts import DATA, HINTS, SOCKET, USER, GaleraFacts, read_facts_as_root
+from .facts import DATA, HINTS, NAMES, SOCKET, USER, GaleraFacts, read_facts_as_root
 from .peers import fetch_state, fetch_states
 from .roles import WRITER, choose_archiver, has_current_binlog
 from .state import MemberState
 from .store import query_tool, read_catalog, upload
 
-BACKUP_UNIT = "galera-backup.service"
 # A repository's recorded state is trusted for this long. After that, another member may have uploaded binlog to it.
 STALE_AFTER_S = 600.0
 # Each repository's contents are also listed regularly. Replacing a repository's host loses the backups on it, and an
@@ -42,8 +41,8 @@ SST_TIMEOUT_S = DAY_S
 BACKUP_SCRIPT = f"""
 folder=$(mktemp -d) && trap 'rm -rf "$folder"' EXIT
 # mariadb-backup exits with 0 even if it cannot open the system tables. Such a backup is useless, so check the log.
-mariadb-backup --backup --stream=mbstream --galera-info --user={USER} --socket={SOCKET} \
-    --datadir={DATA} --target-dir="$folder" --tmpdir="$folder" 2>"$folder/log" \
+mariadb-backup {" ".join(NAMES.defaults_options)} --backup --stream=mbstream --galera-info --user={USER} \
+    --socket={SOCKET} --datadir={DATA} --target-dir="$folder" --tmpdir="$folder" 2>"$folder/log" \
     && ! grep -aqE 'Error on aria table .*/mysql/[^/]+$' "$folder/log" && exit
 grep -aiE '^\\[.*corrupt' "$folder/log" | tail -n 2 > {HINTS}/backup
 # If the log mentions corruption, end with that line: `backup check` shows only the last line of an error.
@@ -105,7 +104,7 @@ def archive_and_start_due_backup(facts: GaleraFacts) -> None:
     if failures != last_run.errors:
         update_progress(last_run=replace(last_run, errors=failures))
     if is_source and due_repositories(time.time(), facts.schedule, read_progress()):
-        commands.systemctl("start", "--no-block", BACKUP_UNIT).stdout_or_raise()
+        commands.systemctl("start", "--no-block", NAMES.backup_unit).stdout_or_raise()
 
 
 def archive_binlogs(facts: GaleraFacts, history: str, *, relist: bool = False) -> dict[str, RepositoryState]:

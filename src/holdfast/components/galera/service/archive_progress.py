@@ -11,8 +11,10 @@ from holdfast.host import locks, records
 from holdfast.host.restore_tests import RestoreTest
 from holdfast.model.stored_keys import stored_keys
 
+from .facts import NAMES
+
 # Only root writes here.
-FOLDER = Path("/var/lib/galera-archive")
+FOLDER = Path(NAMES.archive_state)
 LOCK_TIMEOUT_S = 600.0
 
 

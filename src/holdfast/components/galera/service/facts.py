@@ -4,6 +4,7 @@ A *history* is the life of a cluster from one restore to the next. Galera identi
 """
 
 import re
+import sys
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -11,15 +12,17 @@ from holdfast.host import commands, records
 from holdfast.model.stored_keys import stored_keys
 
 from .decision import parse_last_view
+from .layer_names import GaleraNames
 from .state import LastView
 
-USER = "mysql"
-DATA = Path("/var/lib/mysql")
+# A process works for one layer. Its first argument is that layer's facts file, whose name identifies the layer.
+NAMES = GaleraNames("".join(re.findall(r"\bgalera-([a-z0-9-]+)\.json$", "".join(sys.argv[1:2]))))
+USER, SOCKET = NAMES.user, NAMES.socket
+DATA, RUNTIME = Path(NAMES.data), Path(NAMES.runtime)
 LARGE_PACKETS = "--max-allowed-packet=1G"
 # By default a dump loads each table in one transaction. Galera refuses a transaction above 2 GB, and all writes stall
 # while it applies a large one.
 SMALL_TRANSACTIONS = "--skip-no-autocommit"
-SOCKET = "/run/mysqld/mysqld.sock"
 # The name of the replication connection to the other site. The default connection is not used, because Galera would
 # apply that connection's table filters to its own replication too.
 SITE_CONNECTION = "other_site"
@@ -34,30 +37,30 @@ COPIES = DATA / ".copies"
 # Our own programs also create it, to mark the data as incomplete.
 INCOMPLETE_MARKER_FOLDER = ".sst"
 # Our wrapper of `mariadb-backup` creates this file when all data of an SST has arrived.
-SST_RECEIVED_FILE = Path("/run/mysqld/sst-received")
+SST_RECEIVED_FILE = RUNTIME / "sst-received"
 # Tells `datadir.py` that a restore has made the data obsolete, so it need not be kept.
-OBSOLETE_DATA_FILE = Path("/run/mysqld/obsolete")
+OBSOLETE_DATA_FILE = RUNTIME / "obsolete"
 # `datadir.py` creates this file when the disk has no space to keep the old data during an SST.
-SST_REFUSED = Path("/run/mysqld/sst-refused")
+SST_REFUSED = RUNTIME / "sst-refused"
 # Describes the damage found by `corruption.py`. The file is removed with the data; backups and SSTs do not copy it.
 DAMAGE_FILE = DATA / "holdfast.corrupt"
 # The folder that collects log lines about damage. They are only hints until `corruption.py` has verified them.
-HINTS = Path("/run/mysqld/hints")
+HINTS = Path(NAMES.hints)
 # The `ForcedBootstrap` that `force.py` writes.
-FORCED_BOOTSTRAP_FILE = Path("/run/mysqld/forced.json")
+FORCED_BOOTSTRAP_FILE = RUNTIME / "forced.json"
 # Holds the UUID of a history that must not continue, because an operator has declared all other members lost
 # (`survivor.py`).
 ABANDONED_HISTORY_FILE = DATA / "abandoned-history"
 # When no member has data, the bootstrapping member creates this file to ask `seed.py` for data from the backups.
-SEED_WANTED = Path("/run/mysqld/seed")
+SEED_WANTED = Path(NAMES.seed_wanted)
 # Once this file exists, the bootstrapping member may start with an empty database instead.
-START_EMPTY_FILE = Path("/run/mysqld/empty")
+START_EMPTY_FILE = RUNTIME / "empty"
 # The `SeedingProgress` of `seed.py`.
-SEED_PROGRESS_FILE = Path("/run/galera-seed/note.json")
+SEED_PROGRESS_FILE = Path("/run", NAMES.seed_runtime_name, "note.json")
 # The outcome of the seeding, which the next apply prints.
-SEED_MESSAGE_FILE = Path("/var/lib/galera-archive/seeded")
+SEED_MESSAGE_FILE = Path(NAMES.seed_message_file)
 # An operator writes a transaction number into this file, to stop the seeding before that transaction.
-SEED_BEFORE = Path("/run/galera-seed/before")
+SEED_BEFORE = Path("/run", NAMES.seed_runtime_name, "before")
 # The files in which Galera keeps the changes that a member has yet to apply, once its ring buffer is full.
 GCACHE_PAGES = "gcache.page.*"
 

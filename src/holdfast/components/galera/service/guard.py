@@ -7,7 +7,6 @@ import os
 import signal
 import time
 from contextlib import closing, suppress
-from pathlib import Path
 
 from holdfast.host.disks import MAX_TICK_S, SUSPECT_AFTER_S, DiskMonitor, used_percent
 from holdfast.host.errors import HostError
@@ -15,13 +14,13 @@ from holdfast.host.peers import run_in_background
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 
-from .facts import DATA, GCACHE_PAGES, GaleraFacts
+from .facts import DATA, GCACHE_PAGES, RUNTIME, GaleraFacts
 from .peers import fetch_states
 from .roles import ServerStatus
 from .session import Session
 from .stuck import REPORT_PAUSING_AFTER_S, Remedy, StuckSigns, choose_remedy, is_dispensable, update_pausing
 
-PID_FILE = Path("/run/mysqld/mysqld.pid")
+PID_FILE = RUNTIME / "mysqld.pid"
 POLL_S, RETRY_S = 0.2, 1.0
 # Values of gcs.fc_limit, the length of the receive queue at which a member pauses the others by flow control.
 # `FC_LIMIT` is Galera's default. `NO_FC_LIMIT` is never reached, and so turns flow control off for this member.

@@ -4,10 +4,10 @@ import sys
 
 from holdfast.host.errors import HostError
 
-from .facts import GaleraFacts, read_facts_as_root
+from .facts import NAMES, GaleraFacts, read_facts_as_root
 from .peers import fetch_states
 from .restore import start_server, stop_server
-from .store import FACTS, TOOL, run_as_server_user
+from .store import run_as_server_user
 
 
 def require_donor(facts: GaleraFacts) -> None:
@@ -23,7 +23,7 @@ def main(facts: GaleraFacts) -> None:
     try:
         # Check again: stopping can take minutes, in which the donor may have failed.
         require_donor(facts)
-        print(run_as_server_user(TOOL, "datadir", FACTS, "rebuild") or "the old data was not kept")
+        print(run_as_server_user(*NAMES.tool_argv("datadir", "rebuild")) or "the old data was not kept")
     finally:
         start_server()
 

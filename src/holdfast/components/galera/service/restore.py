@@ -22,7 +22,7 @@ from holdfast.host.waiting import holds_within
 from .archive import archive_binlogs, upload_backup
 from .catalog import CatalogEntry, choose_base_backup
 from .decision import RESTORING, RUNS
-from .facts import COPIES, DATA, LAST_VIEW, GaleraFacts, read_facts_as_root
+from .facts import COPIES, DATA, LAST_VIEW, NAMES, GaleraFacts, read_facts_as_root
 from .peers import fetch_state, fetch_states
 from .restore_journal import (
     ARCHIVED_BINLOG_FILE,
@@ -35,9 +35,8 @@ from .restore_journal import (
 )
 from .restored_copy import recover, restored_copy_at, stop
 from .state import DONE, PREPARED, RESTORED, RecoveryTarget, Restore, dump_without_none
-from .store import FACTS, TOOL, read_catalog, run_as_server_user
+from .store import read_catalog, run_as_server_user
 
-UNIT = "mariadb.service"
 # `RESTORED_DATA` holds the restored data until it moves into the data directory.
 # `FORMER_DATA` then receives the old contents of the data directory.
 RESTORED_DATA, FORMER_DATA = COPIES / "restored", COPIES / "former"
@@ -68,12 +67,12 @@ def read_phase(job: Restore) -> str:
 
 def stop_server() -> None:
     """Stop this member's server, and wait until it has stopped. Raises HostError."""
-    commands.systemctl("stop", UNIT, timeout_s=STOP_TIMEOUT_S).stdout_or_raise()
+    commands.systemctl("stop", NAMES.unit, timeout_s=STOP_TIMEOUT_S).stdout_or_raise()
 
 
 def start_server() -> None:
     """Start this member's server without waiting; `run.py` decides when it joins. Raises HostError."""
-    commands.systemctl("start", "--no-block", UNIT).stdout_or_raise()
+    commands.systemctl("start", "--no-block", NAMES.unit).stdout_or_raise()
 
 
 def prepare(facts: GaleraFacts, job: Restore) -> None:
@@ -125,7 +124,7 @@ def recover_beside_database(
     with restored_copy_at(RESTORED_DATA).restoring(choose_base_backup(catalog, target).data_bytes):
         number = recover(facts, RESTORED_DATA, target, catalog)
         if check_sites:
-            run_as_server_user(TOOL, "site_restore", FACTS, str(RESTORED_DATA / "socket"))
+            run_as_server_user(*NAMES.tool_argv("site_restore", str(RESTORED_DATA / "socket")))
         stop(RESTORED_DATA)
     run_as_server_user("sh", "-c", 'cd "$0" && rm -f socket pid server.log', str(RESTORED_DATA))
     return number
@@ -178,7 +177,7 @@ def finish(facts: GaleraFacts, job: Restore) -> None:
     if not holds_within(lambda: fetch_state(facts, facts.host).role, START_TIMEOUT_S, 0.5):
         raise HostError(f"the restored data did not start within {START_TIMEOUT_S:g} s; {roll_back(facts, job)}")
     # Passwords may have changed since the recovery target.
-    run_as_server_user(TOOL, "accounts", FACTS, "apply")
+    run_as_server_user(*NAMES.tool_argv("accounts", "apply"))
     is_binlog_unarchived = any(
         state.unarchived_restore_id == job.planned_at for state in fetch_states(facts, facts.members).values()
     )

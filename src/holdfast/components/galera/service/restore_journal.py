@@ -8,17 +8,17 @@ from holdfast.host import records
 from holdfast.host.errors import HostError
 
 from .decision import RESTORING
-from .facts import GaleraFacts
+from .facts import NAMES, GaleraFacts
 from .state import DONE, PREPARED, RESTORED, Restore
 
 T = TypeVar("T")
-JOURNAL_FILE = Path("/var/lib/galera-archive/restore.json")
+JOURNAL_FILE = Path(NAMES.archive_state, "restore.json")
 # In a restore, the member that stops last archives its binlog. That member then records the `Restore` in this file.
-ARCHIVED_BINLOG_FILE = Path("/var/lib/galera-archive/handed-over.json")
+ARCHIVED_BINLOG_FILE = Path(NAMES.archive_state, "handed-over.json")
 # The `Restore.planned_at` of a restore that could not back up the old data first.
-NO_UNDO_BACKUP_FILE = Path("/var/lib/galera-archive/unsaved.json")
+NO_UNDO_BACKUP_FILE = Path(NAMES.archive_state, "unsaved.json")
 # The histories (see `catalog.py`) that were ended by a restore on this host.
-ENDED_HISTORIES_FILE = Path("/var/lib/galera-archive/ended.json")
+ENDED_HISTORIES_FILE = Path(NAMES.archive_state, "ended.json")
 
 
 def read_last_restore() -> Restore:

@@ -19,7 +19,7 @@ from .accounts import grant_patterns
 from .archive import archive_binlogs, read_last_transaction
 from .archive_progress import read_progress, update_progress
 from .catalog import CatalogEntry, choose_base_backup, has_gap_after, without_newest_backup
-from .facts import COPIES, USER, GaleraFacts, read_facts_as_root
+from .facts import COPIES, NAMES, USER, GaleraFacts, read_facts_as_root
 from .peers import fetch_state
 from .restored_copy import recover, restored_copy_at, run_sql
 from .roles import WRITER
@@ -27,7 +27,7 @@ from .session import identifier
 from .state import RecoveryTarget
 from .store import read_catalog, run_as_server_user, upload
 
-UNIT, READER = "galera-proof.service", "holdfast_reader"
+UNIT, READER = NAMES.test_unit, "holdfast_reader"
 # How long to wait for missing binlog to be uploaded. The archive timer runs three times in this period.
 GAP_TIMEOUT_S = 90.0
 

@@ -18,11 +18,10 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S, format_utc_second
 
 from .archive_progress import FOLDER, update_progress
 from .catalog import CatalogEntry, binlogs_after, choose_base_backup, lacks_binlog, restorable_until
-from .facts import COPIES, LARGE_PACKETS, USER, GaleraFacts, read_facts_as_root
+from .facts import COPIES, LARGE_PACKETS, NAMES, USER, GaleraFacts, read_facts_as_root
 from .state import RecoveryTarget
 from .store import AS_SERVER_USER, download, query_tool, read_catalog, run_as_server_user
 
-UNIT = "galera-copy.service"
 _ISOLATED_SERVER = ("/usr/sbin/mariadbd", "--no-defaults", "--skip-networking", "--skip-log-bin")
 SERVER_COMMAND = (
     *_ISOLATED_SERVER,
@@ -176,7 +175,7 @@ def open_copy(facts: GaleraFacts, target: RecoveryTarget) -> None:
     copy, catalog = restored_copy_at(COPIES / "open"), read_catalog(facts, target.folder)[0]
     server_argv = (*SERVER_COMMAND, *server_options(facts, copy.folder))
     backup_bytes = choose_base_backup(catalog, target).data_bytes
-    with copy.restoring_and_serving(backup_bytes, UNIT, server_argv, f"User={USER}") as folder:
+    with copy.restoring_and_serving(backup_bytes, NAMES.copy_unit, server_argv, f"User={USER}") as folder:
         recover(facts, folder, target, catalog)
         stop(folder)
     update_progress(copy_opened_at=time.time())

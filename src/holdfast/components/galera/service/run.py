@@ -30,6 +30,7 @@ from .facts import (
     GCACHE_PAGES,
     INCOMPLETE_MARKER_FOLDER,
     LAST_VIEW,
+    NAMES,
     OBSOLETE_DATA_FILE,
     SEED_PROGRESS_FILE,
     SEED_WANTED,
@@ -51,16 +52,17 @@ from .roles import REPLICA
 from .sizing import measure_variables, server_options
 from .state import DONE, NO_CLUSTER, RESTORED, SEED, MemberState, Restore, SeedingProgress, dump_without_none
 
-SERVER = "/usr/sbin/mariadbd"
-LOG_FILTER = "/usr/local/lib/holdfast/galera-log-filter"
+SERVER = ("/usr/sbin/mariadbd", *NAMES.defaults_options)
+LOG_FILTER = NAMES.log_filter
 BOOTSTRAP = "--wsrep-new-cluster"
 # Bash sources this file before it runs the SST script, so that the script finds our wrapper of `mariadb-backup`.
 # Setting PATH in this program would not work, because the server puts /usr/bin at the front of PATH.
-SST_ENVIRONMENT = "/usr/local/lib/holdfast/galera-sst/environment"
+SST_ENVIRONMENT = f"{NAMES.sst_wrappers}/environment"
 # Debian runs this same command when it installs the package.
 INSTALL = (
     "/usr/bin/mariadb-install-db",
-    "--user=mysql",
+    *NAMES.defaults_options,
+    f"--user={NAMES.user}",
     "--rpm",
     "--cross-bootstrap",
     "--disable-log-bin",
@@ -113,7 +115,7 @@ def main(facts: GaleraFacts) -> None:
     os.environ["BASH_ENV"] = SST_ENVIRONMENT
     # The log filter may be missing. Holdfast 1.0.0 did not install it, and `restore --survivor` updates only the
     # Python modules on a host.
-    command = [LOG_FILTER, SERVER] if Path(LOG_FILTER).exists() else [SERVER]
+    command = (LOG_FILTER, *SERVER) if Path(LOG_FILTER).exists() else SERVER
     argv = [*command, f"--wsrep-start-position={start_position}", *sizing_options, *options]
     os.execv(argv[0], argv)  # noqa: S606
 
@@ -220,7 +222,7 @@ def reset_replication(data_dir: Path) -> None:
 
 def recover_position(*options: str) -> tuple[str, int]:
     """Return the cluster and the position of the data on this host, even after a crash. Raises HostError."""
-    result = commands.run((SERVER, "--wsrep-recover", "--disable-log-error", *options), DATA_STALL)
+    result = commands.run((*SERVER, "--wsrep-recover", "--disable-log-error", *options), DATA_STALL)
     match = re.search(r"Recovered position:\s*([0-9a-f-]{36}):(-?\d+)", result.stderr)
     if not result.ok or not match:
         raise HostError(f"the data cannot be read: {extract_error(result.stderr)}")

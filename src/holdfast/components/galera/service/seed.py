@@ -21,6 +21,7 @@ from holdfast.model.backup_schedule import format_utc_second
 from .catalog import binlogs_after, choose_seed_backup, lacks_binlog, last_reachable_transaction, restorable_until
 from .decision import READY, RESTORING
 from .facts import (
+    NAMES,
     SEED_BEFORE,
     SEED_MESSAGE_FILE,
     SEED_PROGRESS_FILE,
@@ -34,7 +35,7 @@ from .restore import FORMER_DATA, put_in_place, record_phase, recover_beside_dat
 from .restore_journal import read_last_restore
 from .restored_copy import ReplayError
 from .state import DONE, SEED, RecoveryTarget, Restore, SeedingProgress, dump_without_none
-from .store import FACTS, TOOL, read_catalog, run_as_server_user
+from .store import read_catalog, run_as_server_user
 
 PAUSE_S = 1.0
 # An operator creates this file to seed from the reachable repositories, although an unreachable one may be newer.
@@ -119,7 +120,7 @@ def seed(facts: GaleraFacts, other_folder: str) -> None:
 def start_with_restored_data(facts: GaleraFacts, restore: Restore) -> None:
     """Put the data in place, and start the member. Seeding is never rolled back, since there was no data before."""
     put_in_place(facts, restore)
-    run_as_server_user(TOOL, "datadir", FACTS, "seeded")
+    run_as_server_user(*NAMES.tool_argv("datadir", "seeded"))
     record_phase(restore, DONE)
     files.remove(SKIP_UNREACHABLE)
     start_server()

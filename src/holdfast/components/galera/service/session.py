@@ -5,6 +5,7 @@ import os
 import pwd
 import secrets
 import socket
+import struct
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -13,7 +14,7 @@ import pymysql  # type: ignore[import-untyped]
 
 from holdfast.host.errors import HostError, TimedOutError
 
-from .facts import SOCKET
+from .facts import SOCKET, USER
 
 # wsrep_dirty_reads lets a partitioned member answer too. The other settings keep the parameters of the cluster file
 # from changing what our statements mean.
@@ -118,6 +119,10 @@ class Session:
             if code in (errno.ENOENT, errno.ECONNREFUSED):
                 raise NotRunningError("the server does not run")
             raise HostError(f"cannot connect to the server: {os.strerror(code)}")
+        # The server's user could replace a socket with a link to another layer's, where root is a superuser too.
+        if os.geteuid() == 0 and (peer_user := _read_peer_user(unix_socket)) not in (USER, "root"):
+            unix_socket.close()
+            raise HostError(f"{self._path} leads to a server of the user {peer_user}, not of {USER}")
         connection.connect(unix_socket)
         return connection
 
@@ -126,6 +131,12 @@ class Session:
         connection, self._connection = self._connection, None
         if connection and connection.open:
             connection.close()
+
+
+def _read_peer_user(unix_socket: socket.socket) -> str:
+    credentials = unix_socket.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("iII"))
+    _pid, uid, _gid = struct.unpack("iII", credentials)
+    return pwd.getpwuid(uid).pw_name
 
 
 class _TlsConnection(pymysql.Connection):  # type: ignore[misc]

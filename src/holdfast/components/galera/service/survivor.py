@@ -18,6 +18,7 @@ from .facts import (
     DATA,
     INCOMPLETE_MARKER_FOLDER,
     LAST_VIEW,
+    NAMES,
     USER,
     GaleraFacts,
     read_facts_as_root,
@@ -88,7 +89,7 @@ def compare_with_archive(
 def detach(_facts: GaleraFacts) -> None:
     """Make the next start begin a new history, because lost members may already have used the next commit numbers."""
     # The directory of the server's socket was removed when its unit stopped.
-    commands.output(("systemd-tmpfiles", "--create", "mariadb.conf"), 60.0)
+    commands.output(("systemd-tmpfiles", "--create", NAMES.tmpfiles_name), 60.0)
     commands.become_user(USER)
     files.replace(ABANDONED_HISTORY_FILE, recover_position()[0])
     files.remove(LAST_VIEW)

@@ -20,6 +20,7 @@ restic-files keep REPOSITORY OWNER full|log NAME [KEY=VALUE…] -- COMMAND…   
 restic-files keep REPOSITORY OWNER test ID passed=yes|no -- echo   record the restore test of a full backup
 restic-files kept OWNER     list the stored outputs (streams) of a database in every repository, as JSON
 restic-files bring REPOSITORY ID NAME   print the contents of one stream
+These take --layer=NAME for the repositories of a layer other than the first one.
 
 To read another site's folder in the off-site storages, add --from FOLDER to `list`, `kept` or `bring`, or give
 `restore` the target as TARGET@FOLDER.
@@ -67,6 +68,8 @@ def parse_arguments(argv: list[str]) -> argparse.Namespace:
     subparsers.choices["keep"].add_argument("tags", nargs="*")
     for name in ("list", "kept", "bring"):
         subparsers.choices[name].add_argument("--from", dest="folder", default="")
+    for name in ("keep", "kept", "bring"):
+        subparsers.choices[name].add_argument("--layer", default="")
     separator_index = argv.index("--") if "--" in argv else len(argv)
     return parser.parse_args(argv[:separator_index], argparse.Namespace(command=argv[separator_index + 1 :]))
 
@@ -74,11 +77,11 @@ def parse_arguments(argv: list[str]) -> argparse.Namespace:
 def main(args: argparse.Namespace) -> None:
     """Run the subcommand. Raises HostError."""
     if args.verb == "keep":
-        upload(args.repository, args.owner, args.kind, args.name, args.tags, args.command)
+        upload(args.repository, args.owner, args.kind, args.name, args.tags, args.command, args.layer)
     elif args.verb == "kept":
-        print(records.to_json(list_streams(args.owner, args.folder)))
+        print(records.to_json(list_streams(args.owner, args.folder, args.layer)))
     elif args.verb == "bring":
-        download(args.repository, args.id, args.name, args.folder)
+        download(args.repository, args.id, args.name, args.folder, args.layer)
     elif args.verb == "serve":
         sys.exit(serve(Path(args.folder), args.command))
     elif args.verb == "list":

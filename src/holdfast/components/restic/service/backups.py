@@ -343,8 +343,9 @@ def list_backups(folder: str = "") -> list[dict[str, object]]:
     checks = {} if folder else read_checks()
     repositories = repositories_in_folder(read_settings().file_repositories, folder)
     database_damage = {
-        repository.label: checks.get(repository.name, RestoreTest()).failure_reason
+        repository.label: reason
         for repository in read_settings().database_repositories
+        if (reason := checks.get(repository.name, RestoreTest()).failure_reason)
     }
     results = list[dict[str, object]]()
     for listing in list_repositories(repositories):

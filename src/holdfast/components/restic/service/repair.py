@@ -51,7 +51,7 @@ def remove_unused_caches() -> None:
 def repair_one(repository: Repository, root: Path) -> None:
     """Repair one repository. Raises HostError."""
     reindex_marker, spare = (
-        path.with_name(f"{path.name}-databases") if repository.holds_databases else path
+        path.with_name(f"{path.name}-{repository.database_set}") if repository.holds_databases else path
         for path in (REINDEX_MARKER, SPARE_KEYS)
     )
     quarantine_entry = None

@@ -26,7 +26,7 @@ from .room import refusal_reason
 from .settings import Repository
 
 ENGINE, CACHE = "restic", "/var/cache/restic"
-KEY, DATABASE_KEY = "/etc/restic/key", "/etc/restic/databases.key"
+KEY, DATABASE_KEY = "/etc/restic/key", "/etc/restic/{}.key"
 CONNECT_TIMEOUT_S, QUERY_TIMEOUT_S = 3, 15
 # How long to wait for another host to initialise a new repository.
 INIT_TIMEOUT_S = 60
@@ -129,9 +129,9 @@ def run(
     Raises HostError if the repository is unreachable, NoRepositoryError, or LockedError.
     """
     check_reachable(repository)
-    password_flag = f"--password-file={DATABASE_KEY if repository.holds_databases else KEY}"
+    key_file = DATABASE_KEY.format(repository.database_set) if repository.holds_databases else KEY
     # The sealed repository holds the cluster's state, which is encrypted already; see `cluster_state.py`.
-    password_flag = "--insecure-no-password" if repository.is_sealed else password_flag
+    password_flag = "--insecure-no-password" if repository.is_sealed else f"--password-file={key_file}"
     tls = []
     if repository.certificates:
         ca_file, client_pem = repository.certificates

@@ -32,6 +32,7 @@ class Repository:
       "" if there is none.
     - ``is_sealed``: it holds the cluster's state, which is already encrypted, and so it has no password.
     - ``holds_databases``: it holds the backups of databases instead of files, and has its own key.
+    - ``layer``: the database layer whose backups it holds; "" for the first one. Each layer has its own key.
     """
 
     label: str
@@ -46,11 +47,17 @@ class Repository:
     state_location: str = ""
     is_sealed: bool = False
     holds_databases: bool = False
+    layer: str = ""
+
+    @property
+    def database_set(self) -> str:
+        """The name that the key and the other files of a repository of databases have on this host."""
+        return f"databases-{self.layer}" if self.layer else "databases"
 
     @property
     def name(self) -> str:
         """The unique name of the repository."""
-        return f"{self.label} (databases)" if self.holds_databases else self.label
+        return f"{self.label} ({self.database_set})" if self.holds_databases else self.label
 
 
 @stored_keys(

@@ -23,14 +23,18 @@ from .settings import Repository, read_settings, repositories_in_folder
 FULL = "full"
 
 
-def upload(label: str, database: str, kind: str, name: str, tags: Iterable[str], command: Iterable[str]) -> None:
+def upload(
+    label: str, database: str, kind: str, name: str, tags: Iterable[str], command: Iterable[str], layer: str = ""
+) -> None:
     """Store a command's output in the repository ``label``, unless the command fails. Raises HostError.
 
     ``name`` is the stream's file name. ``kind`` is "full", "log" or "test". ``tags`` are additional KEY=VALUE pairs.
     """
-    repository = find_database_repository(label)
+    repository = find_database_repository(label, layer)
     tag_list = ",".join((f"of={database}", f"what={kind}", *tags))
-    source = ("--stdin-filename", name, "--stdin-from-command", "--", *command)
+    # The command may switch to an untrusted user, who could then read the storage's credentials in its environment.
+    hidden_variables = (f"--unset={variable}" for variable in (*repository.environment, *repository.secrets))
+    source = ("--stdin-filename", name, "--stdin-from-command", "--", "env", *hidden_variables, *command)
     # A binlog upload does not wait long for a locked repository, because the next run repeats it anyway.
     lock_wait = LONG_LOCK_WAIT if kind == FULL else SHORT_LOCK_WAIT
     backup_args = ("backup", "--quiet", "--host", read_settings().host, "--tag", tag_list, *source)
@@ -43,19 +47,19 @@ def upload(label: str, database: str, kind: str, name: str, tags: Iterable[str],
         restic(repository, lock_wait, *backup_args)
 
 
-def download(label: str, snapshot_id: str, name: str, folder: str = "") -> None:
+def download(label: str, snapshot_id: str, name: str, folder: str = "", layer: str = "") -> None:
     """Print the stream with the file name ``name``. For ``folder``, see `list_streams`. Raises HostError."""
-    repository = find_database_repository(label, folder)
+    repository = find_database_repository(label, layer, folder)
     check_result(repository, run(repository, "dump", "--quiet", "--no-lock", snapshot_id, f"/{name}", stdout=None))
 
 
-def list_streams(database: str, folder: str = "") -> list[dict[str, object]]:
+def list_streams(database: str, folder: str = "", layer: str = "") -> list[dict[str, object]]:
     """Return the streams of ``database`` in every repository.
 
     With ``folder``, list the streams of the site that uses this folder in the off-site storages.
     """
     listings = list[dict[str, object]]()
-    for listing in list_repositories(repositories_in_folder(read_settings().database_repositories, folder)):
+    for listing in list_repositories(repositories_of(layer, folder)):
         streams = [snapshot for snapshot in listing.snapshots if snapshot.database == database]
         # A binlog file that lost data in a repair of the repository counts as missing, so it is archived again.
         streams = [stream for stream in streams if stream.kind == FULL or not stream.fault]
@@ -63,9 +67,15 @@ def list_streams(database: str, folder: str = "") -> list[dict[str, object]]:
     return listings
 
 
-def find_database_repository(label: str, folder: str = "") -> Repository:
+def repositories_of(layer: str, folder: str) -> list[Repository]:
+    """Return the repositories of a database layer; "" is the first layer. For ``folder``, see `list_streams`."""
+    repositories = repositories_in_folder(read_settings().database_repositories, folder)
+    return [repository for repository in repositories if repository.layer == layer]
+
+
+def find_database_repository(label: str, layer: str, folder: str = "") -> Repository:
     """Return the database repository with this label. For ``folder``, see `list_streams`. Raises HostError."""
-    for repository in repositories_in_folder(read_settings().database_repositories, folder):
+    for repository in repositories_of(layer, folder):
         if repository.label == label:
             return repository
     raise HostError(f"there is no repository for database backups at {label}")
