@@ -1,6 +1,6 @@
 """Freeze and thaw whole machines through their cgroups: `python -m holdfast.lab.freezer VERB LAB HOST`.
 
-VERB is ``freeze``, ``thaw``, or ``show``, which prints the state as the kernel reports it (``frozen 1``).
+VERB is ``freeze``, ``thaw``, or ``show``, which prints the state (``frozen 1``).
 """
 
 from collections.abc import Sequence
@@ -9,20 +9,21 @@ from pathlib import Path
 from holdfast.lab.computer import MOUNT_CGROUPS, is_systemd_host, isolated_argv, run, run_main, run_unchecked
 from holdfast.lab.processes import find_running_machines, machine_directory
 
-# Arguments: the cgroup, then 1 to freeze, 0 to thaw or "" to query. Waits up to 5 s for the change, then prints the
+# Arguments: the cgroup, then 1 to freeze, 0 to thaw or "" to query. Waits up to 1 s for the change, then prints the
 # state. Prints nothing if the cgroup is gone.
+# cgroup.events may never confirm a freeze: a process that waits for a frozen FUSE server stays in the kernel. It
+# cannot return to its own code either, so the machine counts as frozen.
 FREEZE = f"""{MOUNT_CGROUPS}
 cd "/sys/fs/cgroup/$1" 2>/dev/null || exit 0
 if [ -n "$2" ]; then
   echo "$2" >cgroup.freeze
   tries=0
-  while [ $tries -lt 500 ] && ! grep -q "frozen $2" cgroup.events; do
+  while [ $tries -lt 100 ] && ! grep -q "frozen $2" cgroup.events; do
     sleep 0.01
     tries=$((tries + 1))
   done
-  grep -q "frozen $2" cgroup.events
 fi
-grep frozen cgroup.events
+echo "frozen $(cat cgroup.freeze)"
 """
 FROZEN = "frozen 1"
 FREEZE_VALUES = {"freeze": "1", "thaw": "0", "show": ""}
