@@ -1,6 +1,7 @@
 """An application with `single: true` moves without losing a request, and never writes from two hosts at once."""
 
 import http.client
+import re
 import ssl
 import subprocess
 import time
@@ -84,11 +85,15 @@ def find_instance(site: LabCluster) -> tuple[str, list[str]]:
     return host, [other for other in site.hosts if other != host]
 
 
+def read_files(site: LabCluster, host: str) -> list[str]:
+    """Return the file of each instance, oldest instance first."""
+    return site.inside(host, "sh", "-c", f"for file in {PAGES}/*; do cat $file; echo /; done").split("/\n")[:-1]
+
+
 def read_diaries(site: LabCluster, host: str) -> list[list[float]]:
     """Return the Unix times of each instance's stored writes, oldest instance first. All hosts share one clock."""
-    names = site.inside(host, "ls", f"{PAGES}/").split()
-    texts = (site.inside(host, "cat", f"{PAGES}/{name}") for name in names)
-    return [[float(line) for line in text.replace("\0", "").split()] for text in texts if text.strip("\0")]
+    texts = read_files(site, host)
+    return [[float(line) for line in re.findall(r"\d{10}\.\d{3}", text)] for text in texts]
 
 
 def wait_for_successor(site: LabCluster, hosts: list[str]) -> tuple[str, float]:
@@ -163,13 +168,14 @@ def test_the_old_instance_writes_nothing_after_a_takeover(site: LabCluster, faul
     with inject(site, fault, first, others):
         successor, _ = wait_for_successor(site, others)
         time.sleep(AFTERMATH_S)
-        *old_diaries, _ = read_diaries(site, successor)
+        old_file = read_files(site, successor)[-2]
     time.sleep(AFTERMATH_S)
     assert find_instance(site)[0] == successor
     diaries = read_diaries(site, first)
     assert_no_overlap(diaries)
     # A write that was issued before the fault must not arrive after it either.
-    assert diaries[:-1] == old_diaries
+    assert old_file.endswith("closed\n")
+    assert read_files(site, first)[-2] == old_file
     measured("from the last write to the next one (s)", min(diaries[-1]) - max(diaries[-2]))
     assert "holdfast_fence" not in site.inside(first, "nft", "list", "tables")
 

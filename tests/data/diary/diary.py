@@ -13,6 +13,9 @@ VERSION = "one"
 
 
 def keep_writing() -> None:
+    # Like a program that recovers its data, write to the predecessor's file first. Nothing may follow this line.
+    with suppress(OSError, ValueError), max(DIARY.parent.iterdir()).open("a") as previous_diary:
+        previous_diary.write("closed\n")
     while True:
         with suppress(OSError), DIARY.open("ab", buffering=0) as diary:
             while True:

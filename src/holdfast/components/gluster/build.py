@@ -96,6 +96,11 @@ OPTIONS = {
     "server.keepalive-interval": "1",
     "server.keepalive-count": "3",
     "server.tcp-user-timeout": "5",
+    # An idle client notices a dead server too. Otherwise its next access, such as the start of an application that
+    # takes over from that server, would wait for `network.ping-timeout`.
+    "client.keepalive-time": "3",
+    "client.keepalive-interval": "1",
+    "client.keepalive-count": "3",
 }
 WRITE_BEHIND = {
     "performance.write-behind": "on",

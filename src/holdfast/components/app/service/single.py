@@ -118,6 +118,8 @@ def kill_units(settings: GuardSettings, policy: LockPolicy) -> None:
     systemctl("stop", "--no-block", settings.target)
     systemctl("kill", "--signal=KILL", *settings.units)
     systemctl("stop", settings.target, *settings.units)
+    # Otherwise the host would count as degraded for as long as the programs run elsewhere.
+    systemctl("reset-failed", *settings.units)
     policy.clean_up()
 
 
