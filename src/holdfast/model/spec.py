@@ -135,8 +135,8 @@ class ApplicationOptions(DataFolderOptions, Options):
         """Return whether the application uses the named cache layer."""
         return self.cache in ("", cache)
 
-    def lacks_tls(self, _database: str) -> bool:
-        """Return whether the application connects to the named database layer without TLS."""
+    def lacks_tls(self, _service: "Layer") -> bool:
+        """Return whether the application connects to a database or a cache without TLS."""
         return False
 
     @property

@@ -55,6 +55,8 @@ class CacheTerms(Terms):
 
     ``checks`` identify the primary. Each check is a pair: a request to send over TLS, and the start of the
     primary's response.
+
+    ``has_plain_clients``: whether its application connects without TLS, and logs in with the password alone.
     """
 
     kind: ClassVar[str] = "cache"
@@ -62,6 +64,7 @@ class CacheTerms(Terms):
     user: str
     secret: str
     checks: tuple[tuple[str, str], ...]
+    has_plain_clients: bool = False
 
 
 class CacheShardTerms(Terms):

@@ -85,7 +85,10 @@ def test_the_routers_check_may_do_what_it_asks_and_no_more() -> None:
 
 def test_nobody_enters_as_the_default_user_who_may_do_everything() -> None:
     # Valkey 8.1 plays transactions of its append-only file back as that user, and drops what that one may not do.
-    acl = render("holdfast.components.valkey", "users.acl.j2", accepted=dict.fromkeys(ACL_USERS, ">x"), check_key="k")
+    accepted = dict.fromkeys(ACL_USERS, ">x")
+    acl = render(
+        "holdfast.components.valkey", "users.acl.j2", accepted=accepted, check_key="k", has_plain_clients=False
+    )
     assert acl.splitlines()[0] == "user default off ~* &* +@all"
 
 

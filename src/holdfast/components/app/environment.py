@@ -142,8 +142,11 @@ def _cache_variables(context: Context) -> dict[str, str]:
     urls = {}
     for name, layer in cache_layers_by_variable(context.spec, context.layer).items():
         terms, port = cache_terms_and_port(context, layer)
-        login = f"{terms.user}:{value_mark(terms.secret)}"
-        urls[name] = f"{terms.scheme}://{login}@127.0.0.1:{port}/0?ssl_ca_certs={CA_FILE}"
+        location = f":{value_mark(terms.secret)}@127.0.0.1:{port}/0"
+        if terms.has_plain_clients:
+            urls[name] = f"{terms.scheme.removesuffix('s')}://{location}"
+        else:
+            urls[name] = f"{terms.scheme}://{terms.user}{location}?ssl_ca_certs={CA_FILE}"
     return urls
 
 

@@ -199,6 +199,11 @@ class AppOptions(ApplicationOptions):
         description="Set to false for a program that cannot be told to use TLS. It then connects unencrypted to a "
         "relay on its own host, which encrypts the connection to the database.",
     )
+    cache_tls: bool = Field(
+        default=True,
+        description="Set to false for a program that reaches its cache without TLS, or without a user name. The "
+        "router on its own host then encrypts the connection, and the password alone logs in.",
+    )
 
     def memory_percent(self, _host: str) -> int:
         """Return the application's share of a host's memory.
@@ -207,9 +212,11 @@ class AppOptions(ApplicationOptions):
         """
         return 25
 
-    def lacks_tls(self, database: str) -> bool:
-        """Return whether the application connects to the layer ``database`` without TLS."""
-        return not self.database_tls and self.database in ("", database)
+    def lacks_tls(self, service: Layer) -> bool:
+        """Return whether the application connects to a database, or to one of its caches, without TLS."""
+        if service.kind == "cache":
+            return not self.cache_tls
+        return not self.database_tls and self.database in ("", service.name)
 
     @property
     def needs_dcs(self) -> bool:

@@ -59,6 +59,11 @@ class Cache:
     servers: list[Binding[CacheTerms]]
     checks: list[tuple[str, str]]
 
+    @property
+    def has_plain_clients(self) -> bool:
+        """Whether the router must encrypt the sessions of clients that lack TLS."""
+        return any(server.offer.terms.has_plain_clients for server in self.servers)
+
 
 @dataclass(frozen=True, slots=True)
 class Database:

@@ -16,7 +16,7 @@ CA_FILE = "/etc/holdfast/ca.crt"
 def relayed_databases(spec: Spec, host: str) -> tuple[Layer, ...]:
     """Return the databases to which an application on a host connects without TLS."""
     local_apps = [ApplicationOptions.of(app) for app in spec.of_kind("app") if host in app.hosts]
-    return tuple(layer for layer in spec.of_kind("database") if any(app.lacks_tls(layer.name) for app in local_apps))
+    return tuple(layer for layer in spec.of_kind("database") if any(app.lacks_tls(layer) for app in local_apps))
 
 
 def relay_unit(layer: Layer) -> str:

@@ -11,7 +11,7 @@ from holdfast.model.memory_claims import memory_claims
 from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value_mark
 from holdfast.model.programs import launcher_file
 from holdfast.model.site_state import STANDBY
-from holdfast.model.spec import Host, Layer, Spec
+from holdfast.model.spec import ApplicationOptions, Host, Layer, Spec
 from holdfast.model.task import Task, until_role_left
 from holdfast.model.templates import render
 from holdfast.model.terms import CacheTerms
@@ -27,23 +27,28 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     return tuple(sorted({*layer.hosts, *sentinel_hosts(spec, layer)}))
 
 
-def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
+def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offer the cache on data hosts, and declare the replication and sentinel connections between peers."""
     # Small packets between members are sent twice, to survive packet loss. Clients use the server's port too, and
     # duplicating their packets would halve the cache's speed. So on that port this applies only to Valkey's packets.
     names = names_of(layer)
     replication = Peer(names.port, "replication, and sentinels watching", twice=True, sender=USER)
     peers = (replication, Peer(names.sentinel_port, "sentinels voting", twice=True))
-    offers = (Offer(_cache_terms(names), names.port),) if host.name in layer.hosts else ()
+    offers = (Offer(_cache_terms(spec, layer), names.port),) if host.name in layer.hosts else ()
     return Declaration(offers, peers=peers)
 
 
-def _cache_terms(names: CacheNames) -> CacheTerms:
+def _has_plain_clients(spec: Spec, layer: Layer) -> bool:
+    return bool(layer.owner) and ApplicationOptions.of(spec.layers[layer.owner]).lacks_tls(layer)
+
+
+def _cache_terms(spec: Spec, layer: Layer) -> CacheTerms:
+    names = names_of(layer)
     # The router's check deletes a nonexistent key. That changes nothing, but succeeds only on a primary that
     # accepts writes. A replica refuses it, and so does a primary that has lost all its replicas. After a refusal,
     # QUIT ends the connection at once, so that the check does not wait for its timeout.
     checks = ((f"AUTH probe {value_mark(names.secret('probe'))}", "+OK"), (f"DEL {CHECK_KEY}\r\nQUIT", ":0"))
-    return CacheTerms(scheme="rediss", user="app", secret=names.secret("app"), checks=checks)
+    return CacheTerms("rediss", "app", names.secret("app"), checks, _has_plain_clients(spec, layer))
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -163,6 +168,7 @@ def _config_file(context: Context, path: str, template: str, unit: str, effect: 
         password={user: value_mark(names.secret(user)) for user in ACL_USERS},
         accepted=accepted_passwords,
         check_key=CHECK_KEY,
+        has_plain_clients=_has_plain_clients(context.spec, context.layer),
     )
     return File(path, content, group=USER, mode=0o640, unit=unit, effect=effect, sensitive=True)
 
