@@ -6,12 +6,15 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.design.design import make_design
+from holdfast.design.parse import parse
 from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.contract import Component
 from holdfast.model.parts import Effect, File, Part, Unit
-from holdfast.model.probes import Probe, command
+from holdfast.model.probes import Probe, Reading, State, command
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.terms import PageTerms
+from holdfast.runner.applications import select_followers
 from holdfast.runner.errors import RunError
 from holdfast.runner.log_excerpts import JournalLine, failure_line
 from tests.support.fake_cluster import Lab
@@ -134,3 +137,22 @@ def test_a_warning_of_the_container_monitor_is_not_the_cause() -> None:
     cause = JournalLine(1, "git", "dial tcp 127.0.0.1:5432: connect: connection refused")
     noise = JournalLine(2, "git", "conmon 5f1c <nwarn>: Failed to add inotify watch for /sys/fs/cgroup/memory.events")
     assert failure_line([cause, noise]) == cause.text
+
+
+@pytest.mark.parametrize(
+    ("options", "state", "hosts"),
+    [
+        ("volumes: {/data: shared}", State.DOWN, ["b", "c"]),
+        ("volumes: {/data: shared}", State.OK, []),
+        ("volumes: {/data: local}", State.DOWN, []),
+        ("volumes: {/data: shared}, single: true", State.DOWN, []),
+    ],
+)
+def test_one_container_fills_a_shared_volume(options: str, state: State, hosts: list[str]) -> None:
+    files = ", files: {}" if "shared" in options else ""
+    layers = f"{{app: {{image: 'registry.example.org/blog:1', {options}}}{files}}}"
+    text = f"name: blog\nhosts: {{a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}}\nlayers: {layers}\n"
+    design = make_design(parse(text, "cluster.yaml", lambda _path, _layer: "0" * 64))
+    members = design.members_of("app")
+    followers = select_followers(design, members, {members[0]: Reading(state)})
+    assert sorted(member.host for member in followers) == hosts

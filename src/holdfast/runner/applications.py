@@ -1,9 +1,13 @@
 """Change applications separately, so that a broken one does not hold up the others."""
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from itertools import chain
 
 from holdfast.design.design import Design
+from holdfast.model.grouping import group_by_key
+from holdfast.model.member import Member
+from holdfast.model.probes import Reading, State
+from holdfast.model.spec import ApplicationOptions
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.plan import Plan
@@ -17,6 +21,27 @@ def find_separate_components(design: Design) -> list[str]:
         if name in applications or _select_needed(design, name, names):
             names.append(name)
     return names if len(applications) > 1 else []
+
+
+def select_followers(design: Design, members: Iterable[Member], readings: Mapping[Member, Reading]) -> set[Member]:
+    """Return those of ``members`` that must not start before the first member of their application is healthy.
+
+    That applies to an application that has a shared volume and is healthy nowhere. Many images fill their volume at
+    the first start, and leave it incomplete if another container does the same.
+    """
+    running = {member.component for member, reading in readings.items() if reading.state is State.OK}
+    groups = group_by_key(
+        ((member.component, design.contexts[member].host.site), member)
+        for member in members
+        if member.component not in running and _shares_volume(design, member)
+    )
+    return {member for group in groups.values() for member in group[1:]}
+
+
+def _shares_volume(design: Design, member: Member) -> bool:
+    """Return whether a member uses a volume together with its peers. Those that have a leader take turns."""
+    options, has_leader = design.contexts[member].options, design.components[member.component].leading.roles
+    return isinstance(options, ApplicationOptions) and "shared" in options.volumes.values() and not has_leader
 
 
 def _select_needed(design: Design, client: str, candidates: Iterable[str]) -> list[str]:

@@ -17,7 +17,7 @@ from holdfast.model.parts import Archive, Directory, Effect, File, Once, Package
 from holdfast.model.probes import Reading, State
 from holdfast.runner import gate
 from holdfast.runner.acting import act, act_on_hosts, install_program, run_concurrently
-from holdfast.runner.applications import apply_separately, find_separate_components
+from holdfast.runner.applications import apply_separately, find_separate_components, select_followers
 from holdfast.runner.context import RunContext
 from holdfast.runner.drain import drained, undrain_member
 from holdfast.runner.errors import GateError, RunError
@@ -169,9 +169,12 @@ async def _apply_stage(
         )
         readings |= {member: reading for member, reading in fresh_readings.items() if reading.state is not State.DOWN}
         parallel_members, serial_members = split_by_interruption(ctx.design, members, due_changes, readings)
-        changed_members |= dict.fromkeys(parallel_members)
-        if parallel_members:
-            await _change_together(ctx, parallel_members, due_changes)
+        followers = select_followers(ctx.design, parallel_members, readings)
+        if first_members := tuple(member for member in parallel_members if member not in followers):
+            changed_members |= dict.fromkeys(first_members)
+            await _change_together(ctx, first_members, due_changes)
+            awaited_names = {member.component for member in followers}
+            readings |= await wait_for(ctx, (member for member in first_members if member.component in awaited_names))
             continue
         if checks_peers:
             names = {member.component for member in serial_members}
