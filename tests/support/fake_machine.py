@@ -79,7 +79,7 @@ class Machine:
             self.done.append(" ".join(argv))
             return Output(0)
         first, _, self.heard = stdin.partition(b"\n")
-        request = json.loads(zlib.decompress(base64.b64decode(first)))["request"]
+        request = json.loads(zlib.decompress(base64.b64decode(first.split()[1])))["request"]
         asked = {
             "look": self._look,
             "unpack": self._unpack,

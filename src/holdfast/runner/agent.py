@@ -7,29 +7,18 @@ import base64
 import json
 import zlib
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Sequence
-from functools import lru_cache
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 from holdfast.model.errors import KnownError
 from holdfast.model.probes import Output
-from holdfast.model.programs import module_source, with_imports
+from holdfast.model.programs import module_source, strip_comments, with_imports
 from holdfast.wire.base import Wire, WireError
 
 _PACKAGE = "holdfast.runner.onhost"
-# The bootstrap program. It reads one line of stdin, which holds the source of the modules and the request. If the
-# helper keeps running, the next line is the next request; otherwise the rest of stdin is input for the helper.
-_BOOT = (
-    "import sys,json,types,zlib,base64\n"
-    "for line in sys.stdin.buffer:\n"
-    " d=json.loads(zlib.decompress(base64.b64decode(line)))\n"
-    " for n,t in d['modules']:\n"
-    "  if n not in sys.modules:\n"
-    "   m=sys.modules[n]=types.ModuleType(n);m.__path__=[];exec(compile(t,n,'exec'),m.__dict__)\n"
-    " sys.modules[n].main(d['request'],d['keep_running'])\n"
-)
 # -S: the standard library is enough, so Python need not look for the server's packages.
-ARGV = ("python3", "-I", "-S", "-c", _BOOT)
+ARGV = ("python3", "-I", "-S", "-c", strip_comments(module_source(f"{_PACKAGE}.boot")))
 _PIECE_BYTES = 256 * 1024
 Data = dict[str, Any]
 
@@ -38,8 +27,8 @@ class HelperError(KnownError):
     """A helper on a server reported that the request failed. The message is its reason."""
 
 
-def _required_modules(helper: str, collectors: tuple[str, ...] = ()) -> list[tuple[str, str]]:
-    """Return the name and source of each module needed by ``helper`` or ``collectors``.
+def _required_modules(helper: str, collectors: tuple[str, ...] = ()) -> dict[str, str]:
+    """Return the source of each module needed by ``helper`` or ``collectors``, by name and in dependency order.
 
     ``collectors`` are the modules whose functions collect the data for the request's probes. No other modules are
     sent, because requests are frequent and must be cheap. Parent packages are sent as empty modules.
@@ -47,18 +36,17 @@ def _required_modules(helper: str, collectors: tuple[str, ...] = ()) -> list[tup
     roots = (*collectors, f"{_PACKAGE}.{helper}", f"{_PACKAGE}.entry")
     needed = dict.fromkeys(name for root in roots for name in with_imports(root))
     packages = {name.rsplit(".", depth)[0] for name in needed for depth in range(1, name.count(".") + 1)}
-    return [(name, "") for name in sorted(packages)] + [(name, module_source(name)) for name in needed]
+    return dict.fromkeys(sorted(packages), "") | {name: module_source(name) for name in needed}
 
 
-@lru_cache(maxsize=64)
-def _compress_modules(helper: str, collectors: tuple[str, ...]) -> tuple[bytes, "zlib._Compress"]:
-    """Return the compressed beginning of a request's JSON object, and the compressor, which callers must copy.
+@cache
+def _pack_modules(helper: str, collectors: tuple[str, ...]) -> bytes:
+    # Cached, because the modules make up most of a request, and are the same for every host and every poll.
+    return _pack(_required_modules(helper, collectors))
 
-    The result is cached: the modules make up most of a request, and are the same for every host and every poll.
-    """
-    compressor = zlib.compressobj(1)
-    beginning = f'{{"modules": {json.dumps(_required_modules(helper, collectors))}, '
-    return compressor.compress(beginning.encode()) + compressor.flush(zlib.Z_SYNC_FLUSH), compressor
+
+def _pack(data: Data) -> bytes:
+    return base64.b64encode(zlib.compress(json.dumps(data).encode(), 1))
 
 
 def read_helper_source(name: str) -> str:
@@ -67,15 +55,13 @@ def read_helper_source(name: str) -> str:
 
 
 def encode_request(helper: str, request: Data, keep_running: bool = False) -> bytes:
-    """Encode a request as one line for the server's stdin.
+    """Encode a request as one line for the server's stdin, which `runner/onhost/boot.py` reads.
 
     With ``keep_running``, the helper waits for another request after it has answered this one.
     """
     collectors = {probe["collect"]["function"].partition(":")[0] for probe in request.get("probes", ())}
-    beginning, shared_compressor = _compress_modules(helper, tuple(sorted(collectors)))
-    compressor = shared_compressor.copy()
-    rest = json.dumps({"request": {"ask": helper} | request, "keep_running": keep_running}).removeprefix("{")
-    return base64.b64encode(beginning + compressor.compress(rest.encode()) + compressor.flush()) + b"\n"
+    arguments = {"request": {"ask": helper} | request, "keep_running": keep_running}
+    return b"%s %s\n" % (_pack_modules(helper, tuple(sorted(collectors))), _pack(arguments))
 
 
 async def events(

@@ -274,7 +274,7 @@ class Place:
     def answer(self, argv: tuple[str, ...], stdin: bytes) -> Output:
         if argv != agent.ARGV:
             return Output(0, "broken" if self.faults else "")
-        request = json.loads(zlib.decompress(base64.b64decode(stdin.splitlines()[0])))["request"]
+        request = json.loads(zlib.decompress(base64.b64decode(stdin.split()[1])))["request"]
         if request["do"] == self.refuses:
             return Output(0, json.dumps({"event": "failed", "reason": "it is stuck"}) + "\n")
         self.journal.append(f"{request['do']} {request['id']} on {self.name}")

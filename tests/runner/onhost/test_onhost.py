@@ -303,7 +303,7 @@ def test_looking_comes_after_what_the_server_is_there_for(leads: bool) -> None:
 
 def test_nothing_but_the_standard_library_is_sent() -> None:
     for ask in ("look", "act", "observe", "hold"):
-        for name, source in agent._required_modules(ask):
+        for name, source in agent._required_modules(ask).items():
             assert "import holdfast" not in source, name
             foreign = [line for line in source.splitlines() if line.startswith("from holdfast.")]
             assert all(line.startswith(("from holdfast.host", "from holdfast.runner.onhost")) for line in foreign), (

@@ -91,6 +91,7 @@ WRITES_ITSELF = {
     *("facts.py: TemporaryFile", "sources.py", "transfer.py: utime"),  # Without a name, temporary, or open already.
     # A program of its own that has nothing of ours beside it; it writes into a folder in /run that only root enters.
     "switch.py",
+    *("boot.py: mkdir", "boot.py: write_bytes"),  # The same.
     *("canary.py: TemporaryDirectory", "canary.py: write_bytes"),  # Into a new folder that only root enters.
     *("program.py: chmod", "program.py: mkdir", "program.py: write_bytes"),  # The same.
     "processes.py: write_text",  # The kernel's own file of a process.

@@ -23,10 +23,14 @@ def main(request: Data, keep_running: bool) -> None:
     The same process can then take the next request. That saves time, because Python takes longer to start than to
     answer most requests, and `holdfast apply` sends dozens of requests.
     """
-    # A child process answers, so that no request inherits the priority, the user or the caches of another.
-    if not keep_running or not (child := os.fork()):
+    if not keep_running:
         _answer(request)
         sys.exit()
+    # A child process answers, so that no request inherits the priority, the user or the caches of another.
+    if not (child := os.fork()):
+        _answer(request)
+        # The operator waits for this exit, and Python's own shutdown would first copy most of the parent's memory.
+        os._exit(0)
     if code := os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]):
         sys.exit(code)
     with contextlib.suppress(BrokenPipeError):

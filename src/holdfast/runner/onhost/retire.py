@@ -6,13 +6,14 @@ from holdfast.host import files
 from holdfast.host.errors import HostError
 from holdfast.host.ledger import LEDGER, Ledger, read_ledger, write_ledger
 from holdfast.runner.onhost.act import FORMER_FILES_DIR, UNIT_FILES
+from holdfast.runner.onhost.boot import CACHE_FOLDER
 from holdfast.runner.onhost.processes import ask, run, run_checked
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.systemd import unit_states
 from holdfast.runner.onhost.turn import exclusive_change
 
-# Programs and releases: everything in these folders belongs to Holdfast.
-OWN_FOLDERS = (Path("/usr/local/lib/holdfast"), Path("/opt/holdfast"))
+# Programs, releases and cached bytecode: everything in these folders belongs to Holdfast.
+OWN_FOLDERS = (Path("/usr/local/lib/holdfast"), Path("/opt/holdfast"), CACHE_FOLDER)
 # A database flushes its buffers before it exits.
 STOP_TIMEOUT_S = 900
 

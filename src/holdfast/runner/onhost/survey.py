@@ -1,6 +1,5 @@
 """Survey a server in one round trip: its probes, units and archives."""
 
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,16 +15,13 @@ def answer(request: Data) -> Data:
 
     If systemd does not answer, ``units_error`` gives the reason. The probe answers are still valid then.
     """
-    # Fork before any thread exists.
     probing = ForkedCall(lambda: observe.answer(request))
-    with ThreadPoolExecutor(max_workers=2) as pool:
-        unit_states = pool.submit(units.check_units, request["packages"])
-        archives = pool.submit(read_archive_states, request["archives"])
-        result = {"probes": probing.wait_for_result(), "archives": archives.result()}
+    archives = read_archive_states(request["archives"])
     try:
-        return result | unit_states.result()
+        unit_states = units.check_units(request["packages"])
     except NoAnswerError as error:
-        return result | {"outdated": {}, "stopped_units": [], "units_error": str(error)}
+        unit_states = {"outdated": {}, "stopped_units": [], "units_error": str(error)}
+    return {"probes": probing.wait_for_result(), "archives": archives} | unit_states
 
 
 def read_archive_states(archives: dict[str, str]) -> dict[str, Data]:
