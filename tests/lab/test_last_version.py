@@ -1,6 +1,5 @@
 """A cluster that an earlier version built is taken over by this one, while customers shop."""
 
-import re
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,13 +13,12 @@ from holdfast.model.parts import Unit
 from tests.support.lab.checkout import LAYERS, POSTGRES, clients, losses, open_tills, stock
 from tests.support.lab.cluster import IGNORED, LabCluster, spec_of
 from tests.support.lab.customers import PATIENT_S, Customers
-from tests.support.lab.installed import from_commit, run
+from tests.support.lab.installed import install_last_release, run
 from tests.support.lab.measurements import Measured
 from tests.support.project import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-RELEASED = re.compile(r"^## (\S+) \(\d.*\n\nCommit `([0-9a-f]{40})`", re.MULTILINE)
 SHOP_DOMAIN = "shop.example.org"
 UPKEEP = "  backup: {}\n  metrics: {}\n  logs: {}\n"
 
@@ -35,15 +33,6 @@ def built_by(holdfast: Path, folder: Path, spec: str) -> Iterator[LabCluster]:
         yield cluster
     finally:
         run(folder, holdfast, "lab", "down")
-
-
-def install_last_release(folder: Path) -> Path:
-    """Install the last released version in a folder, and return its command."""
-    released = RELEASED.findall((ROOT / "CHANGELOG.md").read_text())
-    version, commit = next(release for release in released if release[0] != __version__)
-    holdfast = from_commit(folder, commit)
-    assert run(folder, holdfast, "--version").split() == ["holdfast", version]
-    return holdfast
 
 
 @pytest.fixture

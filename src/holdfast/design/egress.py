@@ -33,7 +33,7 @@ def egress_rules(
     }
     return EgressRules(
         allowed=tuple(allowed_by_user[name] for name in sorted(allowed_by_user)),
-        unauthenticated=_unauthenticated_ports(spec, declarations, host_bindings),
+        unauthenticated=_unauthenticated_ports(spec, host, declarations, host_bindings),
         ports=tuple(sorted(ports)),
         private_ports=tuple(sorted((ports | udp_ports) - public_ports)),
     )
@@ -60,7 +60,7 @@ def _allowed_ports(
 
 
 def _unauthenticated_ports(
-    spec: Spec, declarations: Declarations, bindings: Sequence[Binding[Terms]]
+    spec: Spec, host: str, declarations: Declarations, bindings: Sequence[Binding[Terms]]
 ) -> tuple[UnauthenticatedPort, ...]:
     """Return the cluster's unauthenticated ports, each with the users on this host that connect to it."""
     users: dict[tuple[Member, int], set[str]] = {
@@ -73,7 +73,7 @@ def _unauthenticated_ports(
         if binding.offer.unauthenticated and binding.need.connects:
             users[binding.server, binding.offer.port].add(declarations[binding.client].user)
     ports = (
-        UnauthenticatedPort(spec.host(member.host).address, port, tuple(sorted(port_users - {""})))
-        for (member, port), port_users in users.items()
+        UnauthenticatedPort(spec.host(member.host).address, port, tuple(sorted(names - {""})), member.host == host)
+        for (member, port), names in users.items()
     )
     return tuple(sorted(ports, key=lambda entry: (entry.address, entry.port)))

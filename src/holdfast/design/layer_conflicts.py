@@ -103,5 +103,5 @@ def _find_conflicting_options(
         for configurable_member, port_owner in ((member, other), (other, member)):
             layer = instances[configurable_member.component].layer
             if "port" in type(layer.options).model_fields:
-                yield ("layers", layer.name, "port"), port_owner
+                yield ("layers", layer.name, getattr(layer.options, "port_option", "port")), port_owner
                 return

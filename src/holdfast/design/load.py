@@ -23,6 +23,7 @@ from holdfast.design.errors import LocatedError, SourceError, SpecError, closest
 from holdfast.design.explain import Setting, list_settings
 from holdfast.design.general_weaknesses import unknown_time_zones
 from holdfast.design.parse import explicit_key_paths, locate_problems, parse
+from holdfast.design.release_records import TRIED_KEY, release_file, with_release_records
 from holdfast.design.user_files import check_user_files, login_key_findings, source_folder_findings
 from holdfast.design.validation_messages import describe_path
 from holdfast.design.vault_values import with_vault
@@ -50,8 +51,6 @@ LINK_MODE = stat.S_IFLNK | 0o777
 # Private files (see `private_files`) are identified by device and inode, so that they cannot enter a release under
 # another name.
 FileIds = frozenset[tuple[int, int]]
-# A key in a layer's release file. It is set if the release was selected, but has never been live on all hosts.
-TRIED_KEY = "tried"
 
 _DIGEST = re.compile(r"[0-9a-f]{64}(\+[0-9a-f]{64})?")
 # During parsing, a source without a live release gets this digest. The real one is computed afterwards, because the
@@ -67,7 +66,8 @@ def load(path: Path, components: Components = None) -> Spec:
     text = cluster_text(path)
     spec = parse(text, str(path), _make_release_reader(path), components)
     sources = MappingProxyType(dict(_resolve_releases(path, text, spec, components)))
-    spec = with_vault(replace(spec, sources=sources), partial(_read_state_file, path.parent / ".holdfast"))
+    read_state = partial(_read_state_file, path.parent / ".holdfast")
+    spec = with_release_records(with_vault(replace(spec, sources=sources), read_state), read_state)
     if problems := [item for item in _check_named_files(path, spec, components) if isinstance(item, Problem)]:
         raise SpecError(locate_problems(text, str(path), problems))
     return spec
@@ -293,11 +293,6 @@ def _read_state_file(folder: Path, name: str) -> dict[str, Any]:
         return cast("dict[str, Any]", json.loads((folder / name).read_text()))
     except (OSError, ValueError):
         return {}
-
-
-def release_file(folder: Path, layer: str) -> Path:
-    """Return the file in ``.holdfast`` that records a layer's live release."""
-    return folder / ("release" if layer == "app" else f"release-{layer}")
 
 
 def _make_release_reader(path: Path) -> Callable[[str, str], str]:

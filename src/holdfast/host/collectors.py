@@ -146,6 +146,15 @@ def request_http(
             return _exchange(tls_socket, request) | {"validity": validity}
 
 
+def connect_tcp(address: str, port: int) -> Data:
+    """Connect to a port, and return ``connected``. Raises OSError, HostError."""
+    try:
+        socket.create_connection((address, port)).close()
+    except ConnectionRefusedError:
+        raise HostError(f"nothing listens on port {port}") from None
+    return {"connected": True}
+
+
 def _make_tls_context(ca_file: str | None, identity: str) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if ca_file is None:

@@ -182,6 +182,8 @@ def start(plan: LabPlan, machine: MachinePlan) -> None:
         nspawn = nspawn_argv(plan.name, machine.name)
     _write(machine_dir / "upper/etc/resolv.conf", network.resolv_conf())
     _write(machine_dir / f"upper{LIMIT_FILE}", f"{ASSUMED_MEMORY_MB}\n")
+    # Containers need this device. On a real server, udev opens it to all users.
+    _write(machine_dir / "upper/etc/tmpfiles.d/lab.conf", "z /dev/net/tun 0666\n")
     command = [*_launch_prefix(plan.name, machine.name, image_name), *nspawn]
     if is_systemd_host():
         run([*_unit_argv(plan.name, machine.name), *command])

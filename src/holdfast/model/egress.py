@@ -39,11 +39,15 @@ class AllowedPorts:
 
 @dataclass(frozen=True, slots=True)
 class UnauthenticatedPort:
-    """A port without authentication, and the system users of this host that may connect to it, besides root."""
+    """A port without authentication, and the system users of this host that may connect to it, besides root.
+
+    ``is_local``: whether the port is on this host, where it may be open on other addresses too.
+    """
 
     address: str
     port: int
     users: tuple[str, ...]
+    is_local: bool
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,6 +2,7 @@
 
 from holdfast.model.mail import IMPLICIT_TLS_PORT, SMTP_PORT, SUBMISSION_PORT
 from holdfast.model.programs import LIBRARY
+from holdfast.model.services import ServiceOptions
 from holdfast.model.spec import ApplicationOptions, Layer, Spec
 
 # The program that controls the mail relay of a host; `MailTerms` lists its commands.
@@ -22,14 +23,13 @@ def sender_domains(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the domains that an application may use in the From header.
 
     By default these are the mail service's domains that the application serves. If no other application sends mail,
-    the default is all domains of the mail service.
+    the default is all domains of the mail service. Internal services do not count as other applications.
     """
     options = ApplicationOptions.of(layer)
     if options.mail_domains or not spec.mail:
         return options.mail_domains
-    is_only_sender = all(
-        mail_mode_of(spec, other) != "send" for other in spec.layers.values() if other.name != layer.name
-    )
+    others = (other for other in spec.layers.values() if other.name != layer.name)
+    is_only_sender = all(mail_mode_of(spec, other) != "send" or ServiceOptions.of(other).clients for other in others)
     return tuple(
         domain for domain in spec.mail.domains if is_only_sender or {domain, f"www.{domain}"} & {*options.domains}
     )

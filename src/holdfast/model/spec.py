@@ -33,6 +33,10 @@ class Options(Section, MemoryOptions):
         """Return a layer's options, or the defaults if they are not of this class."""
         return layer.options if isinstance(layer.options, cls) else cls()
 
+    def with_defaults_of_1_0(self) -> Self:
+        """Return the options for a layer that version 1.0 has set up."""
+        return self
+
     def hosts_with_files(self, _spec: "Spec", _hosts: tuple[str, ...]) -> tuple[str, ...]:
         """Return the layer's hosts that have files to back up."""
         return ()

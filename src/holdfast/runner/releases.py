@@ -20,7 +20,7 @@ from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
 from typing import Any, BinaryIO
 
-from holdfast.design.load import TRIED_KEY, release_file
+from holdfast.design.release_records import AFTER_1_0_KEY, TRIED_KEY, release_file
 from holdfast.host.errors import HostError
 from holdfast.host.files import move, remove, replace, temporary_folder
 from holdfast.model.recipe import split_release_name
@@ -174,10 +174,13 @@ class Releases:
         No archive is removed from the store. A layer's very first release is provisional: it does not count as live
         until `mark_live` is called.
         """
-        provisional_flag = {} if self.history(layer) else {TRIED_KEY: True}
-        self._write(
-            release_file(self.folder, layer), {"digest": history[-1], "line": list(history)} | provisional_flag
-        )
+        file = release_file(self.folder, layer)
+        record: dict[str, Any] = {"digest": history[-1], "line": list(history)}
+        if not self.history(layer):
+            record[TRIED_KEY] = True
+        if not file.exists() or AFTER_1_0_KEY in _read_record(file):
+            record[AFTER_1_0_KEY] = True
+        self._write(file, record)
 
     def history_before_rollback(self, layer: str) -> tuple[str, ...]:
         """Return a layer's release history, including the last release if an unfinished rollback has removed it."""

@@ -52,7 +52,9 @@ def test_balancers_may_ask_for_health_and_nobody_else() -> None:
 
 def test_only_the_edge_may_say_who_a_visitor_is() -> None:
     rules = file(design(), "firewall@a", "/etc/holdfast/outgoing.nft")
-    assert re.findall(r"skuid != (.*?) counter", rules) == ['{ 0, "haproxy" }', '{ 0, "www-data" }']
+    for destination in ("ip daddr", "oif lo"):
+        users = re.findall(f"{destination} .* skuid != (.*?) counter", rules)
+        assert users == ['{ 0, "haproxy" }', '{ 0, "www-data" }']
 
 
 def test_a_drain_names_host_and_address() -> None:

@@ -1,12 +1,16 @@
 """Holdfast as users get it: installed into an environment of its own, away from this clone."""
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
 
+from holdfast import __version__
 from tests.support.lab.cluster import short
 from tests.support.project import ROOT
+
+RELEASED = re.compile(r"^## (\S+) \(\d.*\n\nCommit `([0-9a-f]{40})`", re.MULTILINE)
 
 
 def run(folder: Path, *argv: str | Path, expect: int = 0, **variables: str) -> str:
@@ -32,3 +36,12 @@ def from_commit(folder: Path, commit: str) -> Path:
     run(folder, "tar", "-xf", "source.tar")
     run(folder, "scripts/install", PREFIX=str(folder))
     return folder / "bin/holdfast"
+
+
+def install_last_release(folder: Path) -> Path:
+    """Install the last released version in a folder, and return its command."""
+    released = RELEASED.findall((ROOT / "CHANGELOG.md").read_text())
+    version, commit = next(release for release in released if release[0] != __version__)
+    holdfast = from_commit(folder, commit)
+    assert run(folder, holdfast, "--version").split() == ["holdfast", version]
+    return holdfast

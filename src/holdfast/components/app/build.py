@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from holdfast.components.app.before_release import before_release_package_parts, before_release_parts
-from holdfast.components.app.containers import CONTAINER_PACKAGES, as_container_root, image_check_unit_file
+from holdfast.components.app.containers import CONTAINER_PACKAGES, PODMAN, as_container_root, image_check_unit_file
 from holdfast.components.app.environment import (
     environment_variables,
     generated_secret_name,
@@ -13,6 +13,7 @@ from holdfast.components.app.environment import (
     private_config_file,
     settings_file_variables,
 )
+from holdfast.components.app.network import NETWORK_PACKAGES, TUN_CHECK, container_program, service_needs
 from holdfast.components.app.php import PHP_PACKAGES, mount_point_check, php_parts
 from holdfast.components.app.recipes import interpreter_packages
 from holdfast.components.app.shared_folders import MERGE_STALL_S, shared_parts, sharing_check_command
@@ -38,6 +39,7 @@ from holdfast.components.app.spec import (
 )
 from holdfast.components.app.units import (
     UnitRole,
+    memory_limit_parts,
     mount_program_parts,
     ports_drop_in,
     render_app_unit,
@@ -66,6 +68,7 @@ from holdfast.model.parts import (
     value_mark,
 )
 from holdfast.model.recipe import release_directories, split_release_name
+from holdfast.model.services import ServiceTerms
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import HttpTerms, KeptFilesTerms
@@ -77,7 +80,7 @@ BUILDER = UntrustedUser(User("nobody"))
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
-    """Declare that the application offers HTTP to the edge, and needs local routes to its database and caches."""
+    """Declare what the application offers to the edge or to its clients, and the local routes that it needs."""
     options = AppOptions.of(layer)
     # The application connects through the local router. The database and the caches provide only the logins.
     needs = [
@@ -87,6 +90,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     for cache in spec.caches_of(layer):
         needs += (Need("local-cache", cache.name, scope="here"), Need("cache", cache.name, connects=False))
     needs += (Need("cache-shard", name) for name in shard_layers_by_variable(spec, layer).values())
+    needs += service_needs(spec, layer)
     if options.kept_folders:
         # On a new server the application's files are restored before it starts.
         needs.append(Need("saved-files", scope="here", optional=True, connects=False))
@@ -100,9 +104,11 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     terms = HttpTerms(
         options.health, health_host, options.domains, options.path, is_closed, options.page_cache_s, options.single
     )
+    service_terms = ServiceTerms(options.health, options.single)
+    # The port is unauthenticated: the application trusts the headers in which the edge describes the visitor.
+    offer = Offer(service_terms if options.clients else terms, port_of(layer), unauthenticated=True)
     return Declaration(
-        # The port is unauthenticated: the application trusts the headers in which the edge describes the visitor.
-        offers=(Offer(terms, port_of(layer), unauthenticated=True), *_backup_offers(spec, layer, host)),
+        offers=(offer, *_backup_offers(spec, layer, host)),
         needs=tuple(needs),
         user=app_name(layer),
         untrusted_users=(_untrusted_user(spec, layer), BUILDER),
@@ -112,7 +118,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 def _untrusted_user(spec: Spec, layer: Layer) -> UntrustedUser:
     id_range = container_id_range(layer) if AppOptions.of(layer).image else None
-    allowed_services = ("local-sql", "local-cache", "cache-shard", *(("mail",) if mail_mode_of(spec, layer) else ()))
+    allowed_services = ("local-sql", "local-cache", "cache-shard", "local-service", "mail")
     return UntrustedUser(
         application_user(layer), allowed_services, id_range, layer.name, blocked_mail_ports(spec, layer)
     )
@@ -156,6 +162,8 @@ def build(context: Context) -> tuple[Part, ...]:
         *_directories(context.spec, layer),
         _environment_file_part(context),
         *((image_check_unit_file(), *volume_parts(context.spec, layer)) if options.image else ()),
+        *((container_program(context, PODMAN),) if options.image else ()),
+        *memory_limit_parts(context),
         File(program_path(layer, "run"), render_runner_script(context), mode=0o755),
         *_settings_parts(context),
         *shared_parts(context),
@@ -205,6 +213,7 @@ def _web_unit_parts(context: Context) -> Iterator[Part]:
     if AppOptions.of(layer).image:
         image_folder = release_directories(install_dir(layer), context.spec.sources[layer.name].digest)[0]
         checks.append(shlex.join((program_path(layer, "volumes"), "check", image_folder)))
+        checks.append(TUN_CHECK)
     verify = ("sh", "-c", " && ".join(checks)) if checks else ()
     stall_s = MERGE_STALL_S if sharing_check else SEED_STALL_S if options.kept_volumes else 0
     yield Unit(app_unit(layer), verify=verify, timeout_s=restart_timeout_s(layer) + stall_s, loads_data=bool(stall_s))
@@ -230,7 +239,7 @@ def _settings_parts(context: Context) -> Iterator[Part]:
 def _packages(context: Context) -> list[str]:
     options, source = AppOptions.of(context.layer), context.spec.sources.get(context.layer.name)
     if options.image:
-        return list(CONTAINER_PACKAGES)
+        return [*CONTAINER_PACKAGES, *NETWORK_PACKAGES]
     app_packages = (
         (options.package, NO_DBCONFIG_PACKAGE) if options.package else interpreter_packages(options.command)
     )

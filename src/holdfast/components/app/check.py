@@ -5,12 +5,12 @@ from collections.abc import Iterator
 from itertools import permutations
 
 from holdfast.components.app.environment import REFERENCE, container_only_variables
+from holdfast.components.app.network import check_network
 from holdfast.components.app.spec import (
     NO_DATABASE,
     AppOptions,
     cache_layers_by_variable,
     container_id_range,
-    port_of,
     shard_layers_by_variable,
     source_location,
 )
@@ -39,7 +39,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     yield from _check_name(spec, layer)
     for check_options in (
         _check_code_source,
-        _check_port,
+        check_network,
         _check_environment,
         _check_database,
         _check_cache,
@@ -139,11 +139,6 @@ def _check_image(spec: Spec, layer: Layer) -> Iterator[OptionError]:
         yield "image", f"{quote_input(options.image)} is not a valid image name: it contains capital letters", hint
 
 
-def _check_port(_spec: Spec, layer: Layer) -> Iterator[OptionError]:
-    if (port := port_of(layer)) < 1024:
-        yield "port", f"port {port} needs root, and the application runs unprivileged", "choose a port above 1023"
-
-
 def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     """Refuse variables that would get two values, or that would make root load an application's library."""
     options = AppOptions.of(layer)
@@ -199,7 +194,10 @@ def _check_cache(spec: Spec, layer: Layer) -> Iterator[OptionError]:
 
 def _check_domains(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     """Refuse domains and paths that do not lead to exactly one application."""
-    options, other_apps = AppOptions.of(layer), [other for other in spec.of_kind("app") if other != layer]
+    options = AppOptions.of(layer)
+    if options.clients:
+        return
+    other_apps = [other for other in spec.of_kind("app") if other != layer and not AppOptions.of(other).clients]
     if not options.domains and (other_apps or options.path):
         reason = "several applications can only be told apart by domain" if other_apps else "`path` requires a domain"
         message = f"layer {layer.name} has no domains: {reason}"

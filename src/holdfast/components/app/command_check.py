@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from holdfast.components.app.spec import AppOptions, port_of
+from holdfast.components.app.spec import AppOptions, listen_port_of
 from holdfast.model.command_checks import command_findings, script_findings
 from holdfast.model.fields import duration_seconds, quote_input
 from holdfast.model.finding import Finding
@@ -132,9 +132,9 @@ def command_weaknesses(layer: Layer) -> Iterator[Finding]:
         for option_pattern, command_pattern, harm, remedy in mistakes:
             if re.fullmatch(option_pattern, option) and re.search(command_pattern, command):
                 yield Finding(harm, f"{prefix}.{option}", remedy)
-    if (ports := _PORT.findall(options.command)) and str(port_of(layer)) not in ports:
-        message = f"the command listens on port {ports[0]}, but requests go to {port_of(layer)}"
-        yield Finding(message, f"{prefix}.command", f"have it listen on {port_of(layer)}")
+    if (ports := _PORT.findall(options.command)) and str(listen_port_of(layer)) not in ports:
+        message = f"the command listens on port {ports[0]}, but requests go to {listen_port_of(layer)}"
+        yield Finding(message, f"{prefix}.command", f"have it listen on {listen_port_of(layer)}")
     if duration_seconds(options.longest_lock) > _LOCK_MAX_S:
         message = f"a migration may block all customers for {options.longest_lock}"
         yield Finding(message, f"{prefix}.longest_lock", "remove `longest_lock` once the long migration is done")

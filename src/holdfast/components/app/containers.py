@@ -1,4 +1,4 @@
-"""Applications in containers: podman runs them on the host's network, in place of a plain program.
+"""Applications in containers: podman runs them in place of a plain program. `network.py` connects them.
 
 A release is the image itself, as a directory in the OCI layout. Podman loads it from there at each start and caches
 the unpacked layers. Losing that cache costs only seconds.
@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Callable, Iterator
 
 from holdfast.components.app.environment import CA_FILE, container_only_variables, environment_variables
+from holdfast.components.app.network import podman_run_command
 from holdfast.components.app.spec import (
     REGISTRY_PASSWORD,
     SAFE_MOUNT_ROOT,
@@ -105,11 +106,12 @@ def image_check_unit_file() -> File:
     )
 
 
-def container_command(context: Context, name: str, command: str) -> str:
+def container_command(context: Context, name: str, command: str, *, is_web_server: bool) -> str:
     """Return the command line that runs ``command`` ("" for the image's default) in a container called ``name``."""
     directory = current_release(context.layer)
     arguments = (f"--name={name}", "--replace", "--log-driver=passthrough", f"oci:{directory}", *shlex.split(command))
-    return " ".join((PODMAN, "run", *container_options(context), *map(shlex.quote, arguments)))
+    run_command = podman_run_command(context, is_web_server=is_web_server)
+    return " ".join((run_command, *container_options(context), *map(shlex.quote, arguments)))
 
 
 def unpack_command(layer: Layer) -> str:
@@ -148,7 +150,7 @@ def container_options(context: Context) -> Iterator[str]:
     """
     data_dir = app_data_dir(context.layer)
     # The processes stay in the unit's cgroup, so limiting, freezing or stopping the unit applies to them.
-    yield from ("--rm", "--quiet", "--init", "--network=host", "--cgroups=disabled")
+    yield from ("--rm", "--quiet", "--init", "--cgroups=disabled")
     first_id, _ = container_id_range(context.layer)
     yield from (f"--{kind}=0:{first_id}:{IDS_PER_APP}" for kind in ("uidmap", "gidmap"))
     # These capabilities suffice for images that start as root, prepare their files and then switch to another user.

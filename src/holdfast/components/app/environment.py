@@ -4,13 +4,14 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
+from holdfast.components.app.network import service_variables
 from holdfast.components.app.spec import (
     REGISTRY_PASSWORD,
     AppOptions,
     app_name,
     app_unit,
     cache_layers_by_variable,
-    port_of,
+    listen_port_of,
     shard_layers_by_variable,
 )
 from holdfast.model.component import Context
@@ -58,13 +59,17 @@ def environment_variables(context: Context) -> dict[str, str]:
 
 def settings_file_variables(context: Context) -> tuple[tuple[str, str], ...]:
     """Return the variables available to the files listed in ``settings``. The values are the same on all hosts."""
-    variables = _cache_fields(context) | _with_user_variables(context, _common_variables(context))
+    variables = _reference_only_variables(context) | _with_user_variables(context, _common_variables(context))
     return tuple(sorted(variables.items()))
 
 
 def check_references(context: Context) -> Iterator[Problem]:
     """Yield a problem for each reference in the option ``environment`` that has no value."""
-    layer, known = context.layer, _cache_fields(context) | _common_variables(context) | _host_variables(context)
+    layer = context.layer
+    known = _reference_only_variables(context) | _common_variables(context) | _host_variables(context)
+    if names := service_variables(context).keys() & (_database_variables(context) | _cache_fields(context)).keys():
+        message = f"{min(names)} would stand for an internal service, and for a database or cache of {layer.name}"
+        yield Problem(("layers", layer.name), message, "give the service another name")
     for variable, text in AppOptions.of(layer).environment.items():
         for name in sorted(set(REFERENCE.findall(text)) - known.keys()):
             message = f"{variable} refers to {name}, which is neither a secret nor a variable that Holdfast provides"
@@ -78,7 +83,7 @@ def _with_user_variables(context: Context, provided: dict[str, str]) -> dict[str
 
     A variable is left out if one of its references has no value, as on a staging copy, which has no cache.
     """
-    variables, known = dict(provided), _cache_fields(context) | provided
+    variables, known = dict(provided), _reference_only_variables(context) | provided
     container_only = container_only_variables(context.layer)
     for name, text in AppOptions.of(context.layer).environment.items():
         # Literal text and the names of references alternate.
@@ -92,6 +97,10 @@ def _with_user_variables(context: Context, provided: dict[str, str]) -> dict[str
     return variables
 
 
+def _reference_only_variables(context: Context) -> dict[str, str]:
+    return service_variables(context) | _cache_fields(context)
+
+
 def _common_variables(context: Context) -> dict[str, str]:
     """Return the secrets, and those of Holdfast's variables that are the same on all hosts."""
     layer = context.layer
@@ -101,7 +110,8 @@ def _common_variables(context: Context) -> dict[str, str]:
 
 def _host_variables(context: Context) -> dict[str, str]:
     """Return the variables that may differ between hosts, except those that an operator has set."""
-    variables = {"HOST": context.host.address, "PORT": str(port_of(context.layer))}
+    address = "0.0.0.0" if AppOptions.of(context.layer).image else context.host.address  # noqa: S104 (its own network)
+    variables = {"HOST": address, "PORT": str(listen_port_of(context.layer))}
     for name, cache_layer in shard_layers_by_variable(context.spec, context.layer).items():
         variables[name] = _shard_addresses(context, cache_layer)
     return {name: text for name, text in variables.items() if name not in operator_variable_names(context)}

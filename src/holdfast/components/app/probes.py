@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from holdfast.components.app.readings import (
+    read_connection,
     read_health,
     read_instance,
     read_page,
@@ -23,6 +24,7 @@ from holdfast.components.app.volumes import sqlite_report
 from holdfast.components.app.workers import guard_command, guard_unit_name, workers_by_unit
 from holdfast.model.component import Context
 from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Call, Probe, Reading, command, host_state, http_request
+from holdfast.model.services import TCP_HEALTH
 from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Layer
 
@@ -36,7 +38,8 @@ def probes(context: Context) -> tuple[Probe, ...]:
     In a PHP site the default health path runs none of the site's code, so the site's home page is probed too.
     """
     options = AppOptions.of(context.layer)
-    http_probes = [_http_probe(context, "health", options.health, read_health)]
+    is_tcp = options.health == TCP_HEALTH
+    http_probes = [_tcp_probe(context) if is_tcp else _http_probe(context, "health", options.health, read_health)]
     if options.php and options.health == DEFAULT_HEALTH_PATH:
         http_probes.append(_http_probe(context, "page", f"{options.path}/", read_page))
     if options.single:
@@ -48,6 +51,12 @@ def _volume_probes(layer: Layer) -> Iterator[Probe]:
     """Yield the probe that reads a timer's search for SQLite. It does not touch the volumes, which may hang."""
     if "shared" in AppOptions.of(layer).volumes.values():
         yield Probe("volumes", host_state(texts={"sqlite": sqlite_report(layer)}), read_sqlite_report)
+
+
+def _tcp_probe(context: Context) -> Probe:
+    target = {"address": context.host.address, "port": port_of(context.layer)}
+    connect = Call("holdfast.host.collectors:connect_tcp", target)
+    return Probe("port", connect, read_connection, (app_unit(context.layer),), LOCAL_REQUEST_TIMEOUT_S)
 
 
 def _http_probe(context: Context, probe_name: str, path: str, reader: Callable[..., Reading]) -> Probe:

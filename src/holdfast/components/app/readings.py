@@ -51,6 +51,11 @@ def read_health(answer: Answer, host_header: str, path: str) -> Reading:
     )
 
 
+def read_connection(answer: Answer) -> Reading:
+    """Read whether an internal service that does not speak HTTP accepts connections."""
+    return Reading(State.OK) if answer.get("connected") else Reading(State.DOWN, reason=answer["error"])
+
+
 def read_page(answer: Answer, host_header: str, path: str) -> Reading:
     """Read the response of a site's home page. A 4xx is healthy: the page may need a login, or not exist."""
     reading = read_health(answer, host_header, path)

@@ -1,9 +1,10 @@
 """The options of the app layer, and the names, paths and ports derived from them."""
 
-from typing import Annotated
+from typing import Annotated, Self
 
 from pydantic import Field
 
+from holdfast.components.app.resources import HealthCheck, ResourceOptions
 from holdfast.model.domains import requestable_names
 from holdfast.model.fields import (
     Command,
@@ -14,13 +15,12 @@ from holdfast.model.fields import (
     Section,
     ShellCommand,
     Text,
-    UrlPath,
     Variable,
     matching,
 )
 from holdfast.model.folders import first_container_id, shared_folder_paths, volume_folders
 from holdfast.model.programs import LIBRARY
-from holdfast.model.spec import ApplicationOptions, Host, Layer, ShardedOptions, Spec
+from holdfast.model.spec import Host, Layer, ShardedOptions, Spec
 from holdfast.model.volumes import IDS_PER_APP
 
 PathPrefix = Annotated[
@@ -86,7 +86,7 @@ class Job(Section):
     )
 
 
-class AppOptions(ApplicationOptions):
+class AppOptions(ResourceOptions):
     """Options of an application: any program that speaks HTTP."""
 
     path: PathPrefix = Field(
@@ -130,11 +130,13 @@ class AppOptions(ApplicationOptions):
         ge=1,
         le=65535,
         description="Port to listen on, passed in the variable PORT. The default is 8000 for the layer named `app`. "
-        "Other layers derive a port between 8100 and 8999 from their name.",
+        "Other layers derive a port between 8100 and 8999 from their name. An image may listen on any port, even "
+        "that of another image: on the hosts it has `host_port`.",
     )
-    health: UrlPath = Field(
+    health: HealthCheck = Field(
         default=DEFAULT_HEALTH_PATH,
-        description="Path that answers 2xx or 3xx when all is well. For a PHP site, PHP itself answers /healthz.",
+        description="Path that answers 2xx or 3xx when all is well. For a PHP site, PHP itself answers /healthz. "
+        "An internal service that does not speak HTTP has `tcp`.",
     )
     page_cache_s: int = Field(
         default=0,
@@ -205,12 +207,15 @@ class AppOptions(ApplicationOptions):
         "router on its own host then encrypts the connection, and the password alone logs in.",
     )
 
-    def memory_percent(self, _host: str) -> int:
-        """Return the application's share of a host's memory.
+    def with_defaults_of_1_0(self) -> Self:
+        """Keep an image's ``port`` on the hosts, as version 1.0 did: changing it would cause an outage."""
+        keeps_port = self.image and not self.host_port and (self.port or 0) >= 1024
+        return self.model_copy(update={"host_port": self.port}) if keeps_port else self
 
-        PHP is limited to this share. Other programs are not limited: the share is only left free for them.
-        """
-        return 25
+    @property
+    def port_option(self) -> str:
+        """The name of the option that sets the application's port on the hosts."""
+        return "host_port" if self.image else "port"
 
     def lacks_tls(self, service: Layer) -> bool:
         """Return whether the application connects to a database, or to one of its caches, without TLS."""
@@ -297,9 +302,15 @@ def local_volume_folders(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def port_of(layer: Layer) -> int:
-    """Return the port that an application listens on. Adding or removing other layers never changes it."""
+    """Return an application's port on the hosts. Adding or removing other layers never changes it."""
+    options = AppOptions.of(layer)
     default_port = 8000 if layer.name == "app" else FIRST_PORT + layer.name_hash(PORT_COUNT)
-    return AppOptions.of(layer).port or default_port
+    return (options.host_port if options.image else options.port) or default_port
+
+
+def listen_port_of(layer: Layer) -> int:
+    """Return the port that an application's program listens on. It differs from `port_of` only in a container."""
+    return AppOptions.of(layer).port or port_of(layer)
 
 
 def container_id_range(layer: Layer) -> tuple[int, int]:
@@ -318,6 +329,8 @@ def health_check_host(spec: Spec, layer: Layer, host: Host) -> str:
 
     This is a name that visitors use, if one is known, because some applications refuse all other names.
     """
+    if AppOptions.of(layer).clients:
+        return "127.0.0.1"
     names = requestable_names(AppOptions.of(layer).domains)
     return next(iter(names), "") or spec.edge.visitor_host_header or f"{host.address}:{port_of(layer)}"
 

@@ -11,6 +11,7 @@ from holdfast.components.app.containers import (
     unpack_command,
 )
 from holdfast.components.app.instance import permit_file
+from holdfast.components.app.network import CONTAINER_PROGRAM, podman_run_command
 from holdfast.components.app.php import SOCKET_DIR, php_mounts
 from holdfast.components.app.recipes import DEPENDENCY_BIN_DIRS
 from holdfast.components.app.shared_folders import folder_wait_program, merge_command
@@ -97,7 +98,8 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
     bin_dirs = DEPENDENCY_BIN_DIRS if source and split_release_name(source.digest)[1] else ()
     container = name.removesuffix(".service") if AppOptions.of(layer).image else ""
     if container:
-        command = unpack_command(layer) if role.only_prepares else container_command(context, container, command)
+        run_command = container_command(context, container, command, is_web_server=role.is_web_server)
+        command = unpack_command(layer) if role.only_prepares else run_command
     if context.spec.sites and role.part_of:
         # `GATE_PROGRAM` delays a worker or job until its site is in charge. With ``is_single``, it also waits for
         # the other site's instance to stop. A web server needs no gate: the standby site gets no requests.
@@ -108,6 +110,9 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
         "app.service.j2",
         role=role,
         container=container,
+        container_program=CONTAINER_PROGRAM,
+        host_port=port_of(layer),
+        slice=_slice_name(context),
         command=escape_marks(quote_for_systemd(command)),
         directory=working_dir(layer),
         has_releases=source is not None,
@@ -152,16 +157,37 @@ def ports_drop_in(context: Context, name: str) -> File:
 
     The list of ports changes whenever a layer is added. It is kept outside the unit, and applies from the next start,
     so that adding a layer does not restart all applications.
+
+    A container cannot take ports of the host, and the list would apply inside its namespace. Its drop-in is empty
+    instead of absent, because an apply removes that of version 1.0 only after the restart.
     """
-    other_ports = [port for port in context.egress.ports if port != port_of(context.layer)]
+    ports = () if AppOptions.of(context.layer).image else context.egress.ports
+    other_ports = [port for port in ports if port != port_of(context.layer)]
     return File(f"/etc/systemd/system/{name}.d/ports.conf", render(__package__, "ports.conf.j2", ports=other_ports))
+
+
+def _slice_name(context: Context) -> str:
+    """Return the slice in which an application's units share its ``memory_limit``; "" if it has no limit."""
+    # A dash in the name would make it a child of another application's slice.
+    name = app_name(context.layer).replace("-", "_")
+    return f"system-{name}.slice" if AppOptions.of(context.layer).memory_limit else ""
+
+
+def memory_limit_parts(context: Context) -> tuple[File, ...]:
+    """Return the slice with the application's ``memory_limit``, if it has one. A new limit needs no restart."""
+    if not (name := _slice_name(context)):
+        return ()
+    limit_bytes = context.options.memory_bytes(context.host.name)
+    text = render(__package__, "app.slice.j2", name=app_name(context.layer), limit_bytes=limit_bytes)
+    return (File(f"/etc/systemd/system/{name}", text),)
 
 
 def render_runner_script(context: Context) -> str:
     """Return the script that runs one command as the application's user, with its environment and its PATH."""
     if AppOptions.of(context.layer).image:
         options = escape_marks(" ".join(container_options(context)))
-        return _render(context, "run-container.sh.j2", options=options)
+        podman_run = podman_run_command(context, is_web_server=False)
+        return _render(context, "run-container.sh.j2", run=podman_run, options=options)
     return _render(context, "run.sh.j2", bin_dirs=DEPENDENCY_BIN_DIRS, mounts=_mounts(context, "$directory"))
 
 

@@ -7,7 +7,7 @@ from holdfast.components.app.build import database_account
 from holdfast.components.app.command_check import command_weaknesses
 from holdfast.components.app.environment import REFERENCE
 from holdfast.components.app.instance import TAKEOVER_S
-from holdfast.components.app.spec import NO_DATABASE, AppOptions, cache_layers_by_variable, port_of
+from holdfast.components.app.spec import NO_DATABASE, AppOptions, cache_layers_by_variable, listen_port_of
 from holdfast.components.app.volumes import sharing_remedy, volume_weaknesses
 from holdfast.model.component import Context
 from holdfast.model.fields import quote_input
@@ -154,8 +154,8 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionWeakness]:
                 yield f"environment.{name}", harm, remedy
     port = options.environment.get("PORT", "")
     knows_port = options.php or options.port or any("@@PORT@@" in text for text in options.environment.values())
-    if port.isdecimal() and port != str(port_of(layer)) and not knows_port:
-        harm = f"this changes only the variable: requests still go to port {port_of(layer)}"
+    if port.isdecimal() and port != str(listen_port_of(layer)) and not knows_port:
+        harm = f"this changes only the variable: requests still go to port {listen_port_of(layer)}"
         yield "environment.PORT", harm, "set `port` to the port that the program listens on"
     for name in filter(_PROVIDER_SECRET.fullmatch, options.secrets):
         harm = f"this generates a random {name}, which your provider will not accept"

@@ -3,8 +3,9 @@
 from holdfast.components.haproxy.build import build, check, declare, place
 from holdfast.components.haproxy.faults import MILESTONES
 from holdfast.components.haproxy.probes import probes
+from holdfast.components.haproxy.services import drain
 from holdfast.components.haproxy.symptoms import SYMPTOMS
-from holdfast.components.haproxy.web import drain, drain_host
+from holdfast.components.haproxy.web import drain_host
 from holdfast.model.contract import Component, Diagnostics, Drills, Rules
 from holdfast.model.outage import outage_if_all_fail
 

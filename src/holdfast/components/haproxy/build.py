@@ -4,11 +4,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import combinations
 
-from holdfast.components.haproxy import relays, web
+from holdfast.components.haproxy import relays, services, web
 from holdfast.components.haproxy.alerts import ALERTS, CHARTS, RECORDS
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Step, Unit, User, systemd_drop_in, value_mark
+from holdfast.model.services import LocalServiceTerms
 from holdfast.model.spec import Host, Layer, Problem, ShardedOptions, Spec
 from holdfast.model.sql import SqlTerms
 from holdfast.model.templates import render
@@ -30,6 +31,7 @@ CONFIG = "/etc/haproxy/haproxy.cfg"
 TLS_DIR = "/etc/haproxy/tls"
 SESSIONS_PROGRAM = "/etc/haproxy/sessions.lua"
 SERVERS_PROGRAM = "/etc/haproxy/servers.lua"
+SERVICES_PROGRAM = "/etc/haproxy/services.lua"
 STATISTICS_SOCKET = "/run/haproxy/statistics.sock"
 # The connect timeout can be short: within a site, connecting takes 1 ms, and a dead host does not answer at all.
 CONNECT_TIMEOUT_MS = 250
@@ -85,8 +87,9 @@ class Database:
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Return the edge hosts. If there is a database, a cache or an edge layer, also return the application hosts."""
-    app_hosts = spec.hosts_of("app") if spec.of_kind("database") or _caches(spec) else ()
+    """Return the edge hosts. If there is an edge layer or anything to route to, also return the application hosts."""
+    has_routes = spec.of_kind("database") or _caches(spec) or services.used_services(spec)
+    app_hosts = spec.hosts_of("app") if has_routes else ()
     return tuple(sorted({*app_hosts, *web.place(spec)}))
 
 
@@ -110,9 +113,10 @@ def cache_port_of(layer: Layer) -> int:
 
 
 def check(spec: Spec, _layer: Layer) -> Iterator[Problem]:
-    """Reject databases and caches whose names result in the same ports."""
+    """Reject databases, caches and internal services whose names result in the same ports."""
     ports = [(layer, ports_of(layer)[0]) for layer in spec.of_kind("database")]
     ports += [(layer, cache_port_of(layer)) for layer in _caches(spec)]
+    ports += [(layer, services.route_port_of(layer)) for layer in services.used_services(spec)]
     for (first, first_port), (second, second_port) in combinations(ports, 2):
         if first_port == second_port:
             subject, path = f"layers {first.name} and {second.name}", ("layers", second.owner or second.name)
@@ -150,6 +154,10 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     for layer in _caches(spec, host.name):
         offers.append(Offer(LocalCacheTerms(), cache_port_of(layer), layer=layer.name))
         needs.append(Need("cache", layer.name, optional=True))
+    for layer in services.used_services(spec, host.name):
+        port = services.route_port_of(layer)
+        offers.append(Offer(LocalServiceTerms(), port, layer=layer.name, unauthenticated=True))
+        needs.append(Need("service", layer.name, starts_first=False))
     if spec.of_kind("metrics"):
         offers.append(Offer(MetricsTerms(ALERTS, RECORDS, CHARTS), METRICS_PORT))
     web_declaration = web.declare(spec, host)
@@ -160,6 +168,11 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
         tuple(ports),
         user=web.USER,
     )
+
+
+def can_drain(context: Context) -> bool:
+    """Return whether this host's router chooses among the servers of an application or an internal service."""
+    return web.is_edge(context.spec, context.host) or bool(services.used_services(context.spec, context.host.name))
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -179,12 +192,13 @@ def build(context: Context) -> tuple[Part, ...]:
         *(_metrics_tls_files(context.host.name) if context.spec.of_kind("metrics") else ()),
         File(SESSIONS_PROGRAM, _render_sessions_lua(context), unit=UNIT, effect=Effect.RELOAD),
         *((_servers_lua_file(context),) if context.spec.of_kind("edge") else ()),
-        *(_drain_parts() if is_edge else ()),
+        *((_services_lua_file(),) if services.used_services(context.spec, context.host.name) else ()),
+        *(_drain_parts() if can_drain(context) else ()),
         File(CONFIG, _render_configuration(context), mode=0o600, unit=UNIT, effect=Effect.RELOAD, sensitive=True),
         systemd_drop_in(UNIT, drop_in),
         Unit(UNIT, verify=("haproxy", "-c", "-q", "-f", CONFIG)),
         *_relay_parts(context),
-        *((undrain_step,) if is_edge else ()),
+        *((undrain_step,) if can_drain(context) else ()),
     )
 
 
@@ -252,6 +266,11 @@ def _servers_lua_file(context: Context) -> File:
     return File(SERVERS_PROGRAM, text, unit=UNIT, effect=Effect.RELOAD)
 
 
+def _services_lua_file() -> File:
+    text = render(__package__, "services.lua.j2", drained_dir=web.CHROOT_DRAINED_DIR)
+    return File(SERVICES_PROGRAM, text, unit=UNIT, effect=Effect.RELOAD)
+
+
 def _render_configuration(context: Context) -> str:
     return _render(
         context,
@@ -259,6 +278,8 @@ def _render_configuration(context: Context) -> str:
         tls=TLS_DIR,
         sessions_program=SESSIONS_PROGRAM,
         servers_program=SERVERS_PROGRAM,
+        services_program=SERVICES_PROGRAM,
+        services=list(services.routes(context)),
         connect_ms=CONNECT_TIMEOUT_MS,
         cross_site_connect_ms=CROSS_SITE_CONNECT_MS,
         statistics=STATISTICS_SOCKET,

@@ -2,10 +2,10 @@
 
 from functools import partial
 
-from holdfast.components.haproxy.build import STATISTICS_SOCKET, UNIT, routed_databases
+from holdfast.components.haproxy.build import STATISTICS_SOCKET, UNIT, can_drain, routed_databases
 from holdfast.components.haproxy.readings import read_drained, read_haproxy, read_relays
 from holdfast.components.haproxy.relays import relay_unit, relayed_databases
-from holdfast.components.haproxy.web import DRAINED_DIR, is_edge
+from holdfast.components.haproxy.web import DRAINED_DIR
 from holdfast.model.component import Context
 from holdfast.model.probes import LOCAL_REQUEST_TIMEOUT_S, Probe, command, host_state, http_request
 
@@ -20,7 +20,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     request = http_request("http://localhost/;csv", address=STATISTICS_SOCKET)
     read_statistics = partial(read_haproxy, multi_writer_backends=backends)
     all_probes = [Probe("haproxy", request, read_statistics, (UNIT,), LOCAL_REQUEST_TIMEOUT_S)]
-    if is_edge(context.spec, context.host):
+    if can_drain(context):
         all_probes.append(Probe("drained", host_state(listings={"drained": f"{DRAINED_DIR}/*"}), read_drained))
     if units := tuple(map(relay_unit, relayed_databases(context.spec, context.host.name))):
         is_active_command = command("systemctl", "is-active", *units)

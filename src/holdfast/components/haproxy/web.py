@@ -73,7 +73,7 @@ def declare(spec: Spec, host: Host) -> Declaration:
         return Declaration()
     peers = (Peer(HEALTH_PORT, "whether applications are well"),)
     if not is_edge(spec, host):
-        return Declaration(needs=(Need("http", scope="here", starts_first=False),), peers=peers)
+        return Declaration(needs=(Need("http", scope="here", starts_first=False, optional=True),), peers=peers)
     # The balancer starts before the applications. Until the first one runs, visitors get a 502.
     offer = Offer(BalancerTerms(SOCKETS, CHANGING_FLAG), WEB_PORT, unauthenticated=True)
     return Declaration(offers=(offer,), needs=(Need("http", starts_first=False),), peers=peers)

@@ -64,6 +64,8 @@ def find_obstacle(spec: Spec, production: Layer) -> str:
         return "staging needs an `edge` layer"
     if options.image or not options.source:
         return f"staging needs a `source` directory, but {production.name} is a package or a container"
+    if options.clients:
+        return f"a staging copy is reached through the edge, but {production.name} is an internal service"
     if names.member in spec.layers:
         return f"the copy would be called {names.member}, which is the name of a layer"
     if len(names.user) > 32:
