@@ -26,7 +26,7 @@ from holdfast.model.member import Member
 from holdfast.model.templates import render
 from holdfast.model.volumes import FIRST_ID
 from holdfast.moving import transfer
-from holdfast.moving.attributes import with_attributes
+from holdfast.moving.attributes import with_attributes, without_mount_point
 from holdfast.moving.export import pack_command
 from holdfast.moving.uploads import UploadFolder, assign_to_folders, open_file_tree
 from holdfast.wire.local import LocalWire
@@ -149,11 +149,13 @@ def test_an_export_is_imported_again_as_it_was(folder: Path, tmp_path: Path, mon
     contents = folder / "files"
     volume = UploadFolder(Member("app", "a"), "/srv/data", partial(as_container_root, layer), directory=str(contents))
     expected, archive = describe_tree(contents), tmp_path / "files.tar"
+    # In the cluster that imports it, another volume is mounted on this folder.
+    files.replace(contents / "inner/file", "", 0o644, FIRST_ID, FIRST_ID)
     archive.write_bytes(subprocess.check_output(pack_command([volume])))
     with tarfile.open(archive) as members:
         assert members.getmember("srv/data/./git/hook").uid == 1000
 
-    for path in ("git/empty", "git/hook", "git/link", "ssh/key"):
+    for path in ("git/empty", "git/hook", "git/link", "ssh/key", "inner"):
         files.discard(contents / path)
     # A settings file is mounted on this one.
     files.replace(contents / "git/app.ini", "", 0o644, FIRST_ID, FIRST_ID)
@@ -161,6 +163,7 @@ def test_an_export_is_imported_again_as_it_was(folder: Path, tmp_path: Path, mon
     old_files = assign_to_folders(archive, ("/srv/data", "/other"))["/srv/data"]
     with open_file_tree(old_files, tmp_path / "scratch") as plain_tree:
         tree, skipped_names = with_attributes(plain_tree, old_files)
+        tree = without_mount_point(tree, "inner")
         reporter = transfer.Reporter(lambda *_: nullcontext(print), print)
         target = replace(volume, mount_points=("git/app.ini",))
         assert asyncio.run(transfer.replace_files(LocalWire(), target, tree, reporter)) == tree.size

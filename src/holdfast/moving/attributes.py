@@ -34,6 +34,18 @@ def with_attributes(tree: FileTree, old_files: OldUploads) -> tuple[FileTree, tu
     return replace(tree, attributes=attributes), tuple(skipped_names)
 
 
+def without_mount_point(tree: FileTree, mount_point: str) -> FileTree:
+    """Return ``tree`` without the entries that a mount at this relative path would hide."""
+
+    def is_visible(name: str) -> bool:
+        return not f"{name}/".startswith(f"{mount_point}/")
+
+    sizes = {name: size_bytes for name, size_bytes in tree.sizes.items() if is_visible(name)}
+    return replace(
+        tree, sizes=sizes, attributes={name: entry for name, entry in tree.attributes.items() if is_visible(name)}
+    )
+
+
 def _list_folder(root: Path) -> Iterator[_Entry]:
     for path in root.rglob("*"):
         yield str(path.relative_to(root)), path.lstat().st_mode, str(path.readlink()) if path.is_symlink() else ""

@@ -94,7 +94,7 @@ async def replace_files(wire: Wire, folder: UploadFolder, tree: FileTree, report
     await deliver(wire, folder, changed_tree, reporter)
     size = await publish(wire, folder, changed_tree, unwanted)
     # The file under a mounted settings file stays, and is not a part of the import.
-    covered = [inventory[name] for name in folder.mount_points if name in inventory and name not in tree.sizes]
+    covered = [inventory[name] for name in folder.mount_points if name in inventory]
     covered_sizes = [entry.size_bytes for entry in covered if entry.is_file]
     return Size(size.file_count - len(covered_sizes), size.size_bytes - sum(covered_sizes))
 

@@ -16,7 +16,7 @@ from holdfast.model.spec import ApplicationOptions
 from holdfast.model.terms import HttpTerms
 from holdfast.model.volumes import is_volume
 from holdfast.moving import transfer
-from holdfast.moving.attributes import with_attributes
+from holdfast.moving.attributes import with_attributes, without_mount_point
 from holdfast.moving.database import (
     Database,
     DatabaseAccess,
@@ -302,7 +302,12 @@ def prepare_files(
             )
             if skipped:
                 say(f"left out, as links or special files: {format_list(skipped)}")
-            imports.append(FilesImport(tree, find_upload_folders(design, layer, folder)))
+            targets = find_upload_folders(design, layer, folder)
+            for mount_point in targets[0].mount_points:
+                full_size, tree = tree.size, without_mount_point(tree, mount_point)
+                if tree.size != full_size and f"{folder}/{mount_point}" not in uploads:
+                    say(f"left out, as something else is mounted there: {folder}/{mount_point}")
+            imports.append(FilesImport(tree, targets))
         yield imports
 
 

@@ -52,7 +52,7 @@ def prepare_volumes(settings: VolumeSettings, image: Path) -> None:
         if settings.kinds[path] == "shared":
             # Only an apply creates this folder, and only while the shared folder is mounted.
             wait_until(f"{folder}: holdfast status shows why", partial(os.path.isdir, folder), MOUNT_TIMEOUT_S)
-        else:
+        if not folder.is_dir() or folder.stat().st_uid != settings.first_id:
             files.make_folder(folder, 0o700, settings.first_id, settings.first_id)
         if (folder / CONTENTS).exists():
             continue

@@ -40,9 +40,9 @@ from .volume import (
     is_brick_ready,
     is_volume_ready,
     make_brick,
-    make_folder,
     make_volume,
     mount,
+    mount_and_make_folder,
     remove_brick,
 )
 
@@ -101,9 +101,7 @@ def main(*arguments: str) -> None:
             case ("mount", unit):
                 mount(unit)
             case ("folder", unit, path, *owner):
-                # Check the mount again: a client that started too early can look mounted for a moment.
-                mount(unit)
-                make_folder(path, *map(int, owner))
+                mount_and_make_folder(unit, path, *map(int, owner))
             case ("has", path):
                 sys.exit(not has_folder(path))
             case ("status",):

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from holdfast.host import commands, files
 from holdfast.host.errors import HostError
-from holdfast.host.waiting import holds_within, polls, wait_until
+from holdfast.host.waiting import holds_within, polls, retry_call, wait_until
 
 from . import durability, healing
 from .facts import (
@@ -266,6 +266,9 @@ def mount(unit: str) -> None:
     A restart is needed if the client fetched the volume's configuration before the options were set. Such a client
     keeps connecting without TLS, which the servers refuse.
     """
+    if ACCESS_CONTROL in read_settings().options:
+        # Another server may be in `set_while_stopped`. The client reconnects by itself afterwards.
+        holds_within(is_mounted, CLIENT_TIMEOUT_S, POLL_S)
     for _ in polls(MOUNT_TIMEOUT_S, interval_s=0):
         if is_mounted():
             return
@@ -283,6 +286,17 @@ def has_folder(path: str) -> bool:
     If the client hangs, the result is False. The apply then runs `mount`, which restarts the client.
     """
     return is_mounted() and Path(path).is_dir()
+
+
+def mount_and_make_folder(unit: str, path: str, *owner: int) -> None:
+    """Run `make_folder`, and repeat it while another server has stopped the volume. Raises HostError, OSError."""
+
+    def attempt() -> None:
+        # Check the mount again: a client that started too early can look mounted for a moment.
+        mount(unit)
+        make_folder(path, *owner)
+
+    retry_call(attempt, (HostError, OSError), SETTLE_TIMEOUT_S, POLL_S)
 
 
 def make_folder(path: str, uid: int, gid: int = 0) -> None:
