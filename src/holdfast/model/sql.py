@@ -122,6 +122,7 @@ class SqlTerms(Terms):
       account that can access only the database NAME, and reads the password from stdin. With ``drop NAME`` it removes
       that account; after a trial import it also removes the database.
     - ``migrations``: the program that runs migrations; None if the database cannot record which release ran them.
+    - ``default_port``: the port that clients use if they are told none.
     - ``max_sessions``: the limit on concurrent sessions per server.
     - ``all_write``: whether every server takes writes. Several servers may then pass the ``leader`` check, and each
       client should prefer the nearest.
@@ -144,6 +145,7 @@ class SqlTerms(Terms):
     dump_command: tuple[str, ...] = ()
     import_account: tuple[str, ...] = ()
     migrations: Migrations | None = None
+    default_port: int = 0
     max_sessions: int = 100
     all_write: bool = False
     standalone_program: str = ""

@@ -57,6 +57,7 @@ class CacheTerms(Terms):
     primary's response.
 
     ``has_plain_clients``: whether its application connects without TLS, and logs in with the password alone.
+    ``default_port``: the port that clients use if they are told none.
     """
 
     kind: ClassVar[str] = "cache"
@@ -65,6 +66,7 @@ class CacheTerms(Terms):
     secret: str
     checks: tuple[tuple[str, str], ...]
     has_plain_clients: bool = False
+    default_port: int = 0
 
 
 class CacheShardTerms(Terms):

@@ -68,6 +68,11 @@ def test_only_the_web_server_publishes_its_port() -> None:
         assert " close " not in text
 
 
+def test_an_image_without_tls_finds_its_database_and_cache_at_their_default_ports() -> None:
+    design = build_design(text_of("cache: {}", image("app", "port: 80, database_tls: false, cache_tls: false")))
+    assert ",5432:5003,6379:5002 " in unit(design, "app", "app.service")
+
+
 def test_an_image_may_listen_on_the_port_of_its_database() -> None:
     design = build_design(text_of(image("app", "port: 5000")))
     assert " run app 8000:5000 61000:5000,5001 " in unit(design, "app", "app.service")

@@ -8,7 +8,9 @@ from holdfast.model.parts import File
 from holdfast.model.programs import LIBRARY
 from holdfast.model.services import TCP_HEALTH, LocalServiceTerms, ServiceTerms, services_of
 from holdfast.model.spec import Layer, Spec
+from holdfast.model.sql import SqlTerms
 from holdfast.model.templates import render
+from holdfast.model.terms import CacheTerms, LocalCacheTerms, LocalSqlTerms
 
 CONTAINER_PROGRAM = f"{LIBRARY}/container"
 NETWORK_PACKAGES = ("iproute2", "nftables", "passt", "procps")
@@ -44,12 +46,29 @@ def podman_run_command(context: Context, *, is_web_server: bool) -> str:
     user, port, host_port = app_name(context.layer), listen_port_of(context.layer), port_of(context.layer)
     allowance = next(entry for entry in context.egress.allowed if entry.untrusted.user.name == user)
     routes = {route: str(route) for address, route in allowance.endpoints if address == _LOCAL}
+    for default_port, route in _default_port_routes(context):
+        if default_port not in (0, port):
+            routes.setdefault(default_port, f"{default_port}:{route}")
     if is_web_server and port in routes:
         routes[port] = f"{_SPARE_PORT}:{port}"
     elif not is_web_server:
         routes.setdefault(port, f"{port}:{host_port}")
     published = f"{host_port}:{port}" if is_web_server else "none"
     return f"{CONTAINER_PROGRAM} run {user} {published} {','.join(routes.values()) or 'none'}"
+
+
+def _default_port_routes(context: Context) -> Iterator[tuple[int, int]]:
+    """Yield the default port of each database and cache that the application uses without TLS, and its route.
+
+    Many images have a variable for their database's host, but none for its port.
+    """
+    options = AppOptions.of(context.layer)
+    databases = {binding.need.layer: binding.offer.terms for binding in context.bindings_of(SqlTerms)}
+    for route in () if options.database_tls else context.bindings_of(LocalSqlTerms):
+        yield databases[route.need.layer].default_port, route.offer.terms.plain_ports[0]
+    caches = {binding.need.layer: binding.offer.terms for binding in context.bindings_of(CacheTerms)}
+    for cache_route in () if options.cache_tls else context.bindings_of(LocalCacheTerms):
+        yield caches[cache_route.need.layer].default_port, cache_route.offer.port
 
 
 def service_needs(spec: Spec, layer: Layer) -> Iterator[Need]:

@@ -44,6 +44,7 @@ def build_sql_terms(options: GaleraOptions, names: GaleraNames, status_port: int
         secret_prefix=names.secret_prefix,
         dialect=DIALECT,
         relay="galera relay",
+        default_port=3306,
         dumps=DUMPS,
         dump_command=names.client_argv("mariadb-dump", *DUMP_OPTIONS),
         import_account=names.tool_argv("import_account"),

@@ -41,6 +41,7 @@ def _sql_terms(names: PostgresNames, options: PostgresOptions) -> SqlTerms:
         account=ACCOUNT,
         secret_prefix=names.secret_prefix,
         dialect=DIALECT,
+        default_port=5432,
         relay="postgres relay",
         dumps=DUMPS,
         dump_command=dump_command(names),

@@ -48,7 +48,9 @@ def _cache_terms(spec: Spec, layer: Layer) -> CacheTerms:
     # accepts writes. A replica refuses it, and so does a primary that has lost all its replicas. After a refusal,
     # QUIT ends the connection at once, so that the check does not wait for its timeout.
     checks = ((f"AUTH probe {value_mark(names.secret('probe'))}", "+OK"), (f"DEL {CHECK_KEY}\r\nQUIT", ":0"))
-    return CacheTerms("rediss", "app", names.secret("app"), checks, _has_plain_clients(spec, layer))
+    return CacheTerms(
+        "rediss", "app", names.secret("app"), checks, _has_plain_clients(spec, layer), default_port=6379
+    )
 
 
 def build(context: Context) -> tuple[Part, ...]:
