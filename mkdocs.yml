@@ -67,6 +67,7 @@ nav:
           - PHP and WordPress: how-to/php.md
           - Container images: how-to/containers.md
           - Debian packages: how-to/packages.md
+          - From a Compose file: how-to/compose.md
           - Several applications: how-to/several-apps.md
           - Move a site in or out: how-to/move-in.md
           - Certificates: how-to/certificates.md

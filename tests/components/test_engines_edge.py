@@ -300,6 +300,7 @@ def test_a_command_reaches_systemd_unchanged(command: str, words: str) -> None:
         ),
         ("source: web, command: x, port: 81", "port 81 needs root"),
         ("source: web, command: x, environment: {DATABASE_URL: x}", "DATABASE_URL is set by the layer itself"),
+        ("source: web, command: x, environment: {a.b: '1'}", "a.b has a dot"),
         ("source: web, command: x, environment: {A-B: '1'}", "the name 'A-B' in environment of layer app must be"),
         ('source: web, command: x, environment: {A: "1\\a2"}', "the character U+0007 is not allowed in a value"),
         ("source: web, command: x, packages: [Python!]", "the name of a Debian package, not 'Python!'"),

@@ -127,6 +127,8 @@ def test_an_image_is_built_fetched_or_taken_from_a_file(tmp_path: Path) -> None:
     assert "podman build --network=host --userns-uid-map=0:" in build
     (load,) = commands("source: site, image: site.tar")
     assert "podman load --quiet --input=site.tar" in load
+    (pull,) = commands("image: 'docker://me/shop:1.4', command: --verbose")
+    assert 'podman pull --quiet docker://me/shop:1.4) && podman tag "$image_id" ' in pull
     login, pull = commands("image: 'registry.example.org/me/shop:1.4', registry: me@registry.example.org")
     assert "podman login --username=me --password-stdin registry.example.org" in login
     assert pull.startswith("podman pull --quiet registry.example.org/me/shop:1.4 ")

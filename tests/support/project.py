@@ -29,6 +29,11 @@ SAID_OUTSIDE = {
     ("src/holdfast/wire/cache.py", "redis"),
     *(("src/holdfast/design/planning/software.py", each) for each in ("postgres", "postgresql", "galera", "mariadb")),
     ("src/holdfast/design/planning/software.py", "redis"),  # People name what they have; `init` finds its engine.
+    # A Compose file names images, and this module finds their engines.
+    *(
+        ("src/holdfast/moving/compose/stores.py", each)
+        for each in ("postgres", "postgresql", "galera", "mariadb", "redis", "valkey", "nginx", "haproxy")
+    ),
     # An import runs the program rsync, not the component that mirrors files to a second site with it.
     *((f"src/holdfast/{path}", "rsync") for path in ("moving/transfer.py", "components/app/build.py")),
     # So do the first start and the restore of a container's volume.

@@ -16,8 +16,10 @@ from holdfast.design.planning.first_file import Servers, lab_servers
 from holdfast.design.planning.prices import load_prices
 from holdfast.design.planning.reading import ANSWERS_FILE, interpret_answers, load_answers, validate_answer
 from holdfast.model.errors import Exit, UsageError
-from holdfast.model.fields import FieldError, check_address, check_network, quote_input
+from holdfast.model.fields import FieldError, check_address, check_app_domain, check_network, quote_input
+from holdfast.views.terminal import read_answer
 from holdfast.workflows.clusters import CLUSTER_FILE
+from holdfast.workflows.compose import translate_compose_files
 from holdfast.workflows.init import plan_first_file
 
 
@@ -41,6 +43,10 @@ def init(
         list[str] | None, typer.Option("--answer", "-a", help="Give or change one answer: data=5GB. May be repeated.")
     ] = None,
     ask: Annotated[bool, typer.Option("--ask", help="Go through the questions, even if there are answers.")] = False,
+    compose: Annotated[
+        list[Path] | None, typer.Option("--compose", help="Translate this Compose file. Repeat it for overrides.")
+    ] = None,
+    domain: Annotated[str, typer.Option("--domain", help="With --compose: the application's DNS name.")] = "",
     file: FileOption = CLUSTER_FILE,
 ) -> None:
     """Ask what you need, compare alternatives with their prices, and write a first cluster file and application.
@@ -48,8 +54,23 @@ def init(
     If Holdfast does not fit your needs, the command says why, suggests an alternative, and exits with 7. Your answers
     are kept in answers.yaml, so you can change them and run the command again. A cluster file that you have edited or
     applied is never overwritten.
+
+    With --compose it translates a Compose file instead, and lists whatever it leaves out. It exits with 7 if a
+    service will not work until you change the new file.
     """
+    if (compose and (answers or answer or ask)) or (domain and not compose):
+        raise UsageError("--compose takes no answers, and --domain needs --compose")
+    if compose and not servers and not file.exists() and sys.stdin.isatty():
+        servers = read_answer("Your servers' addresses (Enter for a lab)").replace(",", " ").split()
+        vip = vip or (read_answer("A free address that floats between them (Enter for none)") if servers else "")
+        domain = domain or read_answer("The application's domain (Enter to set it later)")
     given_servers = _with_network(parse_servers(servers or (), vip, standby or ()), public or (), subnet)
+    if compose:
+        with _as_usage_error("--domain"):
+            domain = domain and check_app_domain(domain)
+        if not translate_compose_files(compose, file, given_servers, domain):
+            raise typer.Exit(Exit.UNFIT)
+        return
     given_answers, prices = _read_answers(file, answers, answer or ()), load_prices(file)
     has_input = given_answers or given_servers or file.exists()
     if ask or (not has_input and sys.stdin.isatty()):

@@ -18,6 +18,8 @@ PACKAGE = "[a-z0-9][a-z0-9+.-]*[a-z0-9+.]"
 _DNS_LABEL = "[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 DOMAIN = rf"(?=.{{1,253}}$){_DNS_LABEL}(\.{_DNS_LABEL})*"
 VARIABLE = "[A-Za-z_][A-Za-z0-9_]*"
+# Some images read variables with dots, such as discovery.type.
+IMAGE_VARIABLE = "[A-Za-z_][A-Za-z0-9_.]*"
 # Excludes #, because clients never send a fragment.
 URL_PATH = '/[!"$-~]{0,2000}'
 TEXT_MAX_BYTES = 100_000
@@ -346,4 +348,5 @@ Command = Annotated[str, AfterValidator(check_length), AfterValidator(check_comm
 # A complete shell command line.
 ShellCommand = Annotated[str, AfterValidator(check_length), Field(min_length=1)]
 Variable = Annotated[str, matching(VARIABLE, "letters, digits and '_', not beginning with a digit")]
+ImageVariable = Annotated[str, matching(IMAGE_VARIABLE, "letters, digits and '_', not beginning with a digit")]
 Text = Annotated[str, AfterValidator(check_length), WithJsonSchema({"type": ["string", "number", "boolean"]})]

@@ -145,8 +145,12 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     reserved = (*RESERVED_VARIABLES, *shard_layers_by_variable(spec, layer), *cache_layers_by_variable(spec, layer))
     for name, text in options.environment.items():
         option, library_paths = f"environment.{name}", re.split("[: ]", text)
-        if name in reserved:
+        # A program may need the URL in another form, or use its name for a database of its own.
+        is_deliberate = REFERENCE.search(text) or (name == "DATABASE_URL" and options.database == NO_DATABASE)
+        if name in reserved and not is_deliberate:
             yield option, f"{name} is set by the layer itself", "leave it out"
+        elif "." in name and not options.image:
+            yield option, f"{name} has a dot, which only an image's variables may have", "write _ instead"
         elif REFERENCE.search(text) and (name.startswith("LD_") or name in container_only_variables(layer)):
             # A container gets these on podman's command line, and library paths are checked below.
             yield option, f"{name} cannot refer to a variable or secret", "write the value itself"

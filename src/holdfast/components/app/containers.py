@@ -86,6 +86,9 @@ def _obtain_image_command(layer: Layer) -> str:
     """Return the command that pulls, loads or builds the image, and tags it as `_IMAGE_TAG`."""
     options = AppOptions.of(layer)
     image = shlex.quote(options.image)
+    if options.image.startswith("docker://"):
+        # With this prefix Podman resolves a short name as Docker does, but `podman tag` does not accept it.
+        return f'image_id=$(podman pull --quiet {image}) && podman tag "$image_id" {_IMAGE_TAG}'
     if not options.source:
         return f"podman pull --quiet {image} && podman tag {image} {_IMAGE_TAG}"
     if options.image.endswith(ARCHIVE_SUFFIXES):

@@ -45,10 +45,11 @@ def container_only_variables(layer: Layer) -> dict[str, str]:
     """Return the variables that are passed to the container only, and are not set for podman itself.
 
     Podman runs as root, and these variables could make it load files from a folder that the container can write to.
+    Variables with a dot in their names go this way too, because systemd does not accept them.
     """
     options = AppOptions.of(layer)
     environment = options.environment if options.image else {}
-    return {name: text for name, text in environment.items() if _PODMAN_VARIABLES.fullmatch(name)}
+    return {name: text for name, text in environment.items() if _PODMAN_VARIABLES.fullmatch(name) or "." in name}
 
 
 def environment_variables(context: Context) -> dict[str, str]:

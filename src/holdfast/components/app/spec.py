@@ -2,7 +2,7 @@
 
 from typing import Annotated, Self
 
-from pydantic import Field
+from pydantic import Field, ValidationInfo, ValidatorFunctionWrapHandler, field_validator
 
 from holdfast.components.app.resources import HealthCheck, ResourceOptions
 from holdfast.model.domains import requestable_names
@@ -11,6 +11,7 @@ from holdfast.model.fields import (
     DocumentRoot,
     Duration,
     ImagePath,
+    ImageVariable,
     PackageName,
     Section,
     ShellCommand,
@@ -145,7 +146,7 @@ class AppOptions(ResourceOptions):
         description="Seconds, such as 10, for which the edge caches pages for visitors without cookies. The edge "
         "also serves these pages during an outage. Do not use it if pages depend on the visitor's address.",
     )
-    environment: dict[Variable, Text] = Field(
+    environment: dict[ImageVariable, Text] = Field(
         default_factory=dict,
         description="Extra environment variables. Numbers and booleans are passed as written. A reference such as "
         "@@DB_PASSWORD@@ is replaced with that secret, or that variable of Holdfast's.",
@@ -211,6 +212,14 @@ class AppOptions(ResourceOptions):
         """Keep an image's ``port`` on the hosts, as version 1.0 did: changing it would cause an outage."""
         keeps_port = self.image and not self.host_port and (self.port or 0) >= 1024
         return self.model_copy(update={"host_port": self.port}) if keeps_port else self
+
+    @field_validator("command", mode="wrap")
+    @classmethod
+    def _allow_arguments(cls, text: object, validate: ValidatorFunctionWrapHandler, info: ValidationInfo) -> object:
+        """Let an image's command begin with an option, because the image's entrypoint is the program."""
+        if info.data.get("image") and isinstance(text, str) and text.startswith("-"):
+            return validate(f"entrypoint {text}").removeprefix("entrypoint ")
+        return validate(text)
 
     @property
     def port_option(self) -> str:

@@ -117,14 +117,22 @@ def app_folders(answers: Answers) -> dict[str, App]:
 
 
 def first_file(
-    name: str, servers: Servers, answers: Answers = DEFAULT_ANSWERS, sizes: Sequence[ServerGroup] = ()
+    name: str,
+    servers: Servers,
+    answers: Answers = DEFAULT_ANSWERS,
+    sizes: Sequence[ServerGroup] = (),
+    layers: str = "",
 ) -> str:
-    """Return the text of a cluster file. Its opening comment lists the ``sizes`` of the servers."""
+    """Return the text of a cluster file. Its opening comment lists the ``sizes`` of the servers.
+
+    ``layers`` is the text of all layers but the edge. By default they follow from the answers.
+    """
     load, count = estimate_load(answers), len(servers.hosts)
     # The first database layer must be called "database", because drills measure the layer of that name.
     databases = {
         database: slugify(database.name) if index else "database" for index, database in enumerate(answers.databases)
     }
+    placement = place_layers(servers, bool(databases))
     text = render(
         __package__,
         "cluster.yaml.j2",
@@ -136,7 +144,8 @@ def first_file(
         apps=app_folders(answers),
         databases=databases,
         caches=sorted({cache for app in answers.apps for cache in answers.caches(app)}),
-        on=_placement(servers, bool(databases)),
+        layers=layers,
+        on={kind: f"hosts: [{', '.join(hosts)}]" if hosts else "" for kind, hosts in placement.items()},
         backup_hosts=_backup_hosts(list(servers.hosts), bool(databases)),
         known={"default": DEFAULT_DATABASE, "mysql": MYSQL, "old_php": OLD_PHP, "token": TOKEN_FILE},
         connections=min(connections_needed(answers), MAX_PLANNED_CONNECTIONS),
@@ -165,8 +174,8 @@ def _resolve_layer_clashes(text: str) -> str:
     return text
 
 
-def _placement(servers: Servers, has_database: bool) -> dict[str, str]:
-    """Return the `hosts` option for each kind of layer; "" means all hosts.
+def place_layers(servers: Servers, has_database: bool) -> dict[str, list[str]]:
+    """Return the `hosts` option for each kind of layer; an empty list means all hosts.
 
     With more than five servers, the database gets three of them to itself, as more replicas would only load the
     leader. With four servers, the database runs on three, because four copies tolerate no more failures than three.
@@ -180,9 +189,7 @@ def _placement(servers: Servers, has_database: bool) -> dict[str, str]:
         hosts_by_kind["files"] += app_hosts[:MIN_SERVERS]
         hosts_by_kind["cache"] += app_hosts[:copies]
     all_hosts = [*servers.hosts, *servers.standby]
-    return {
-        kind: "" if hosts == all_hosts else f"hosts: [{', '.join(hosts)}]" for kind, hosts in hosts_by_kind.items()
-    }
+    return {kind: [] if hosts == all_hosts else hosts for kind, hosts in hosts_by_kind.items()}
 
 
 def _backup_hosts(names: list[str], has_database: bool) -> list[str]:

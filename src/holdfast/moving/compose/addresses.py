@@ -1,0 +1,140 @@
+"""Find the variables that point to other services, and replace their values with @@NAME@@ references."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import product
+
+from holdfast.moving.compose.report import Report
+from holdfast.moving.compose.services import Service
+from holdfast.moving.compose.stores import DRIVER, HOST_WORDS, LOGIN_PARTS, Store
+
+_ADDRESS_NAME = re.compile(rf"(?i)({HOST_WORDS})$")
+_HOST_KEYS = "host|server|data source"
+
+
+def _address_pattern(target: Service) -> re.Pattern[str]:
+    """Return the pattern of a service's address in a URL, a connection string, a list or by itself."""
+    return re.compile(
+        rf"(?:(?P<scheme>[a-z][\w+:]*://)(?P<login>[^\s/]*@)?|(?P<key>(?i:{_HOST_KEYS})=)|(?<![^\s,(=\"']))"
+        rf"(?P<host>{target.host_pattern})(?::(?P<port>\d+))?(?=$|[\s/?,;)\"'])"
+    )
+
+
+def find_addresses(variable: str, text: str, target: Service) -> Iterator[re.Match[str]]:
+    """Yield the addresses of ``target`` in a text.
+
+    A name by itself counts only in a variable that is named like an address: DB_TYPE=postgres is none.
+    """
+    for match in _address_pattern(target).finditer(text):
+        if match["scheme"] or match["key"] or match["port"] or (match[0] == text and _ADDRESS_NAME.search(variable)):
+            yield match
+
+
+def addresses_in(environment: Mapping[str, str], target: Service) -> dict[str, re.Match[str]]:
+    """Map each variable that points to ``target`` to the first address in its value."""
+    matches = {name: next(find_addresses(name, text, target), None) for name, text in environment.items()}
+    return {name: match for name, match in matches.items() if match}
+
+
+def service_reference(layer: str, part: str) -> str:
+    """Return the reference to the HOST or the PORT of an internal service."""
+    return f"@@{layer.upper().replace('-', '_')}_{part}@@"
+
+
+def point_to_service(
+    service: Service, environment: Mapping[str, str], target: Service, layer: str, report: Report
+) -> dict[str, str]:
+    """Return the variables that must change so that ``service`` reaches the internal service ``layer``."""
+    host, port = service_reference(layer, "HOST"), service_reference(layer, "PORT")
+    changes = {}
+    for name in addresses_in(environment, target):
+        text = environment[name]
+        # From the end, so that the earlier positions stay valid.
+        for match in reversed(list(find_addresses(name, text, target))):
+            address = f"{host}:{port}" if match["scheme"] or match["port"] else host
+            text = text[: match.start("host")] + address + text[match.end() :]
+        changes[name] = text
+        if text == host:
+            changes |= _set_siblings(service, environment, name, {"PORT": port}, ["PORT"], report)
+    return changes
+
+
+def point_to_domain(environment: Mapping[str, str], target: Service, domain: str) -> dict[str, str]:
+    """Return the variables that must change so that their URLs lead to a public application, through the edge."""
+    host_ports = "|".join(target.ports.values()) or "none"
+    pattern = rf"https?://({target.host_pattern}(:\d+)?|(localhost|127\.0\.0\.1):({host_ports}))(?![\w.:-])"
+    values = {name: re.sub(pattern, f"https://{domain}", text) for name, text in environment.items()}
+    return {name: text for name, text in values.items() if text != environment[name]}
+
+
+def point_to_store(service: Service, environment: Mapping[str, str], store: Store, report: Report) -> dict[str, str]:
+    """Return the variables that must change so that ``service`` logs in to the layer that replaces a store."""
+    references = {part: store.reference(part) for part in store.parts}
+    changes: dict[str, str] = {}
+    for (name, text), part in product(environment.items(), store.parts):
+        is_named_so = re.fullmatch(f"(?i).*({store.engine.variable_words}).*?({LOGIN_PARTS[part]})(_FILE)?", name)
+        if is_named_so and store.has_value(part, text) and not (part == "NAME" and DRIVER.fullmatch(text)):
+            changes.setdefault(name, references[part])
+    for name, match in addresses_in(environment, store.service).items():
+        is_host_name = match.string == match["host"]
+        changes[name] = store.reference("HOST") if is_host_name else _rewrite_connection_string(match, store)
+        missing_parts = [part for part in store.parts if references[part] not in changes.values()]
+        # In a container the engine's usual port leads to the layer too, but Holdfast sets a variable named PORT.
+        missing_parts = [part for part in missing_parts if part != "PORT" or name == "HOST"]
+        # A URL or a connection string holds its own login.
+        needed_parts = missing_parts if match[0] == match.string and not match["scheme"] else []
+        changes |= _set_siblings(service, environment, name, references, needed_parts, report)
+    return changes
+
+
+def _set_siblings(
+    service: Service,
+    environment: Mapping[str, str],
+    address_name: str,
+    references: Mapping[str, str],
+    needed_parts: Sequence[str],
+    report: Report,
+) -> dict[str, str]:
+    """Return the variables that accompany an address: DB_PORT and DB_USER go with DB_HOST.
+
+    For a needed part without a variable, one is added under its likely name.
+    """
+    prefix = _ADDRESS_NAME.sub("", address_name)
+    if prefix == address_name:
+        prefix += "_"
+    changes = {}
+    for part, reference in references.items():
+        pattern = re.compile(f"(?i){re.escape(prefix)}(HOST_|URL_|DB_?)?({LOGIN_PARTS[part]})(_FILE)?")
+        names = list(filter(pattern.fullmatch, environment))
+        if not names and part in needed_parts:
+            # Names in the style of DBHOST are abbreviated.
+            word = "PASS" if part == "PASSWORD" and prefix.upper().endswith("DB") else part
+            names = [prefix + (word.lower() if address_name.islower() else word)]
+            reason = f"added, but its name is a guess: look it up. The image's default {part.lower()} would be wrong"
+            report.add(f"{service.name}.environment.{names[0]}", reason)
+        changes |= dict.fromkeys(names, reference)
+    return changes
+
+
+def _rewrite_connection_string(match: re.Match[str], store: Store) -> str:
+    """Rewrite a URL, a JDBC URL, a Go DSN (user:password@tcp(host)/name) or a list of key=value pairs."""
+    host, port, user, password = map(store.reference, ("HOST", "PORT", "USER", "PASSWORD"))
+    user = user if "USER" in store.parts else ""
+    before, after = match.string[: match.start()], match.string[match.end() :]
+    if match["key"]:
+        separator = ";" if ";" in match.string else " "
+        has_port = re.search(r"(?i)\bport=", match.string)
+        address = match["key"] + host + ("" if has_port else f"{separator}port={port}")
+    elif match["scheme"]:
+        # JDBC takes the login from parameters or other variables, and refuses it in this place.
+        has_login = match["login"] or not match["scheme"].startswith("jdbc:")
+        address = f"{match['scheme']}{f'{user}:{password}@' if has_login else ''}{host}:{port}"
+    else:
+        address = f"{host}:{port}"
+        before = re.sub(r"[^\s/]*@tcp\($", f"{user}:{password}@tcp(", before)
+    if "NAME" in store.parts:
+        after = re.sub(r"^(\)?)/[^\s?;]*", rf"\1/{store.reference('NAME')}", after)
+    for part in store.parts:
+        pair = re.compile(rf"(?i)((?:^|[\s;?&,])(?:{LOGIN_PARTS[part]})=)[^\s;&,]*")
+        before, after = (pair.sub(rf"\1{store.reference(part)}", text) for text in (before, after))
+    return before + address + after

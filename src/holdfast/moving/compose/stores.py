@@ -1,0 +1,142 @@
+"""Recognise the services that Holdfast's own layers replace: databases, caches and reverse proxies."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from holdfast.moving.compose.report import Report
+from holdfast.moving.compose.services import Service
+
+PROXY = re.compile(
+    r"nginx(-proxy|-unprivileged|-proxy-manager)?|openresty|traefik|caddy(-docker-proxy)?|haproxy|swag|certbot"
+    r"|https-portal|cloudflared|acme-companion|letsencrypt-nginx-proxy-companion"
+)
+OTHER_DATABASE = re.compile(
+    r"clickhouse(-server)?|mongo(db.*)?|mssql.*|cassandra|scylla|couchdb|cockroach|influxdb|neo4j|arangodb"
+    r"|rethinkdb|surrealdb|firebird|oracle.*|(cp-)?kafka|redpanda"
+)
+# A value that selects a driver, and does not name a host or a database.
+DRIVER = re.compile("postgres(ql)?|mysql|mariadb|redis")
+
+
+@dataclass(frozen=True, slots=True)
+class Engine:
+    """One of Holdfast's engines, and how to recognise the services that it replaces.
+
+    ``programs`` matches their images, and ``variable_words`` the names of variables that describe a connection.
+    An image of another name is recognised by its ``data_folder``.
+    """
+
+    name: str
+    kind: str
+    title: str
+    port: str
+    programs: str
+    variable_words: str
+    data_folder: str = ""
+
+
+_POSTGRES = Engine(
+    "postgres",
+    "database",
+    "PostgreSQL 17",
+    "5432",
+    r"postgres(ql)?(-\d+)?|postgis|pgvector|pgvecto-rs|timescaledb(-ha)?|paradedb|pgautoupgrade",
+    "DB|DATABASE|DATASOURCE|SQL|PG|POSTGRES",
+    "/var/lib/postgresql",
+)
+_MARIADB = Engine(
+    "galera",
+    "database",
+    "MariaDB 11.8",
+    "3306",
+    "mariadb|mysql(-server)?|percona(-server)?",
+    "DB|DATABASE|DATASOURCE|SQL",
+    "/var/lib/mysql",
+)
+_VALKEY = Engine("valkey", "cache", "Valkey", "6379", "redis|valkey|keydb|dragonfly|redict", "REDIS|VALKEY|CACHE")
+# The extensions that an image brings, by a word in its name.
+_EXTENSIONS = {"postgis": "postgis", r"pgvector\b": "vector", "timescale": "timescaledb"}
+_MISSING_EXTENSION = re.compile("vectorchord|vchord|pgvecto-rs|pgvectors|paradedb|citus|pgroonga|supabase")
+# The end of the name of a variable that holds an address.
+HOST_WORDS = "HOST_?NAME|HOSTS?|SERVERS?|ADDR(ESS)?|ENDPOINT|UR[LI]|NODES|DSN|(?<=DB_)(MYSQL|POSTGRES)"
+# The variable names that stand for each part of a login, without their prefix.
+LOGIN_PARTS = {
+    "PORT": "PORT(_NUMBER)?",
+    "USER": "USER(_?NAME|_?ID| ID)?|UID",
+    "PASSWORD": "PASS(WORD|WD)?|PWD?",
+    "NAME": "(DB_?|DATABASE_?)?NAME|DB|DATABASE",
+}
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Store:
+    """A database or cache service, and the name of the layer that replaces it."""
+
+    service: Service
+    engine: Engine
+    layer: str
+
+    @property
+    def parts(self) -> tuple[str, ...]:
+        """The parts of a login that a client must be told besides the host."""
+        return tuple(LOGIN_PARTS) if self.engine.kind == "database" else ("PORT", "PASSWORD")
+
+    def reference(self, part: str) -> str:
+        """Return the reference to a part of the login, such as @@DB_HOST@@."""
+        return f"@@{'DB' if self.engine.kind == 'database' else self.layer.upper()}_{part}@@"
+
+    def has_value(self, part: str, text: str) -> bool:
+        """Return whether the Compose file configures the service with ``text`` as a part of its login."""
+        pattern = re.compile(f"(.*_)?({LOGIN_PARTS[part]})(_FILE)?")
+        values = [value for name, value in self.service.environment.items() if pattern.fullmatch(name)]
+        defaults = {"PORT": [self.engine.port], "USER": ["root", "postgres"], "PASSWORD": self.service.command}
+        return bool(text) and text in (*values, *defaults.get(part, ()))
+
+
+def find_stores(services: Sequence[Service]) -> list[Store]:
+    """Return the services that one of Holdfast's engines replaces."""
+    stores: list[Store] = []
+    for service in services:
+        # A service that waits for another one with its image is a client, such as a backup script.
+        is_client = any(service.depends_on(other) and other.program == service.program for other in services)
+        if (engine := _find_engine(service)) and not is_client:
+            number = sum(store.engine.kind == engine.kind for store in stores) + 1
+            stores.append(Store(service, engine, f"{engine.kind}{number if number > 1 else ''}"))
+    return stores
+
+
+def _find_engine(service: Service) -> Engine | None:
+    for engine in (_POSTGRES, _MARIADB, _VALKEY):
+        has_data = engine.data_folder and any(mount.target.startswith(engine.data_folder) for mount in service.mounts)
+        if re.fullmatch(engine.programs, service.program) or (has_data and not service.ports.keys() & {80, 443}):
+            return engine
+    return None
+
+
+def store_options(store: Store, client_count: int, report: Report) -> dict[str, Any]:
+    """Return the options of the layer that replaces a store, and report the differences."""
+    service, engine = store.service, store.engine
+    options: dict[str, Any] = {"kind": engine.kind, "engine": engine.name}
+    untranslated_keys = ", ".join(key for key in service.keys if key != "image")
+    report.add(
+        f"{service.name} ({untranslated_keys or 'image'})",
+        f"the layer `{store.layer}` ({engine.title}) replaces this service. It starts empty, with its own settings",
+    )
+    if any("initdb" in mount.target for mount in service.mounts):
+        reason = "its initdb scripts do not run. Each application gets one database, and no superuser's rights"
+        report.add(f"{service.name}.volumes", reason)
+    if engine is _VALKEY and not any("allkeys-" in word for word in service.command):
+        # As in Redis by default. The cache may hold a queue of jobs.
+        options["eviction"] = "noeviction"
+    if engine is _MARIADB and not service.program.startswith("mariadb"):
+        report.add(f"{service.name}.image", "MariaDB is not MySQL: check that the application supports it")
+    if engine is _MARIADB and client_count > 1:
+        options["mutual_trust"] = True
+    if extensions := [name for word, name in _EXTENSIONS.items() if re.search(word, service.image)]:
+        options["extensions"] = extensions
+    if missing := dict.fromkeys(_MISSING_EXTENSION.findall(service.image)):
+        reason = f"Debian's PostgreSQL lacks this image's extensions ({', '.join(missing)})"
+        report.add(f"{service.name}.image", reason, is_obstacle=True)
+    return options

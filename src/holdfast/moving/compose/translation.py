@@ -1,0 +1,273 @@
+"""Connect the translated services into the layers of a cluster file."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import combinations, product
+from pathlib import Path
+
+from holdfast.components import registry
+from holdfast.design.plain_secrets import has_secret
+from holdfast.design.planning.units import slugify
+from holdfast.model.errors import KnownError
+from holdfast.model.fields import IMAGE_VARIABLE
+from holdfast.moving.compose.addresses import (
+    addresses_in,
+    find_addresses,
+    point_to_domain,
+    point_to_service,
+    point_to_store,
+    service_reference,
+)
+from holdfast.moving.compose.layer import Options, Project, layer_options
+from holdfast.moving.compose.report import Report
+from holdfast.moving.compose.roles import Application, find_applications
+from holdfast.moving.compose.services import read_services
+from holdfast.moving.compose.stores import Store, find_stores, store_options
+from holdfast.moving.compose.variables import COOLIFY_ADDRESS, FOREIGN_SECRET, MARK, PENDING_DOMAIN, Variables
+
+EXAMPLE_DOMAIN = "app.example.org"
+# Names that other layers have, or whose references (@@DB_HOST@@) mean something else.
+_TAKEN_NAME = re.compile(r"(database|cache)\d*|db|rollback")
+_OWN_ADDRESS = re.compile(r"(?i)(.*(APP|BASE|EXTERNAL|PUBLIC|ROOT|SITE)_?)?URL|(\w+_)?(?<!MAIL_)(?<!SMTP_)DOMAIN")
+# Coolify's secrets of a length or an alphabet that Holdfast does not generate.
+_SPECIAL_FORMAT = re.compile("SERVICE_(HEX|REALBASE64|(PASSWORD|BASE64)_(64|128))_.*")
+
+
+@dataclass(frozen=True, slots=True)
+class Translation:
+    """The options of each layer, the texts of new files by path, and the `secret set` commands that are needed."""
+
+    layers: dict[str, Options]
+    files: dict[str, str]
+    secret_commands: list[str]
+    report: Report
+
+
+def translate(files: Sequence[Path], cluster_folder: Path, domain: str, shell: Mapping[str, str]) -> Translation:
+    """Translate Compose files. ``domain`` may be "", and ``shell`` has the user's variables. Raises KnownError."""
+    folder, report = files[0].parent, Report()
+    variables = Variables({**shell, "PWD": "."})
+    services = read_services(files, variables, report)
+    project, stores = Project(folder, cluster_folder, services, variables, report), find_stores(services)
+    public, internal = find_applications(
+        [service for service in services if all(service is not store.service for store in stores)], report
+    )
+    if not public:
+        raise KnownError("\n".join((f"{files[0]} has no web application", *report.lines())))
+    apps = [*public, *internal]
+    _name_layers(apps)
+    for app in public:
+        app.domain = _choose_domain(app, public[0], domain)
+    clients = {store: [app for app in apps if app.uses(store.service)] or public[:1] for store in stores}
+    layers = {}
+    for app in apps:
+        own_stores = [store for store in stores if app in clients[store]]
+        environment, settings = _translate_environment(app, apps, own_stores, project)
+        options = layer_options(app, settings, project) | _choose_stores(app, own_stores, stores, report)
+        if app in internal:
+            options["clients"] = [client.layer for client in apps if client.uses(app.main)]
+        _fill_in_texts(options, apps, own_stores, project)
+        _report_addresses_in_files(app, options["settings"], project)
+        layers[app.layer] = options | {"environment": environment}
+    _report_sharing(apps, clients, report)
+    secret_commands = list(_resolve_secrets(layers, project))
+    # Options at their defaults are left out. These two are true by default.
+    layers = {
+        name: {key: value for key, value in options.items() if value or key.endswith("_tls")}
+        for name, options in layers.items()
+    }
+    layers |= {store.layer: store_options(store, len(clients[store]), report) for store in stores}
+    return Translation(layers, project.files, secret_commands, report)
+
+
+def _name_layers(apps: Sequence[Application]) -> None:
+    # A layer that is named after a kind or an engine must be one.
+    taken_names = {name for component in registry().values() for name in (component.name, component.kind)}
+    taken_names.remove("app")
+    for number, app in enumerate(apps, 1):
+        name = slugify(app.main.name)[:20].rstrip("-") or "app"
+        app.layer = f"{name}-{number}" if name in taken_names or _TAKEN_NAME.fullmatch(name) else name
+        taken_names.add(app.layer)
+
+
+def _choose_domain(app: Application, first_app: Application, domain: str) -> str:
+    """Return ``domain`` for the first application and a subdomain for the others, or else the Compose file's own."""
+    labels = app.main.keys.get("labels", {})
+    text = f"{labels} Host(`{app.main.environment.get('VIRTUAL_HOST', '').partition(',')[0]}`)"
+    if not domain and (match := re.search(r"Host\(`([a-z0-9-]+(\.[a-z0-9-]+)+)`", text)):
+        return match[1]
+    return ("" if app is first_app else f"{app.layer}.") + (domain or EXAMPLE_DOMAIN)
+
+
+def _choose_stores(app: Application, own_stores: Sequence[Store], stores: Sequence[Store], report: Report) -> Options:
+    """Return the options that select an application's database and cache. Compose's services have no TLS."""
+    options: Options = {}
+    for kind in ("database", "cache"):
+        names = [store.layer for store in own_stores if store.engine.kind == kind]
+        if len(names) > 1 and kind == "database":
+            report.add(
+                app.main.name, f"an application has one database, here the layer `{names[0]}`", is_obstacle=True
+            )
+        if names:
+            options |= {kind: "" if len(names) > 1 and kind == "cache" else names[0], f"{kind}_tls": False}
+        elif kind == "database" or any(store.engine.kind == kind for store in stores):
+            options[kind] = "none"
+    return options
+
+
+def _translate_environment(
+    app: Application, apps: Sequence[Application], stores: Sequence[Store], project: Project
+) -> tuple[dict[str, str], dict[str, str]]:
+    """Return an application's variables, and the settings files that hold its logins. Secrets are still marks."""
+    main, report = app.main, project.report
+    environment = {name: _fill_in_domains(text, apps) for name, text in main.environment.items()}
+    changes: dict[str, str] = {}
+    for store in stores:
+        changes |= point_to_store(main, environment, store, report)
+    for target in apps:
+        if target.domain:
+            changes |= point_to_domain(environment | changes, target.main, target.domain)
+        elif target is not app:
+            changes |= point_to_service(main, environment | changes, target.main, target.layer, report)
+    settings = {}
+    for name in [
+        name for name in changes if name.endswith("_FILE") or environment.get(name, "").startswith("/run/secrets/")
+    ]:
+        # The program reads this value from a file, so the reference goes there.
+        path = environment[name] or f"/run/secrets/{name.lower()}"
+        environment[name] = path
+        settings[path] = project.add_file(app, path, changes.pop(name))
+    _report_missing_addresses(app, apps, stores, environment | changes, project)
+    translated = {}
+    for name, text in (environment | changes).items():
+        if not re.fullmatch(IMAGE_VARIABLE, name):
+            report.add(
+                f"{main.name}.environment.{name}",
+                "left out: a name may have only letters, digits, _ and dots",
+                is_obstacle=True,
+            )
+        # An empty variable with this name only asks Coolify for a domain.
+        elif not (COOLIFY_ADDRESS.fullmatch(name) and main.keys.get("environment", {}).get(name) is None):
+            value = project.variables.hide_known(text)
+            translated[name] = f"«{name.upper()}_VALUE»" if has_secret(MARK.sub("@@X@@", value)) else value
+    return translated, settings
+
+
+def _fill_in_domains(text: str, apps: Sequence[Application]) -> str:
+    """Replace each of Coolify's addresses with the domain of the application that declares it."""
+
+    def find_domain(match: re.Match[str]) -> str:
+        pattern = re.compile(rf"(?i)SERVICE_(URL|FQDN)_{match[1]}(_\d+)?")
+        owners = (app for app in apps if app.domain and any(map(pattern.fullmatch, app.main.environment)))
+        return next(owners, apps[0]).domain
+
+    return re.sub(rf"([\w-]+)\.{PENDING_DOMAIN}", find_domain, text)
+
+
+def _fill_in_texts(options: Options, apps: Sequence[Application], stores: Sequence[Store], project: Project) -> None:
+    """Put the domains into an application's commands and new files, and the stores' passwords into the files."""
+    for section, key in (
+        (options, "command"),
+        (options, "before_release"),
+        *((worker, "command") for worker in options["workers"].values()),
+    ):
+        section[key] = _fill_in_domains(section[key], apps)
+    for path in project.files.keys() & options["settings"].values():
+        text = _fill_in_domains(project.files[path], apps)
+        for store, match in product(stores, MARK.finditer(text)):
+            if store.has_value("PASSWORD", match[0]):
+                text = text.replace(match[0], store.reference("PASSWORD"))
+        project.files[path] = text
+
+
+def _report_missing_addresses(
+    app: Application,
+    apps: Sequence[Application],
+    stores: Sequence[Store],
+    environment: Mapping[str, str],
+    project: Project,
+) -> None:
+    """Report the layers that no variable points to, and the variables that still name a service."""
+    main, report = app.main, project.report
+    targets = {store.service: store.reference("HOST") for store in stores}
+    for other in apps:
+        if not other.domain and app.uses(other.main):
+            targets[other.main] = service_reference(other.layer, "HOST")
+    for target, reference in targets.items():
+        if not any(reference in text for text in environment.values()):
+            reason = f"no variable names {target.name}. Use references such as {reference} in its settings"
+            report.add(main.name, reason, is_obstacle=True)
+    for name, text in environment.items():
+        if app.domain and _OWN_ADDRESS.fullmatch(name) and text and app.domain not in text:
+            report.add(f"{main.name}.environment.{name}", "unchanged: check whether it must name the new domain")
+    for target in (service for service in project.services if service is not main):
+        for name in addresses_in(environment, target):
+            report.add(
+                f"{main.name}.environment.{name}", f"the host name {target.name} does not exist", is_obstacle=True
+            )
+
+
+def _report_addresses_in_files(app: Application, settings: Mapping[str, str], project: Project) -> None:
+    """Report the settings files that name other services. Their formats are unknown, so they are not rewritten."""
+    for target, path in settings.items():
+        text = project.files.get(path)
+        if text is None:
+            text = (project.cluster_folder.resolve() / path).resolve().read_text(errors="replace")
+        for service in project.services:
+            if service is not app.main and any(find_addresses("", text, service)):
+                reason = f"the host name {service.name} does not exist: write a reference or a domain into this file"
+                project.report.add(f"{app.main.name}.volumes ({target})", reason, is_obstacle=True)
+
+
+def _report_sharing(apps: Sequence[Application], clients: Mapping[Store, list[Application]], report: Report) -> None:
+    """Report the data that Compose's services share, and layers cannot."""
+    for store, users in clients.items():
+        if len(users) > 1:
+            names = " and ".join(app.main.name for app in users)
+            reason = f"{names} each get a {store.engine.kind} of their own, and cannot see each other's data"
+            report.add(store.service.name, reason, is_obstacle=True)
+    for first, second in combinations(apps, 2):
+        sources = {mount.source for mount in first.main.mounts if mount.source and not mount.is_read_only}
+        for mount in second.main.mounts:
+            if mount.source in sources and not mount.source.startswith("/"):
+                reason = f"a volume belongs to one application, so {first.main.name} does not see these files"
+                report.add(f"{second.main.name}.volumes ({mount.target})", reason, is_obstacle=True)
+
+
+def _resolve_secrets(layers: Mapping[str, Options], project: Project) -> Iterator[str]:
+    """Replace the marks in the layers and files with references, and yield the commands that set secrets.
+
+    Holdfast generates a secret, unless another party issues it or two layers must agree on it.
+    """
+    marks = {layer: _find_marks(options, project) for layer, options in layers.items()}
+    for layer, options in layers.items():
+        environment, options["secrets"] = options["environment"], []
+        for label in marks[layer]:
+            mark = f"«{label}»"
+            holders = [name for name, text in environment.items() if text == mark]
+            name = holders[0].upper() if holders else label
+            environment |= {key: text.replace(mark, f"@@{name}@@") for key, text in environment.items()}
+            for path in project.files.keys() & options["settings"].values():
+                project.files[path] = project.files[path].replace(mark, f"@@{name}@@")
+            sharers = [other for other in layers if other != layer and label in marks[other]]
+            command = f"holdfast secret set {name} --app {layer}"
+            if sharers:
+                yield f"{command}    # the same value as for {', '.join(sharers)}"
+            elif label.endswith("_VALUE") or FOREIGN_SECRET.fullmatch(label) or _SPECIAL_FORMAT.fullmatch(label):
+                yield f"{command}    # as {label.removesuffix('_VALUE')} in Compose"
+            else:
+                environment.pop(name, None)
+                options["secrets"].append(name)
+                reason = (
+                    "gets a new random value. If existing data needs the old one, set it with `holdfast secret set`"
+                )
+                project.report.add(f"{layer}.environment.{name}", reason)
+
+
+def _find_marks(options: Options, project: Project) -> list[str]:
+    texts = (
+        *options["environment"].values(),
+        *(project.files.get(path, "") for path in options["settings"].values()),
+    )
+    return list(dict.fromkeys(label for text in texts for label in MARK.findall(text)))

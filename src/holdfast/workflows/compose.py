@@ -1,0 +1,95 @@
+"""Write a first cluster file from Compose files, and tell the user what remains to be done."""
+
+import os
+import textwrap
+from collections.abc import Mapping, Sequence
+from io import StringIO
+from pathlib import Path
+
+from ruamel.yaml import YAML
+
+from holdfast.design.errors import SpecError
+from holdfast.design.planning.first_file import MIN_SERVERS, Servers, first_file, lab_servers, place_layers
+from holdfast.model.errors import KnownError
+from holdfast.moving.compose.layer import Options
+from holdfast.moving.compose.translation import EXAMPLE_DOMAIN, translate
+from holdfast.views.terminal import say, show
+from holdfast.workflows.clusters import open_design
+from holdfast.workflows.init import cluster_name
+
+
+def translate_compose_files(compose_files: Sequence[Path], file: Path, servers: Servers | None, domain: str) -> bool:
+    """Write the cluster file ``file`` and its settings files, and print what was not translated.
+
+    Returns whether no known obstacle remains. Raises KnownError, and writes nothing, if one of the files exists.
+    """
+    translation = translate(_with_override(compose_files), file.parent, domain, os.environ)
+    lines = translation.report.lines()
+    if translation.secret_commands:
+        lines += ["Set these secrets before the first apply:", *(f"  {line}" for line in translation.secret_commands)]
+    header = "".join(f"{_as_comment(line)}\n" for line in (f"Translated from {compose_files[0].name}.", *lines))
+    cluster_servers = servers or lab_servers(MIN_SERVERS)
+    layers = _format_layers(_complete_layers(translation.layers, cluster_servers))
+    text = f"{first_file(cluster_name(file), cluster_servers, layers=layers)}\n{header}"
+    _create_files({file: text} | {file.parent / path: content for path, content in translation.files.items()})
+    show("\n".join(lines))
+    say(f"wrote {file}, with this list at its end. From now on, edit that file: the Compose file is not read again.")
+    if not servers:
+        say("The file uses lab addresses: write your servers under `hosts`, and a free address as `vip`.")
+    if EXAMPLE_DOMAIN in layers:
+        say(f"Replace {EXAMPLE_DOMAIN} with your domain.")
+    try:
+        open_design(file)
+    except SpecError as error:
+        say(f"The file needs these corrections:\n{error}")
+        return False
+    say("Next: holdfast check")
+    return not translation.report.obstacles
+
+
+def _with_override(files: Sequence[Path]) -> Sequence[Path]:
+    """Add compose.override.yaml to a lone compose.yaml, as Compose does."""
+    override = files[0].with_name(f"{files[0].stem}.override{files[0].suffix}")
+    if len(files) > 1 or not override.is_file():
+        return files
+    say(f"reading {override} too")
+    return (*files, override)
+
+
+def _complete_layers(layers: Mapping[str, Options], servers: Servers) -> dict[str, Options]:
+    """Add the layers for shared volumes, elections and backups, and choose the hosts of each layer."""
+    layers = dict(layers)
+    if any("shared" in options.get("volumes", {}).values() for options in layers.values()):
+        layers["files"] = {"kind": "files"}
+    has_data = any(options["kind"] in ("database", "files") for options in layers.values())
+    placement = place_layers(servers, has_database=True)
+    placement["dcs"] = placement["database"]
+    layers |= {"dcs": {"kind": "dcs"}} | ({"backup": {"kind": "backup"}} if has_data else {})
+    for name, options in layers.items():
+        hosts = placement.get(options["kind"])
+        layers[name] = {key: value for key, value in options.items() if (key, value) != ("kind", name)}
+        layers[name] |= {"hosts": list(hosts)} if hosts else {}
+    return layers
+
+
+def _format_layers(layers: Mapping[str, Options]) -> str:
+    yaml, stream = YAML(), StringIO()
+    # No value is folded.
+    yaml.width = 1_000_000
+    yaml.indent(sequence=4, offset=2)
+    for name, options in layers.items():
+        stream.write("\n")
+        yaml.dump({name: options}, stream)
+    return textwrap.indent(stream.getvalue().rstrip(), "  ")
+
+
+def _as_comment(line: str) -> str:
+    return textwrap.fill(line, 118, initial_indent="# ", subsequent_indent="#   ", break_on_hyphens=False)
+
+
+def _create_files(texts: Mapping[Path, str]) -> None:
+    if existing := next((path for path in texts if os.path.lexists(path)), None):
+        raise KnownError(f"{existing} already exists, and nothing was written. Move it away, or use another folder")
+    for path, text in texts.items():
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text, encoding="utf-8")
