@@ -153,6 +153,10 @@ def test_a_restore_keeps_owners(cluster: LabCluster) -> None:
     expected = run_in(cluster, "b", "blog", listing)
     cluster.holdfast("backup", "run", "-y")
     run_in(cluster, "b", "blog", f"cd {HTML}; rm -r keys new; echo second > post")
+    # A container that went on running would add to the restored file.
+    run_in(
+        cluster, "b", "blog", f"while :; do echo later >> {HTML}/post; sleep 0.1; done </dev/null >/dev/null 2>&1 &"
+    )
     cluster.holdfast("restore", "--layer", "blog", "--latest", "-y")
     assert run_in(cluster, "b", "blog", listing) == expected
 
@@ -179,7 +183,12 @@ def test_a_container_of_version_1_0_is_not_restarted_before_its_files_are_saved(
     start_as_before = f"""cp {unit} /root/unit; sed -i 's|"--volume=[^"]*files:[^"]*"||g' {unit}
 systemctl daemon-reload; systemctl restart app-flows; cp /root/unit {unit}; systemctl daemon-reload"""
     cluster.inside("a", "sh", "-ec", start_as_before)
-    seconds_until(lambda: run_in(cluster, "a", "flows", "rm -rf /data/own; echo precious | tee /data/old", check=False) == "precious")
+    seconds_until(
+        lambda: (
+            run_in(cluster, "a", "flows", "rm -rf /data/own; echo precious | tee /data/old", check=False)
+            == "precious"
+        )
+    )
     for command in printed_commands(cluster.holdfast("app", "restart", "--app", "flows", "-y", expect=1).stderr)[:2]:
         cluster.inside("a", "sh", "-c", command)
     cluster.inside("a", "/usr/local/lib/holdfast/app-flows-volumes", "check", "/opt/holdfast/app-flows/current")

@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
@@ -45,7 +45,7 @@ from holdfast.runner import authority, state
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.operation import Operation, Restart, plan_backup
+from holdfast.runner.operation import Operation, plan_backup
 from holdfast.runner.runs import RESULT_FILES, record_run
 from holdfast.runner.transition import read_layout
 from holdfast.views.description.move import move_plan
@@ -65,6 +65,7 @@ from holdfast.workflows.clusters import (
     without_standby,
 )
 from holdfast.workflows.measurements import estimate_move, read_run_records
+from holdfast.workflows.stopping import STOP_NOTICE, application_stopped
 
 COMMAND = "import"
 RESUME_HINT = "tables and files are replaced only when all have arrived; run the same command to continue"
@@ -164,22 +165,23 @@ def run_import(
             "\n".join((*existing_data.descriptions, "nothing was changed; --replace overwrites all of this"))
         )
     _warn_of_existing_data(existing_data, "they will be deleted")
+    has_volumes = any(is_volume(file_import.target_folders[0].folder) for file_import in file_imports)
+    if has_volumes:
+        say(STOP_NOTICE)
     confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
     # The cluster is not locked during the prompt, so check again.
     current_data = existing_data if yes else asyncio.run(_inspect_target(cluster, dump_import, file_imports))
     if len(current_data.descriptions) > len(existing_data.descriptions):
         raise RunError(f"{layer} has got data meanwhile; nothing was changed. Run the command again for details")
     with on_interrupt(RESUME_HINT), record_run(cluster.file, COMMAND, design.digest) as run:
-        if dump_import and existing_data.tables and design.spec.of_kind("backup"):
-            _back_up_database(without_standby(cluster), dump_import.database.layer)
-        result = asyncio.run(_import_dump(cluster, dump_import, replace)) if dump_import else ImportResult()
-        if existing_data.folders and design.spec.of_kind("backup"):
-            _back_up_files(without_standby(cluster), layer)
-        for file_import in file_imports:
-            asyncio.run(_import_files(cluster, file_import, result))
-        if any(is_volume(file_import.target_folders[0].folder) for file_import in file_imports):
-            # An image may hold the replaced files open or in memory.
-            show_and_perform(cluster, Operation(COMMAND, (Restart(design.member_name_for(layer)),)), yes=True)
+        with application_stopped(cluster, design.member_name_for(layer), COMMAND) if has_volumes else nullcontext():
+            if dump_import and existing_data.tables and design.spec.of_kind("backup"):
+                _back_up_database(without_standby(cluster), dump_import.database.layer)
+            result = asyncio.run(_import_dump(cluster, dump_import, replace)) if dump_import else ImportResult()
+            if existing_data.folders and design.spec.of_kind("backup"):
+                _back_up_files(without_standby(cluster), layer)
+            for file_import in file_imports:
+                asyncio.run(_import_files(cluster, file_import, result))
         _report_result(dump_import, result)
         parts = zip(
             ("dump", "files"), _total_sizes(dump_import, file_imports), (result.dump_s, result.files_s), strict=True

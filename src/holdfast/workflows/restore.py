@@ -20,7 +20,6 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.operation import (
     NO_BACKUPS,
     Operation,
-    Restart,
     plan_file_restore,
     plan_partial_restore,
     plan_restore,
@@ -33,6 +32,7 @@ from holdfast.views.terminal import say, show
 from holdfast.wire.ssh import format_ssh_command
 from holdfast.workflows.changes import confirm_changes, perform, show_and_perform
 from holdfast.workflows.clusters import address_of, find_leader_hosts
+from holdfast.workflows.stopping import STOP_NOTICE, application_stopped
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,10 +171,15 @@ def _restore_files(cluster: Cluster, options: RestoreOptions, tasks: tuple[Task,
             "add --missing to restore only the files that are gone"
         )
     release_match_steps = release_steps(cluster, component, options.target_time, options.keep_release)
-    # An image may hold the files of its volumes open or in memory, and would write the newer state back.
-    has_volumes = ApplicationOptions.of(cluster.design.spec.layers[layer]).kept_volumes
-    restarts = (Restart(component),) if has_volumes and not options.missing_only else ()
-    show_and_perform(cluster, Operation(options.command, (*tasks, *release_match_steps, *restarts)), yes)
+    operation = Operation(options.command, (*tasks, *release_match_steps))
+    if ApplicationOptions.of(cluster.design.spec.layers[layer]).kept_volumes and not options.missing_only:
+        show(step_lines(*operation.steps))
+        say(STOP_NOTICE)
+        confirm_changes(cluster, yes)
+        with application_stopped(cluster, component, options.command):
+            perform(cluster, operation, yes=True)
+    else:
+        show_and_perform(cluster, operation, yes)
     if options.missing_only:
         say("each host has listed any files it restored. A backup lacks files deleted before it was taken:")
         say("if files are still missing, use --to with a time when they existed")

@@ -1,0 +1,62 @@
+"""Keep a container stopped while a restore or an import replaces the files of its volumes.
+
+An image may hold those files open or in memory. It would mix its own writes with the new files, and SQLite would
+delete a restored write-ahead log on exit.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+
+from holdfast.model.errors import KnownError
+from holdfast.model.parts import Unit
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import UnreachableError
+from holdfast.runner.operation import Operation, Restart
+from holdfast.views.terminal import say
+from holdfast.workflows.changes import perform
+
+STOP_NOTICE = "the application is stopped on all hosts until its volumes have their new files"
+
+
+@contextmanager
+def application_stopped(cluster: Cluster, component: str, command: str) -> Iterator[None]:
+    """Stop an application on all hosts for a block, then start it and wait until it is healthy. Raises RunError.
+
+    ``command`` names the operation for the lock. If the block fails, the application is started again. After an
+    interruption it stays stopped, because a server may still be replacing files.
+    """
+    # These checks refuse a restart that would erase files.
+    asyncio.run(_run_for_units(cluster, component, command, lambda unit: unit.verify))
+    say(f"stopping {component}; after an interruption, run the same command again to start it")
+    try:
+        asyncio.run(_run_for_units(cluster, component, command, lambda unit: ("systemctl", "stop", unit.name)))
+        yield
+    except KnownError:
+        # Under another command's name, the lock is refused while a server still runs the block's task.
+        with suppress(KnownError):
+            asyncio.run(_run_for_units(cluster, component, f"restart {component}", _start_argv))
+        raise
+    perform(cluster, Operation(command, (Restart(component),)), yes=True)
+
+
+def _start_argv(unit: Unit) -> tuple[str, ...]:
+    return ("systemctl", "start", "--no-block", unit.name)
+
+
+async def _run_for_units(
+    cluster: Cluster, component: str, command: str, make_argv: Callable[[Unit], tuple[str, ...]]
+) -> None:
+    """Run a command for each running unit of a component, on all hosts together."""
+    design = cluster.design
+    async with cluster.hold_lock(command) as fleet:
+        if fleet.unreachable:
+            raise UnreachableError("; ".join(fleet.unreachable.values()) + "; see --without")
+        calls = [
+            fleet.run(member.host, make_argv(part), part.timeout_s)
+            for member in design.members_of(component)
+            for part in design.parts[member]
+            if member.host in fleet.wires
+            if isinstance(part, Unit) and part.running and make_argv(part)
+        ]
+        await asyncio.gather(*calls)
