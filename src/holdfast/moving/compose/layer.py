@@ -244,6 +244,8 @@ def _add_mount(app: Application, service: Service, mount: Mount, options: Option
         options["volumes"][mount.target] = "shared"
         if mount.is_bind:
             report.add(place, "becomes a volume: the folder's present files are not copied")
+        if mount.is_read_only:
+            report.add(place, "becomes writable: only `settings` are read-only")
 
 
 def _report_other_keys(service: Service, report: Report) -> None:

@@ -199,7 +199,8 @@ def _report_missing_addresses(
             reason = f"no variable names {target.name}. Use references such as {reference} in its settings"
             report.add(main.name, reason, is_obstacle=True)
     for name, text in environment.items():
-        if app.domain and _OWN_ADDRESS.fullmatch(name) and text and app.domain not in text:
+        is_unchanged = text and app.domain not in text and not any(target in text for target in targets.values())
+        if app.domain and _OWN_ADDRESS.fullmatch(name) and is_unchanged:
             report.add(f"{main.name}.environment.{name}", "unchanged: check whether it must name the new domain")
     for target in (service for service in project.services if service is not main):
         for name in addresses_in(environment, target):
