@@ -46,7 +46,7 @@ def point_to_service(
 ) -> dict[str, str]:
     """Return the variables that must change so that ``service`` reaches the internal service ``layer``."""
     host, port = service_reference(layer, "HOST"), service_reference(layer, "PORT")
-    changes = {}
+    changes: dict[str, str] = {}
     for name in addresses_in(environment, target):
         text = environment[name]
         # From the end, so that the earlier positions stay valid.

@@ -240,10 +240,10 @@ def _read_mounts(keys: Keys, document: Keys, variables: Variables) -> Iterator[M
     for key, default_folder in (("secrets", "/run/secrets"), ("configs", "/")):
         for entry in keys.get(key, ()):
             name = entry if isinstance(entry, str) else entry["source"]
-            target = Path(default_folder, name if isinstance(entry, str) else entry.get("target", name))
+            target = str(Path(default_folder, name if isinstance(entry, str) else entry.get("target", name)))
             definition = document[key][name] or {}
             content = definition.get("content")
             if "environment" in definition:
                 variable = definition["environment"]
                 content = f"«{variable.upper()}»" if key == "secrets" else variables.look_up(variable, {})
-            yield Mount(key, definition.get("file", ""), str(target), is_read_only=True, content=content)
+            yield Mount(key, definition.get("file", ""), target, is_read_only=True, content=content)
