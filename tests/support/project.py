@@ -37,7 +37,8 @@ SAID_OUTSIDE = {
     # An import runs the program rsync, not the component that mirrors files to a second site with it.
     *((f"src/holdfast/{path}", "rsync") for path in ("moving/transfer.py", "components/app/build.py")),
     # So do the first start and the restore of a container's volume.
-    *((f"src/holdfast/components/{path}.py", "rsync") for path in ("app/service/seeding", "restic/service/placing")),
+    *((f"src/holdfast/components/app/service/{name}.py", "rsync") for name in ("seeding", "volumes")),
+    ("src/holdfast/components/restic/service/placing.py", "rsync"),
     # What HAProxy calls the service that tells its own metrics.
     ("src/holdfast/components/haproxy/templates/haproxy.cfg.j2", "prometheus"),
 }

@@ -18,6 +18,7 @@ from typing import Any, cast
 from zoneinfo import available_timezones
 
 from holdfast.components import registry
+from holdfast.design.design import find_engine_problems
 from holdfast.design.design import weaknesses as spec_weaknesses
 from holdfast.design.errors import LocatedError, SourceError, SpecError, closest_match
 from holdfast.design.explain import Setting, list_settings
@@ -67,8 +68,12 @@ def load(path: Path, components: Components = None) -> Spec:
     spec = parse(text, str(path), _make_release_reader(path), components)
     sources = MappingProxyType(dict(_resolve_releases(path, text, spec, components)))
     read_state = partial(_read_state_file, path.parent / ".holdfast")
-    spec = with_release_records(with_vault(replace(spec, sources=sources), read_state), read_state)
-    if problems := [item for item in _check_named_files(path, spec, components) if isinstance(item, Problem)]:
+    parsed_spec = with_vault(replace(spec, sources=sources), read_state)
+    spec = with_release_records(parsed_spec, read_state)
+    problems = [item for item in _check_named_files(path, spec, components) if isinstance(item, Problem)]
+    # The defaults of version 1.0 may conflict with other layers.
+    problems += find_engine_problems(spec) if spec.layers != parsed_spec.layers else ()
+    if problems:
         raise SpecError(locate_problems(text, str(path), problems))
     return spec
 

@@ -39,3 +39,8 @@ class DataFolderOptions(Section):
         """Those of `kept_folders` that all hosts share if there is a layer of kind ``files``."""
         folders = (folder for folder in self.files if folder not in (*self.local, "."))
         return (*folders, *(path for path in self.kept_volumes if self.volumes[path] == "shared"))
+
+    @property
+    def closes_files_within_s(self) -> float:
+        """How long it may go on writing to open files in its shared folders once its site is no longer in charge."""
+        return 0.0

@@ -9,6 +9,8 @@ from holdfast.model.stored_keys import stored_keys
 FOLDER = "/run/holdfast-site"
 # At most one of these two files exists. With neither, the site's role is still unknown and the host must not serve.
 IN_CHARGE, STANDBY = f"{FOLDER}/in-charge", f"{FOLDER}/standby"
+# The modes of a shared folder's mount point. It is open only at the site in charge, once that has all files.
+FOLDER_OPEN_MODE, FOLDER_CLOSED_MODE = 0o755, 0o750
 # This file holds a `SiteView` as JSON.
 VIEW_FILE = f"{FOLDER}/view.json"
 # The current term as JSON. The file is written when a new term begins, and survives a reboot.

@@ -216,3 +216,27 @@ def test_a_settings_file_lies_in_a_folder_that_only_root_enters() -> None:
 def test_impossible_volumes_are_refused(before: str, after: str, message: str) -> None:
     with pytest.raises(SpecError, match=message):
         build_spec(TEXT.replace(before, after))
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("volumes: {/data: local}, single: true", "would find another /data on each host"),
+        ("volumes: {/var/lib/app/uploads: shared}", "would hide the files"),
+    ],
+)
+def test_volumes_that_would_lose_sight_of_files_are_refused(options: str, message: str) -> None:
+    with pytest.raises(SpecError, match=message):
+        build_spec(cluster_file(f"app: {{image: registry.example.org/git:1, {options}}}, data: {{kind: files}}"))
+
+
+def test_the_printed_command_follows_no_link_of_the_container(tmp_path: Path) -> None:
+    settings = make_settings(tmp_path, {"/data": "shared"})
+    (saved := tmp_path / "saved").mkdir()
+    (saved / "planted").touch()
+    (victim := tmp_path / "etc").mkdir()
+    contents_of(settings, "/data").mkdir()
+    (contents_of(settings, "/data") / "a").symlink_to(victim)
+    with pytest.raises(subprocess.CalledProcessError):
+        follow_instructions(HostError(volumes.describe_reuse(settings, "/data/a/b", saved)))
+    assert not list(victim.iterdir())

@@ -18,6 +18,7 @@ from holdfast.components.app.php import PHP_PACKAGES, mount_point_check, php_par
 from holdfast.components.app.recipes import interpreter_packages
 from holdfast.components.app.shared_folders import MERGE_STALL_S, shared_parts, sharing_check_command
 from holdfast.components.app.spec import (
+    WEB_STOP_S,
     AppOptions,
     app_data_dir,
     app_name,
@@ -195,7 +196,7 @@ def _web_unit_parts(context: Context) -> Iterator[Part]:
     layer, options = context.layer, AppOptions.of(context.layer)
     title = "The application" if layer.name == "app" else f"The application {layer.name}"
     # A web server may exit while its database is down. It is restarted after a short delay, because visitors wait.
-    role = UnitRole(f"{title} (by Holdfast)", stop_s=10, max_restart_delay="10s", is_web_server=True)
+    role = UnitRole(f"{title} (by Holdfast)", stop_s=WEB_STOP_S, max_restart_delay="10s", is_web_server=True)
     command = options.command or ("" if options.image else program_path(layer, "php"))
     if options.single:
         instance_role = replace(role, part_of=single_target_name(layer), is_single=True)

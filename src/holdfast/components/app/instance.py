@@ -4,15 +4,18 @@ The guard of `workers.py` starts the instance, and `service/instance.py` fences 
 unit then only prepares its host, so that a takeover is quick.
 """
 
+import shlex
 from collections.abc import Iterator, Mapping
 
 from holdfast.components.app.readings import INSTANCE_ROLE
 from holdfast.components.app.spec import AppOptions, app_name, container_id_range, port_of, program_path, web_unit
 from holdfast.model.component import Context
+from holdfast.model.folders import shared_folder_paths
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Package, Part
 from holdfast.model.probes import Reading, State
-from holdfast.model.spec import Layer
+from holdfast.model.site_state import FOLDER_OPEN_MODE
+from holdfast.model.spec import Layer, Spec
 from holdfast.model.task import Task, until_role_left
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
@@ -29,7 +32,7 @@ def permit_file(layer: Layer) -> str:
     return f"/run/{app_name(layer)}-single/permit"
 
 
-def instance_settings(layer: Layer, guard_unit: str) -> dict[str, str]:
+def instance_settings(spec: Spec, layer: Layer, guard_unit: str) -> dict[str, object]:
     """Return the guard's `InstanceSettings`."""
     return {
         "unit": web_unit(layer),
@@ -38,6 +41,7 @@ def instance_settings(layer: Layer, guard_unit: str) -> dict[str, str]:
         "fence_table": _table_name(layer, "fence"),
         "permit_file": permit_file(layer),
         "failure_file": f"/run/{app_name(layer)}-single.failed",
+        "shared_folders": sorted(shared_folder_paths(spec, layer).values()),
     }
 
 
@@ -62,6 +66,16 @@ def instance_parts(context: Context) -> Iterator[Part]:
     yield File(_fence_file(layer), fence_rules)
     drain_script = render(__package__, "drain.sh.j2", user=user, table=drain_table, port=port_of(layer))
     yield File(program_path(layer, "drain"), drain_script, mode=0o755)
+
+
+def after_folder_opens(spec: Spec, layer: Layer, command: str) -> str:
+    """Return a command line that runs ``command`` once the last files have arrived from the other site."""
+    folders = shared_folder_paths(spec, layer).values()
+    if not folders or not AppOptions.of(layer).single:
+        return command
+    mount_point = next(iter(folders)).rpartition("/")[0]
+    script = f'until [ "$(stat --format=%a {mount_point})" = {FOLDER_OPEN_MODE:o} ]; do sleep 1; done; exec "$@"'
+    return f"/bin/sh -c {shlex.quote(script)} wait {command}"
 
 
 def move_task(context: Context, guard_command: tuple[str, ...], target_host: str) -> Task:

@@ -17,6 +17,7 @@ from holdfast.model.fields import (
     ShellCommand,
     Text,
     Variable,
+    duration_seconds,
     matching,
 )
 from holdfast.model.folders import first_container_id, shared_folder_paths, volume_folders
@@ -32,6 +33,13 @@ PackageFolder = Annotated[str, matching(r"(/[A-Za-z0-9_][A-Za-z0-9_.-]*)+", "a f
 
 # The URL path that health checks request, unless the option ``health`` names another.
 DEFAULT_HEALTH_PATH = "/healthz"
+# How long the web server may take to exit after SIGTERM.
+WEB_STOP_S = 10
+# A restart waits for a running job, but only for a limited time. After that the job is stopped, and has this long to
+# exit and record its result. That is enough even on a busy host.
+JOB_STOP_S = 30
+# After a switch between sites, the former site in charge takes at most this long to signal its workers to stop.
+SWITCH_NOTICE_S = 3
 
 
 # The name of the secret that holds the password for the image's registry. The application never receives it.
@@ -241,6 +249,13 @@ class AppOptions(ResourceOptions):
     def mount_points(self) -> tuple[str, ...]:
         """The paths in a container at which a volume or a settings file is mounted."""
         return (*self.volumes, *self.settings)
+
+    @property
+    def closes_files_within_s(self) -> float:
+        """The longest time that a single instance, its workers and its jobs take to stop at a switch of sites."""
+        stop_times_s = [duration_seconds(worker.stop_within) for worker in self.workers.values()]
+        stop_times_s += [WEB_STOP_S, *((JOB_STOP_S,) if self.schedule else ())]
+        return SWITCH_NOTICE_S + max(stop_times_s) if self.single else 0.0
 
     @property
     def queues_jobs(self) -> bool:

@@ -10,13 +10,14 @@ from holdfast.components.app.containers import (
     nosymfollow_mount,
     unpack_command,
 )
-from holdfast.components.app.instance import permit_file
+from holdfast.components.app.instance import after_folder_opens, permit_file
 from holdfast.components.app.network import CONTAINER_PROGRAM, podman_run_command
 from holdfast.components.app.php import SOCKET_DIR, php_mounts
 from holdfast.components.app.recipes import DEPENDENCY_BIN_DIRS
 from holdfast.components.app.shared_folders import folder_wait_program, merge_command
 from holdfast.components.app.spec import (
     SAFE_MOUNT_ROOT,
+    SWITCH_NOTICE_S,
     AppOptions,
     app_data_dir,
     app_name,
@@ -38,8 +39,6 @@ from holdfast.model.site_state import GATE_PROGRAM, IN_CHARGE
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
 
-# After a switch between sites, the former site in charge takes at most this long to signal its workers to stop.
-SWITCH_NOTICE_S = 3
 # The sandbox applies to services and to one-off commands, because both run the application's untrusted code.
 SANDBOX = (
     "NoNewPrivileges=yes",
@@ -104,6 +103,7 @@ def render_app_unit(context: Context, name: str, command: str, role: UnitRole) -
         # `GATE_PROGRAM` delays a worker or job until its site is in charge. With ``is_single``, it also waits for
         # the other site's instance to stop. A web server needs no gate: the standby site gets no requests.
         start_delay_s = role.stop_s + SWITCH_NOTICE_S if role.is_single else 0
+        command = after_folder_opens(context.spec, layer, command)
         command = f"{GATE_PROGRAM} {start_delay_s:g} {role.stop_s:g} {command}"
     return _render(
         context,

@@ -92,12 +92,20 @@ def _find_volume_error(spec: Spec, layer: Layer, path: str, kind: str) -> tuple[
         return "only an image has volumes", "name the application's folders under `files`"
     if _KERNEL_PATH.fullmatch(path) or path == app_data_dir(layer):
         return f"every container has its own {path} already", "leave it out"
+    if path.startswith(f"{app_data_dir(layer)}/"):
+        return f"this would hide the files that {app_data_dir(layer)} has there", "use a path outside that folder"
     if path[1:] in options.files:
         return f"an export could not tell {path} from the folder {path[1:]} under `files`", "rename that folder"
     if kind == "shared" and not spec.of_kind("files"):
         return f"the shared volume {path} needs a layer of kind files", f"{sharing_remedy(spec)}; or write `local`"
     if kind == "local" and spec.sites:
         return "only shared volumes are copied to a second site", "write `shared`, or `temporary` for a cache"
+    if kind == "local" and options.single and len(layer.hosts) > 1:
+        message = f"the application moves at every release, and would find another {path} on each host"
+        return message, "write `shared`, or `temporary` for a cache; or give the layer one host"
+    if kind == "shared" and spec.sites and not options.single:
+        message = f"a container at the standby site would use {path} while the mirror replaces its files"
+        return message, "add `single: true`, which runs it only at the site in charge"
     return None
 
 
@@ -114,10 +122,6 @@ def volume_weaknesses(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]
     options = AppOptions.of(layer)
     if options.kept_volumes and not spec.of_kind("backup"):
         yield "volumes", "these volumes have no backup", "add `backup: {}` under `layers`"
-    for path, kind in options.volumes.items():
-        if kind == "local" and options.single and len(layer.hosts) > 1:
-            harm = f"each host has its own {path}: after a failover the application finds other files there, or none"
-            yield "volumes", harm, "write `shared`, or `temporary` for a cache"
     if variable := _find_sqlite_variable(options):
         harm = "an SQLite database on a shared volume is slow, and is damaged if two hosts use it"
         remedy = "use the cluster's database; if the image cannot, it needs `single: true`"

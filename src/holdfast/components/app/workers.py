@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from holdfast.components.app.instance import instance_parts, instance_settings, move_task
 from holdfast.components.app.spec import (
+    JOB_STOP_S,
     AppOptions,
     Worker,
     app_name,
@@ -29,9 +30,6 @@ from holdfast.model.task import Task
 from holdfast.model.templates import render
 from holdfast.model.terms import LockTerms
 
-# A restart waits for a running job, but only for a limited time. After that the job is stopped, and has this long to
-# exit and record its result. That is enough even on a busy host.
-JOB_STOP_S = 30
 # How long a restart may take when it has no worker to wait for.
 RESTART_S = 120
 
@@ -131,7 +129,7 @@ def _guard_parts(context: Context) -> Iterator[Part]:
         },
     }
     if is_single:
-        settings["instance"] = instance_settings(layer, guard_unit)
+        settings["instance"] = instance_settings(context.spec, layer, guard_unit)
         yield from instance_parts(context)
     yield File(settings_path, json.dumps(settings, indent=1) + "\n", unit=guard_unit, effect=Effect.RESTART)
 

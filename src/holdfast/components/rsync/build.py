@@ -16,7 +16,7 @@ from holdfast.model.folders import (
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value_mark
 from holdfast.model.programs import NODE, code_digest_file
 from holdfast.model.site_state import REPORTS_FOLDER
-from holdfast.model.spec import Host, Layer, Spec
+from holdfast.model.spec import ApplicationOptions, Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
 from holdfast.model.volumes import is_volume
@@ -85,6 +85,9 @@ def build_mirror_settings(context: Context) -> dict[str, object]:
             for folder, path in shared_folder_paths(spec, application).items()
             if is_volume(folder)
         },
+        "drain_s": max(
+            (ApplicationOptions.of(app).closes_files_within_s for app in applications_using(spec, layer)), default=0.0
+        ),
         "far": {name: spec.host(name).address for name in spec.other_site.layers[layer.name].hosts},
         "port": PORT,
         "tls": TLS,

@@ -31,6 +31,7 @@ class InstanceSettings(NamedTuple):
     - ``fence_file``, ``fence_table``: the nftables rules that cut the instance off at a deadline, and their table.
     - ``permit_file``: exists while this host holds the lock. Without it the web server's unit does not start.
     - ``failure_file``: is touched when this host gives up the lock because the web server keeps exiting.
+    - ``shared_folders``: the directories that the instance needs.
     """
 
     unit: str
@@ -39,6 +40,7 @@ class InstanceSettings(NamedTuple):
     fence_table: str
     permit_file: str
     failure_file: str
+    shared_folders: tuple[str, ...] = ()
 
 
 @stored_keys(tls_dir="tls")

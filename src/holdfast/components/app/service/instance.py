@@ -17,8 +17,8 @@ from holdfast.host.waiting import FOREVER, wait_until
 
 # The fence closes this long after the last renewal was requested, and so a second before the lease can expire.
 INSTANCE_LEASE_S, DEADLINE_S = 8, 7
-# How long the other guards leave a free lock to the chosen successor.
-SUCCESSOR_GRACE_S = 10.0
+# How long the other guards leave a free lock to the chosen successor, or to hosts whose shared folder works.
+SUCCESSOR_GRACE_S, FOLDER_TIMEOUT_S = 10.0, 2.0
 # A host gives up the lock after this many restarts of the instance in a row. It does so at most once in
 # `FAILURE_MEMORY_S`, so that an instance which fails everywhere does not keep moving.
 RESTARTS_MAX, FAILURE_MEMORY_S = 5, 600
@@ -83,12 +83,12 @@ class InstancePolicy(LockPolicy):
         self._seen_taken_at, self._deadline = time.monotonic(), 0.0
 
     def may_take(self) -> bool:
-        """Return whether the lock is free, and not reserved for another host."""
+        """Return whether the lock is free, and this host is a good choice or has waited for a better one."""
         if self._store.read("host"):
             self._seen_taken_at = time.monotonic()
             return False
         is_grace_over = time.monotonic() - self._seen_taken_at > SUCCESSOR_GRACE_S
-        return is_grace_over or read_handover(self._store).prefers(self._host)
+        return is_grace_over or (read_handover(self._store).prefers(self._host) and self._has_shared_folders())
 
     def prepare(self) -> None:
         """Clear the handover, which would otherwise delay the next failover."""
@@ -126,6 +126,10 @@ class InstancePolicy(LockPolicy):
         elif "restart" in systemctl("list-jobs", "--no-legend", self._settings.guard_unit).split():
             # A restart loads new settings, which the other hosts may not have yet.
             write_handover(self._store, Handover(self._host, self._host))
+
+    def _has_shared_folders(self) -> bool:
+        folders = self._settings.shared_folders
+        return not folders or not commands.run(("stat", "--file-system", *folders), FOLDER_TIMEOUT_S).exit_code
 
     def _move_deadline(self, renewed_at: float) -> None:
         self._deadline = renewed_at + DEADLINE_S

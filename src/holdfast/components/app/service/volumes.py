@@ -116,11 +116,15 @@ def describe_reuse(settings: VolumeSettings, path: str, copy: Path) -> str:
     if volume not in settings.folders or not path.isprintable():
         return ""
     folder = Path(settings.folders[volume])
-    target = shlex.quote(f"{folder / CONTENTS}{path.removeprefix(volume)}")
+    inner_path = shlex.quote(f"/{CONTENTS}{path.removeprefix(volume)}")
+    target = f"{folder}{inner_path}"
+    # The container may have put symlinks on the way to the target, or into it. rsync replaces the latter.
+    has_no_link = f'test "$(realpath -m {target})" = "$(realpath {folder})"{inner_path}'
     hosts = "one host only" if settings.kinds[volume] == "shared" else "each host"
     return (
         f"\nTo go on using them, run this on {hosts} before you apply again:\n"
-        f"  mkdir -p {folder.parent} && install -d -m 700 {folder} && cp -aT {copy} {target} && sync"
+        f"  mkdir -p {folder.parent} && install -d -m 700 {folder} && {has_no_link} && "
+        f"rsync -aH --numeric-ids --mkpath {copy}/ {target} && sync"
     )
 
 

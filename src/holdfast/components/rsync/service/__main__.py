@@ -18,15 +18,13 @@ from uuid import uuid4
 from holdfast.host import files, locks, records, sites
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, polls, wait_until
-from holdfast.model.site_state import Report, SiteView, Term
+from holdfast.model.site_state import FOLDER_CLOSED_MODE, FOLDER_OPEN_MODE, Report, SiteView, Term
 
 from .copying import GROUP, TICK_S, MirrorSettings, PassHistory, SuspectSourceError, mirror_folders
 from .steps import FolderState, Step, latest_generation, next_step, origin_of
 
 # These files lie at the top of the shared folder, where only root can write.
 STATE, LOCK = Path(".mirror.json"), Path(".mirror.lock")
-# The modes of the shared folder's top directory.
-OPEN, CLOSED = 0o755, 0o750
 # The wait after closing the folder or taking the lock. Other hosts cache modes and small files for a second, and
 # writes that are in progress need time to finish.
 SETTLE_S = 3.0
@@ -51,7 +49,7 @@ def set_mode(mode: int) -> None:
     if Path().stat().st_mode & 0o777 != mode:
         os.chown(".", 0, GROUP)
         Path().chmod(mode)
-        print("the folder is open" if mode == OPEN else "the folder is closed")
+        print("the folder is open" if mode == FOLDER_OPEN_MODE else "the folder is closed")
 
 
 def take_step(
@@ -77,8 +75,8 @@ def take_step(
             raise HostError("a new term began during the copy")
 
     if step is Step.CLOSE:
-        set_mode(CLOSED)
-        time.sleep(SETTLE_S)
+        set_mode(FOLDER_CLOSED_MODE)
+        time.sleep(SETTLE_S + (settings.drain_s if state.is_open else 0))
         return replace(state, term=term.number, is_open=False, is_following=False)
     started_at = time.time()
     if sources:
@@ -116,7 +114,7 @@ def find_due_step(
     remote_reports = view.reports(settings.layer, settings.remote_hosts)
     step, sources = next_step(settings.site, view.term, state, remote_reports)
     if step is not Step.CLOSE:
-        set_mode(OPEN if state.is_open else CLOSED)
+        set_mode(FOLDER_OPEN_MODE if state.is_open else FOLDER_CLOSED_MODE)
     if step is Step.WAIT and state.is_copied(remote_reports.values()):
         lost_term, pass_count = state.generation
         # A full disk must not stop the reports.

@@ -73,6 +73,7 @@ class MirrorSettings:
     - ``tls_options``: socat's options for the certificates.
     - ``local_copy``: a directory on this host's disk with the same files as ``root``.
     - ``first_ids``: maps the folder of each container's volume to the first of the container's user and group IDs.
+    - ``drain_s``: how long applications may go on writing to open files after the folder has been closed.
     """
 
     site: str
@@ -85,6 +86,7 @@ class MirrorSettings:
     tls_options: str
     local_copy: str
     first_ids: Mapping[str, int] = field(default_factory=dict)
+    drain_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
