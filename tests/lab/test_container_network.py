@@ -226,16 +226,17 @@ def test_the_route_follows_health(cluster: LabCluster) -> None:
 
 
 def test_the_route_follows_a_single_instance(cluster: LabCluster, measured: Measured) -> None:
-    greet = f"(echo hi; sleep 0.3) | nc 127.0.0.1 {ports(cluster, 'echo')[1]}"
-    loop = f"until rm /stop 2>/dev/null; do {greet} | grep hi || echo failed; done"
-    argv = cluster.lab.shell_argv("b", ("podman", "exec", "app-blog", "sh", "-c", loop))
+    # Unlike nc, this client does not half-close a connection that is being held.
+    greet = f"exec 3<>/dev/tcp/127.0.0.1/{ports(cluster, 'echo')[1]} && echo hi >&3 && head -n 1 <&3 | grep hi"
+    loop = f"until rm /run/stop 2>/dev/null; do ({greet}) || echo failed; sleep 0.02; done"
+    argv = cluster.lab.shell_argv("b", ("bash", "-c", loop))
     first_host = cluster.leader("echo")
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as client:
         try:
             cluster.holdfast("switchover", "--layer", "echo", "-y")
             assert cluster.leader("echo") != first_host
         finally:
-            in_container(cluster, "app-blog", "touch /stop")
+            cluster.inside("b", "touch", "/run/stop")
         answers = client.communicate()[0].splitlines()
     measured("connections during the move of a single service", len(answers))
     assert set(answers) == {"hi"}

@@ -149,6 +149,15 @@ def test_a_service_needs_neither_edge_nor_http() -> None:
     assert reading_of(probe, {}).state is State.UNKNOWN
 
 
+def test_a_single_service_without_http_is_waited_for_and_probed() -> None:
+    design = build_design(text_of(CLIENT, SEARCH.replace("port", "health: tcp, single: true, port")))
+    assert "retries 120\n" in files(design, "haproxy")[CONFIG]
+    (probe,) = design.components["search"].probes(design.contexts[Member("search", "b")])
+    holder = {"guard": "active", "host": "b", "here": True, "units": [], "jobs": {}}
+    assert reading_of(probe, holder | {"health": {"connected": True}}).state is State.OK
+    assert reading_of(probe, holder | {"health": {"error": "nothing listens on port 8123"}}).state is State.DOWN
+
+
 def test_services_may_use_each_other() -> None:
     index = "index: {kind: app, image: 'index:1', clients: [search]}"
     design = build_design(text_of(CLIENT, SEARCH.replace("[app]", "[app, index]"), index))

@@ -1,7 +1,7 @@
 """Interpret the answers of the application's probes."""
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 from urllib.parse import urlsplit
@@ -115,8 +115,8 @@ def read_instance(answer: Answer, web_probe: str, **arguments: str) -> Reading:
     if not answer["here"]:
         warning = f"the instance kept exiting on this host, and has moved to {answer['host']}"
         return Reading(State.OK, role="standby", warnings={Code.INSTANCE_MOVED: warning} if answer["gave_up"] else {})
-    read_response = {"health": read_health, "page": read_page}[web_probe]
-    web_server = read_response(answer["health"], **arguments) if "health" in answer else Reading(State.OK)
+    readers: dict[str, Callable[..., Reading]] = {"health": read_health, "page": read_page, "port": read_connection}
+    web_server = readers[web_probe](answer["health"], **arguments) if "health" in answer else Reading(State.OK)
     return replace(merge_readings((web_server, _read_lock_holder(answer))), role=INSTANCE_ROLE)
 
 
