@@ -241,12 +241,18 @@ def find_connection_causes(
         for listener in find_listening_members(design, connection):
             is_server_or_peer = listener in servers or listener.component == member.component
             affects_member = listener == member or (connection.source == member.host and is_server_or_peer)
-            # A service that is down refuses connections too; that is not a blocked port.
-            if affects_member and (not connection.refused or readings[listener].state is State.OK):
+            if affects_member and (not connection.refused or _should_listen(design, listener, readings[listener])):
                 relevant_connections.append(connection)
     hosts = _format_list(sorted({connection.target for connection in relevant_connections}))
     remedy = f"a firewall rule or the network blocks the connection: nft list ruleset on {hosts} shows the rules"
     return tuple(Finding(sentence, remedy=remedy) for sentence in describe_blocked_connections(relevant_connections))
+
+
+def _should_listen(design: Design, member: Member, reading: Reading) -> bool:
+    """Return False if a member itself refuses connections: it is down, or a standby of a single instance."""
+    component = design.components[member.component]
+    is_standby = component.kind == "app" and component.leading.roles and reading.role not in component.leading.roles
+    return reading.state is State.OK and not is_standby
 
 
 def find_listening_members(design: Design, connection: BlockedConnection) -> tuple[Member, ...]:

@@ -102,7 +102,7 @@ def _set_siblings(
     prefix = _ADDRESS_NAME.sub("", address_name)
     if prefix == address_name:
         prefix += "_"
-    changes = {}
+    changes: dict[str, str] = {}
     for part, reference in references.items():
         pattern = re.compile(f"(?i){re.escape(prefix)}(HOST_|URL_|DB_?)?({LOGIN_PARTS[part]})(_FILE)?")
         names = list(filter(pattern.fullmatch, environment))
