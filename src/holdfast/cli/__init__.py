@@ -9,7 +9,6 @@ from typing import Annotated
 import typer
 
 from holdfast import __version__
-from holdfast.cli.dataclass_cache import cached_dataclass_methods
 from holdfast.cli.dispatch import VerbGroup
 from holdfast.cli.ownership import files_owned_by_user
 
@@ -49,5 +48,5 @@ def main() -> None:
     for stream in (sys.stdout, sys.stderr):
         # Print a question mark, not a traceback, for characters that the terminal cannot encode.
         stream.reconfigure(errors="replace")  # type: ignore[union-attr]
-    with files_owned_by_user(), cached_dataclass_methods():
+    with files_owned_by_user():
         app()
