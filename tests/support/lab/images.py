@@ -41,26 +41,38 @@ def import_base(cluster: LabCluster, host: str, name: str) -> None:
 
 
 @contextmanager
-def registry(cluster: LabCluster, address: str, folder: Path) -> Iterator[str]:
-    """Run a registry on this computer that all hosts of a cluster trust; yields its name."""
+def registry(cluster: LabCluster, address: str, folder: Path, public_storage: Path | None = None) -> Iterator[str]:
+    """Run a registry on this computer that all hosts of a cluster trust; yields its name.
+
+    It starts empty and wants a password, unless it serves the images in ``public_storage``.
+    """
     certificate, key = self_signed(address, folder)
     name = f"{address}:{PORT}"
     (folder / "users").write_text(f"{LOGIN}\n")
-    (folder / "registry.yml").write_text(
-        f"version: 0.1\n"
-        f"storage: {{filesystem: {{rootdirectory: {folder}/images}}}}\n"
-        f"http: {{addr: '{name}', tls: {{certificate: {certificate}, key: {key}}}}}\n"
-        f"auth: {{htpasswd: {{realm: trial, path: {folder}/users}}}}\n"
-    )
     trusted = f"/etc/containers/certs.d/{name}"
     for host in cluster.hosts:
         cluster.inside(host, "mkdir", "--parents", trusted)
         cluster.inside(host, "tee", f"{trusted}/ca.crt", stdin=certificate.read_text())
+    tls = f"tls: {{certificate: {certificate}, key: {key}}}"
+    login = "" if public_storage else f"auth: {{htpasswd: {{realm: trial, path: {folder}/users}}}}"
+    with serving(folder, public_storage or folder / "images", name, tls, login):
+        yield name
+
+
+@contextmanager
+def serving(folder: Path, storage: Path, name: str, tls: str = "", login: str = "") -> Iterator[None]:
+    """Run a registry at ``name`` (ADDRESS:PORT). ``tls`` and ``login`` are parts of its settings file."""
+    (folder / "registry.yml").write_text(
+        f"version: 0.1\n"
+        f"storage: {{filesystem: {{rootdirectory: {storage}}}}}\n"
+        f"http: {{addr: '{name}', {tls}}}\n"
+        f"{login}\n"
+    )
     nowhere = subprocess.DEVNULL
     argv = ("docker-registry", "serve", str(folder / "registry.yml"))
     with subprocess.Popen(argv, stdout=nowhere, stderr=nowhere) as run:
         try:
-            yield name
+            yield
         finally:
             run.kill()
 

@@ -112,7 +112,7 @@ def image_check_unit_file() -> File:
 def container_command(context: Context, name: str, command: str, *, is_web_server: bool) -> str:
     """Return the command line that runs ``command`` ("" for the image's default) in a container called ``name``."""
     directory = current_release(context.layer)
-    # Podman forwards the output from pipes. With the driver passthrough, the container would get the journal's socket,
+    # Podman forwards the output from pipes. With passthrough, the container would get the journal's socket,
     # which cannot be opened as /dev/stderr, and the images of Apache, nginx and PHP would not start.
     arguments = (f"--name={name}", "--replace", "--log-driver=none", f"oci:{directory}", *shlex.split(command))
     run_command = podman_run_command(context, is_web_server=is_web_server)

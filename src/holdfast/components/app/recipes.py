@@ -19,7 +19,10 @@ from holdfast.model.spec import Layer
 DEPENDENCY_BIN_DIRS = (".venv/bin", "node_modules/.bin")
 # The major and minor version of Node in Debian 13.
 NODE_VERSION = (20, 19)
-NODE_REMEDY = "run it in an `image` with a newer Node, or lower `engines.node` if this one is enough"
+NODE_REMEDY = (
+    "run it in an `image` with a newer Node (docs/how-to/containers.md#a-newer-node), "
+    "or lower `engines.node` if this one is enough"
+)
 # Returns the text of a file in the source directory, or "" if it does not exist.
 FileReader = Callable[[str], str]
 # Lines of a requirements file that include another one.
