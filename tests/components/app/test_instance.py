@@ -109,6 +109,11 @@ def test_the_successor_goes_first_but_cannot_block_the_others(
     assert all(policy.may_take() for policy in policies.values())
 
 
+def test_nobody_starts_at_once_after_the_dcs_has_lost_its_data(tmp_path: Path) -> None:
+    assert not make_policy("a", Notes(), tmp_path).may_take()
+    assert instance.SUCCESSOR_GRACE_S > instance.DEADLINE_S
+
+
 def test_a_late_renewal_does_not_open_the_fence_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     deadlines: list[int] = []
     monkeypatch.setattr("holdfast.host.commands.output", lambda argv, _: deadlines.append(int(argv[2][9:])))

@@ -7,6 +7,7 @@ of the instance and of the shared folder's client, whether or not any process ge
 """
 
 import time
+from math import inf
 from pathlib import Path
 from typing import NamedTuple
 
@@ -79,16 +80,21 @@ class InstancePolicy(LockPolicy):
         super().__init__(store)
         self._host, self._settings = host, settings
         self._previous_host, self._is_giving_up = "", False
-        # Monotonic times: when the lock was last seen taken, and when the fence closes.
-        self._seen_taken_at, self._deadline = time.monotonic(), 0.0
+        # Monotonic times: since when the lock has been seen free, and when the fence closes.
+        self._free_since, self._deadline = inf, 0.0
 
     def may_take(self) -> bool:
         """Return whether the lock is free, and this host is a good choice or has waited for a better one."""
         if self._store.read("host"):
-            self._seen_taken_at = time.monotonic()
+            self._free_since = inf
             return False
-        is_grace_over = time.monotonic() - self._seen_taken_at > SUCCESSOR_GRACE_S
-        return is_grace_over or (read_handover(self._store).prefers(self._host) and self._has_shared_folders())
+        self._free_since = min(self._free_since, time.monotonic())
+        if time.monotonic() - self._free_since >= SUCCESSOR_GRACE_S:
+            return True
+        # Every holder leaves this note. Without it the dcs may have lost its data, and the old instance may still run.
+        if not self._store.read(HANDOVER_NOTE):
+            return False
+        return read_handover(self._store).prefers(self._host) and self._has_shared_folders()
 
     def prepare(self) -> None:
         """Clear the handover, which would otherwise delay the next failover."""
@@ -116,7 +122,7 @@ class InstancePolicy(LockPolicy):
         """Remove the fence, so that the host's other applications can use the shared folder again."""
         Path(self._settings.permit_file).unlink(missing_ok=True)
         commands.run(("nft", "delete", "table", "inet", self._settings.fence_table), FOREVER)
-        self._seen_taken_at = time.monotonic()
+        self._free_since = inf
 
     def choose_successor(self) -> None:
         """Return a failing instance to the host that it came from, and keep one that is only being restarted."""
