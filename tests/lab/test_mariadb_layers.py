@@ -3,6 +3,7 @@
 The break-in is imitated: root grants an application all privileges, and runs commands as the server's user.
 """
 
+import gzip
 import secrets
 import time
 from collections.abc import Iterator
@@ -16,6 +17,7 @@ from holdfast.components.galera.service.layer_names import GaleraNames
 from holdfast.components.haproxy.build import ports_of as router_ports_of
 from holdfast.components.restic.build import database_endpoint
 from holdfast.model.backup import STATE_FOLDER
+from holdfast.moving.export import DUMP_FILE
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.engines import only
 from tests.support.lab.hosting import as_user, readable, sql
@@ -180,7 +182,10 @@ def test_commands_act_on_one_layer(layers: LabCluster, tmp_path: Path) -> None:
     assert (layers.leader("shopdb"), layers.leader("blogdb")) == (shop_leader, target)
     for app, mark in MARKS.items():
         layers.holdfast("app", "export", str(tmp_path / app), "--app", app)
-        assert any(mark in path.read_text() for path in (tmp_path / app).iterdir())
+        assert mark.encode() in gzip.decompress((tmp_path / app / DUMP_FILE).read_bytes())
+    assert sql(layers, "DELETE FROM pages", "app-blog") == ""
+    layers.holdfast("app", "import", str(tmp_path / "blog" / DUMP_FILE), "--app", "blog", "--replace", "-y")
+    assert pages(layers, "blog") == [MARKS["blog"]]
 
 
 def test_the_first_layer_goes_without_a_restart_of_the_second(layers: LabCluster) -> None:
