@@ -91,7 +91,7 @@ class InstancePolicy(LockPolicy):
         self._free_since = min(self._free_since, time.monotonic())
         if time.monotonic() - self._free_since >= SUCCESSOR_GRACE_S:
             return True
-        # Every holder leaves this note. Without it the dcs may have lost its data, and the old instance may still run.
+        # Every holder leaves this note. Without it the dcs may have lost its data while an instance still runs.
         if not self._store.read(HANDOVER_NOTE):
             return False
         return read_handover(self._store).prefers(self._host) and self._has_shared_folders()
