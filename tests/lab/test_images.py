@@ -252,6 +252,8 @@ def test_each_gets_its_data_back_from_the_backups(office: LabCluster, measured: 
     for layer in ("database", "mariadb", *(product.layer for product in users.products)):
         run(office, measured, "restore", "--layer", layer, "--to", target)
     office.ready(RECOVERY_TIMEOUT_S)
+    # The login for the deletions is younger than the target, so WordPress no longer knows it.
+    users = Users(office)
     users.each(users.verify)
 
 

@@ -140,7 +140,7 @@ class WordPress(Product):
 
     @cached_property
     def _nonce(self) -> str:
-        """Log in, and return the token for the API. The login has to outlast every restart."""
+        """Log in, and return the token for the API."""
         target = "/wp-admin/admin-ajax.php?action=rest-nonce"
         nonce = self._submit("/wp-login.php", log=USER, pwd=PASSWORD, redirect_to=target).decode()
         assert nonce.isalnum(), nonce
