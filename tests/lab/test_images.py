@@ -312,7 +312,7 @@ def test_a_project_runs_on_node_24_and_follows_its_cache_without_tls(office: Lab
     assert first["node"].startswith("v24.")
     endpoint = office.holdfast("app", "run", "--app", "app", "--", "bash", "-c", 'echo "${CACHE_URL##*@}"').stdout
     address, port = endpoint.strip().removesuffix("/0").split(":")
-    connect = ("bash", "-c", f"{reaches(address, int(port))} && echo reached || echo refused")
+    connect = ("bash", "-c", f"{reaches(address, int(port))} 2>/dev/null && echo reached || echo refused")
     for layer, outcome in (("app", "reached"), ("flows", "refused")):
         assert office.holdfast("app", "run", "--app", layer, "--", *connect).stdout.strip() == outcome
     primary = office.leader("valkey")
