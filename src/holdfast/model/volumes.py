@@ -56,3 +56,14 @@ def find_enclosing(path: str, volumes: Iterable[str]) -> str:
 def paths_inside(volume: str, mount_points: Iterable[str]) -> tuple[str, ...]:
     """Return those of ``mount_points`` that lie below a volume, relative to it."""
     return tuple(path.removeprefix(f"{volume}/") for path in mount_points if path.startswith(f"{volume}/"))
+
+
+def id_map_options(first_id: int) -> tuple[str, ...]:
+    """Return podman's options that map a container's users and groups to the host's IDs from ``first_id`` on."""
+    return tuple(f"--{kind}=0:{first_id}:{IDS_PER_APP}" for kind in ("uidmap", "gidmap"))
+
+
+def unpack_options(first_id: int) -> tuple[str, ...]:
+    """Return the options of `podman create` for a container that only unpacks its image, and never runs."""
+    options = ("--quiet", "--replace", "--network=none", "--image-volume=ignore", "--entrypoint=/none")
+    return (*options, *id_map_options(first_id))

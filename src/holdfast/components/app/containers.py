@@ -25,7 +25,7 @@ from holdfast.model.parts import File
 from holdfast.model.recipe import BUILD_RUNTIME_DIR, Recipe
 from holdfast.model.spec import Layer
 from holdfast.model.templates import render
-from holdfast.model.volumes import IDS_PER_APP
+from holdfast.model.volumes import IDS_PER_APP, id_map_options, unpack_options
 
 CONTAINER_PACKAGES = ("catatonit", "podman")
 PODMAN = "/usr/bin/podman --events-backend=none"
@@ -125,8 +125,7 @@ def unpack_command(layer: Layer) -> str:
     It creates a container that never runs. That container also keeps the image from being pruned.
     """
     first_id, _ = container_id_range(layer)
-    id_maps = " ".join(f"--{kind}=0:{first_id}:{IDS_PER_APP}" for kind in ("uidmap", "gidmap"))
-    options = f"--quiet --replace --network=none --image-volume=ignore --entrypoint=/none {id_maps}"
+    options = " ".join(unpack_options(first_id))
     return f"{PODMAN} create {options} --name={app_name(layer)} oci:{current_release(layer)}"
 
 
@@ -157,7 +156,7 @@ def container_options(context: Context) -> Iterator[str]:
     # The processes stay in the unit's cgroup, so limiting, freezing or stopping the unit applies to them.
     yield from ("--rm", "--quiet", "--init", "--cgroups=disabled")
     first_id, _ = container_id_range(context.layer)
-    yield from (f"--{kind}=0:{first_id}:{IDS_PER_APP}" for kind in ("uidmap", "gidmap"))
+    yield from id_map_options(first_id)
     # These capabilities suffice for images that start as root, prepare their files and then switch to another user.
     yield from ("--cap-drop=all", f"--cap-add={','.join(CAPABILITIES)}", "--security-opt=no-new-privileges")
     yield from (f"--volume={data_dir}:{data_dir}", f"--volume={CA_FILE}:{CA_FILE}:ro")

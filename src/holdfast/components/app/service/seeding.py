@@ -14,7 +14,7 @@ from holdfast.host import commands, files, locks
 from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import HostError
 from holdfast.host.waiting import FOREVER, wait_until
-from holdfast.model.volumes import CONTENTS, IDS_PER_APP, VolumeSettings, paths_inside
+from holdfast.model.volumes import CONTENTS, IDS_PER_APP, VolumeSettings, paths_inside, unpack_options
 
 PODMAN = ("podman", "--events-backend=none")
 MOUNT_TIMEOUT_S = 60.0
@@ -67,8 +67,7 @@ def prepare_volumes(settings: VolumeSettings, image: Path) -> None:
 def mount_image(settings: VolumeSettings, image: Path) -> Iterator[Path]:
     """Yield the root of an image, in which files have the owners that they have for the application's containers."""
     name = f"{settings.container}.seed"
-    id_maps = (f"--{kind}=0:{settings.first_id}:{IDS_PER_APP}" for kind in ("uidmap", "gidmap"))
-    options = ("--quiet", "--replace", "--network=none", "--image-volume=ignore", "--entrypoint=/none", *id_maps)
+    options = unpack_options(settings.first_id)
     try:
         commands.output((*PODMAN, "create", *options, f"--name={name}", f"oci:{image}"), DATA_STALL)
         yield Path(commands.output((*PODMAN, "mount", name), DATA_STALL).strip())
