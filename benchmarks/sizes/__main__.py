@@ -16,7 +16,7 @@ from pathlib import Path
 
 from benchmarks import page
 from benchmarks.plan import ROOT, CommandError, say
-from benchmarks.sizes import databases, files, limits, page_cache, report, results, uploads
+from benchmarks.sizes import databases, files, page_cache, report, results, uploads
 from benchmarks.sizes.cluster import Operations
 from benchmarks.sizes.results import Result
 from holdfast.lab.lab import lab_obstacle
@@ -87,11 +87,10 @@ def main() -> int:
     """Measure or report. Returns 1 if an operation has failed."""
     options = parse_arguments()
     if options.report or options.page:
-        saved = results.load(options.results)
-        for title, text in ((report.TITLE, report.render(saved)), (limits.TITLE, limits.render(saved))):
-            sys.stdout.write(f"{text}\n")
-            if options.page:
-                page.write(title, text)
+        text = report.render(results.load(options.results))
+        sys.stdout.write(f"{text}\n")
+        if options.page:
+            page.write(report.TITLE, text)
         return 0
     if reason := lab_obstacle():
         sys.exit(reason)

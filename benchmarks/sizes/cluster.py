@@ -11,7 +11,6 @@ from typing import Any
 
 from benchmarks.backup import took
 from benchmarks.plan import HOLDFAST, CommandError, machines_for, run, status_of
-from benchmarks.sizes.limits import peak_unit_usage
 from benchmarks.sizes.observers import peak_memory, write_gap
 from benchmarks.sizes.results import Result
 from holdfast.lab.processes import machine_directory
@@ -125,7 +124,7 @@ class DataCluster(ABC):
         leader, self._output = self.leader(), ""
         with write_gap(result, self.lab.shell_argv(STEADY_HOST, self.customer())):
             try:
-                with peak_memory(result), peak_unit_usage(result):
+                with peak_memory(result):
                     yield
             finally:
                 result.output = self._output

@@ -1,18 +1,8 @@
 """The result of one operation, and the JSON Lines file that collects the results of several runs."""
 
 import json
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import TypedDict
-
-
-class UnitPeak(TypedDict):
-    """The most that a unit used on any host, and its limits as its unit file has them ("" for none)."""
-
-    memory_mb: float
-    tasks: int
-    memory_max: str
-    tasks_max: str
 
 
 @dataclass(slots=True)
@@ -22,7 +12,6 @@ class Result:
     ``recovery_s``: from the end of the operation until the cluster was healthy. ``operator_mb`` and ``server_mb``:
     the peak resident memory of the operator's command, and of the largest of our Python programs on a server.
     ``plain_s``: the time of ``plain_tool``. ``output``: the end of what our last command printed.
-    ``units``: by name, the units that have a memory limit.
     """
 
     part: str
@@ -39,7 +28,6 @@ class Result:
     data: str = ""
     error: str = ""
     output: str = ""
-    units: dict[str, UnitPeak] = field(default_factory=dict)
 
     def summary(self) -> str:
         """Return the figures in one line, and the error below it."""
@@ -47,7 +35,7 @@ class Result:
         figures = (
             f"{name}={round(value, 2) if isinstance(value, float) else value}"
             for name, value in fields.items()
-            if name not in ("part", "operation", "scale", "error", "output", "units")
+            if name not in ("part", "operation", "scale", "error", "output")
         )
         failure = f"\nFAILED: {self.error}" if self.error else ""
         return f"{self.part} {self.operation} at {self.scale:g}: {' '.join(figures)}{failure}"
