@@ -40,6 +40,9 @@ IDLE_S, BUSY_S, FAULT_S = 30, 10, 5
 SYSBENCH = ("sysbench", "--table-size=50000", "--rand-type=uniform", "--threads=8", f"--time={BUSY_S}")
 FILES = ("glusterd", "holdfast-files", "holdfast-files-relay@*")
 KILL, POWER, SWITCHOVER = "the leading server's process is killed", "its host loses power", "switchover"
+# etcd must elect a leader of its own before the failover can begin, so these power cuts get a row of their own.
+POWER_WITH_ETCD = "the same, while that host also leads etcd"
+ETCD_STATUS = ". /etc/profile.d/holdfast-etcd.sh; etcdctl endpoint status -w json"
 # A row of the table, its column, and one value.
 Figures = Iterator[tuple[str, str, float]]
 
@@ -85,6 +88,11 @@ class Bench:
         own = (each for each in healthy(self.folder)["members"] if each["component"] == engine.component)
         return next(str(each["host"]) for each in own if each["role"] in LEADING_ROLES)
 
+    def _leads_etcd(self, host: str) -> bool:
+        argv = self.lab.shell_argv(host, ("sh", "-c", ETCD_STATUS))
+        status = json.loads(run(argv, self.folder).stdout)[0]["Status"]
+        return bool(status["leader"] == status["header"]["member_id"])
+
     def idle(self) -> Figures:
         """Measure what runs while nobody asks anything."""
         groups = {each.title: each.units for each in ENGINES} | {"shared files": FILES}
@@ -116,6 +124,8 @@ class Bench:
             client.stdout.readline()
             time.sleep(1)
             if fault == POWER:
+                if "etcd" in engine.units and self._leads_etcd(leader):
+                    fault = POWER_WITH_ETCD
                 self.lab.power_off(leader)
             elif fault == KILL:
                 run(self.lab.shell_argv(leader, ("pkill", "-KILL", "--oldest", "-x", engine.process)), self.folder)

@@ -4,7 +4,7 @@ Every run is a whole drill with its evidence and its checker. A run whose drill 
 Only a run during which strangers took the computer's processors away is made again, unless it lost something.
 The variants are the same cluster with other timings: without the watch over the leader's host, and the timings that
 Patroni and Pigsty (its preset ``fast``) come with. What else those projects do differently is not in them.
-All of it takes two hours and more: ``--keep FILE`` adds each row to a file, and what is there is not run again.
+A run takes about 75 minutes. ``--keep FILE`` adds each row to a file, whose rows are not measured again.
 """
 
 import argparse
@@ -14,6 +14,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
+from itertools import product
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -26,28 +27,29 @@ from holdfast.lab.lab import lab_obstacle
 # Drill → what fails, in words, and the clients whose longest gap is shown.
 DRILLS = {
     "leader-power-off": ("power cut of the database leader's server", "orders"),
-    "leader-isolated": ("that server is cut off from everybody", "orders"),
-    "leader-freeze": ("that server stands still, then goes on", "orders"),
+    "both-leaders-power-off": ("the same, just after that server became etcd's leader", "orders"),
+    "leader-isolated": ("the leader's server is cut off from everybody", "orders"),
+    "leader-freeze": ("the leader's server freezes, then resumes", "orders"),
     "leader-crash": ("the leader's PostgreSQL is killed", "orders"),
     "switchover": ("planned switchover of the database", "orders"),
     "vip-holder-power-off": ("power cut of the floating address's server", "pages"),
     "cache-primary-power-off": ("power cut of the cache primary's server", "cache writes"),
 }
-# For these the timings matter, so they are what variants are measured with.
-COMPARED = ("leader-power-off", "leader-isolated", "leader-freeze", "leader-crash", "switchover")
+# The drill by which the variants are compared. Holdfast as it is runs it twice as often as other drills.
+HEADLINE = "leader-power-off"
 # What the loss of the floating address' holder costs, and not that of the database's leader on the same host.
 APART = "vip-holder-power-off"
 CLIENTS = {"orders": "write order", "sql": "sql write", "pages": "read page", "cache writes": "cache write"}
 TITLE = "What a failure costs customers"
 MEANING = """\
-Three lab machines with everything on each of them, as in the example file. Every run is a whole drill: the failure
-under load, then all acknowledged writes are read back. *Gap*: the longest time between two successful requests of
-one kind, in seconds. *Broken*: the drill found a violation, or missed a promised time. *Unknown*: no leader
-changed, so there was nothing to judge. *Taken*: the largest share of the processors that other users of the
-computer took.
-
-The first table is Holdfast as it is. The others are the same cluster without `early_failover`, also with the
-timings that Patroni and Pigsty (its preset *fast*) come with."""
+`python -m benchmarks.failover`: three lab machines, each with edge, shop, database and cache. A run is a whole drill:
+the failure under load, then a check of all acknowledged writes. *Gap*: the longest time between two successful
+requests of one kind, in seconds. *Broken*: the drill found a violation, or missed a promised time. *Taken*: the
+largest share of the processors that other users of the computer took."""
+COMPARISON = """\
+The first of these failures, in the same run and on the same cluster, without `early_failover`. The last two rows have
+the default timings of Patroni, and those of Pigsty's preset *fast*. Nothing else was taken from these projects."""
+COLUMNS = ("median gap", "worst gap", "writes lost", "drills", "taken", "measured")
 MACHINES = 3
 # For how long all runs together wait for processors (s), and how often a run without them is made again.
 REST_S, AGAIN = 3600.0, 2
@@ -63,15 +65,16 @@ class Variant:
     settings: Mapping[str, int] = field(default_factory=dict)
 
 
+DEFAULT_VARIANT = "as it is"
 VARIANTS = {
-    "as it is": Variant(watch=True),
-    "without early_failover": Variant(watch=False),
+    DEFAULT_VARIANT: Variant(watch=True),
+    "Holdfast's": Variant(watch=False),
     # https://patroni.readthedocs.io, dynamic configuration: ttl, loop_wait, retry_timeout, primary_start_timeout.
-    "patroni's defaults": Variant(
+    "Patroni's": Variant(
         watch=False, settings={"ttl": 30, "loop_wait": 10, "retry_timeout": 10, "primary_start_timeout": 300}
     ),
     # https://pigsty.io, high availability, preset "fast" of 2026-11.
-    "pigsty fast": Variant(
+    "Pigsty's": Variant(
         watch=False, settings={"ttl": 20, "loop_wait": 5, "retry_timeout": 5, "primary_start_timeout": 15}
     ),
 }
@@ -201,19 +204,14 @@ def keep_row(row: Row, keep: Path | None) -> None:
             file.write(f"{json.dumps(asdict(row))}\n")
 
 
-def table(rows: Sequence[Row]) -> str:
-    """Return rows as a table: median and worst of the longest gaps, and what was lost."""
-    head = ("failure", "clients", "median gap", "worst gap", "writes lost", "drills", "taken", "measured")
-    return page.table(head, map(_cells, rows))
-
-
 def _cells(row: Row) -> tuple[str, ...]:
-    failure, clients = DRILLS.get(row.drill, (row.drill, "orders"))
+    """Return the cells of a row under `COLUMNS`."""
+    _, clients = DRILLS[row.drill]
     gaps = row.gaps_s[clients]
     shown = (seconds(median(gaps)), seconds(max(gaps))) if gaps else ("-", "-")
     lost = f"{row.lost} of {row.acknowledged:,}"
-    words = ", ".join(f"{row.verdicts.count(word)} {word}" for word in sorted(set(row.verdicts)))
-    return (failure, clients, *shown, lost, words, f"{max(row.taken):.0%}", row.ended)
+    verdicts = ", ".join(f"{row.verdicts.count(verdict)} {verdict}" for verdict in sorted(set(row.verdicts)))
+    return (*shown, lost, verdicts, f"{max(row.taken):.0%}", row.ended)
 
 
 def seconds(gap_s: float) -> str:
@@ -222,19 +220,23 @@ def seconds(gap_s: float) -> str:
 
 
 def section(rows: Sequence[Row]) -> str:
-    """Return the section of the page: a table for each variant."""
-    parts = [MEANING]
-    for name in dict.fromkeys(row.variant for row in rows):
-        parts += [f"### {name.capitalize()}", table([row for row in rows if row.variant == name])]
+    """Return the section of the page: a table of the failures, and one of the other timings."""
+    failures = [(*DRILLS[row.drill], *_cells(row)) for row in rows if row.variant == DEFAULT_VARIANT]
+    timings = [(row.variant, *_cells(row)) for row in rows if row.variant != DEFAULT_VARIANT]
+    parts = [MEANING, page.table(("failure", "clients", *COLUMNS), failures)]
+    if timings:
+        parts += [COMPARISON, page.table(("timings", *COLUMNS), timings)]
     return "\n\n".join(parts)
 
 
-def wanted(drills: Sequence[str], variants: Sequence[str], there: Sequence[Row]) -> dict[str, list[str]]:
-    """Return the drills to run by variant: only those that the timings matter for in more than the first."""
-    known = {(row.variant, row.drill) for row in there}
-    pairs = [(name, each) for name in variants for each in drills if name == variants[0] or each in COMPARED]
-    missing = [pair for pair in pairs if pair not in known]
-    return {name: [each for variant, each in missing if variant == name] for name, _ in missing}
+def wanted(drills: Sequence[str], variants: Sequence[str], measured: Sequence[Row]) -> dict[str, list[str]]:
+    """Return the drills that are still to run, by variant. Only the default variant runs others than `HEADLINE`."""
+    known = {(row.variant, row.drill) for row in measured}
+    missing: dict[str, list[str]] = {}
+    for variant, drill in product(variants, drills):
+        if (variant == DEFAULT_VARIANT or drill == HEADLINE) and (variant, drill) not in known:
+            missing.setdefault(variant, []).append(drill)
+    return missing
 
 
 def measure(todo: Mapping[str, Sequence[str]], runs: int, folder: Path, rows: list[Row], keep: Path | None) -> None:
@@ -244,21 +246,21 @@ def measure(todo: Mapping[str, Sequence[str]], runs: int, folder: Path, rows: li
         make_variant(VARIANTS[name], folder)
         for drill in drills:
             records = []
-            for seed in range(runs):
+            for seed in range(2 * runs if (name, drill) == (DEFAULT_VARIANT, HEADLINE) else runs):
                 record, taken = run_rested(drill, seed, folder, steal)
                 records.append((record, taken))
                 gaps = ", ".join(longest(record, path) for path in CLIENTS.values())
                 say(f"  {name}, {drill}: {record['verdict']}, {gaps}; {taken:.0%} taken; {record['reason'][:160]}")
             rows.append(row_of(drill, name, records))
             keep_row(rows[-1], keep)
-            # After each: a benchmark that is broken off has shown something all the same.
-            say(table(rows))
+            # An interrupted benchmark still shows its results so far.
+            say(section(rows))
 
 
 def main() -> int:
     """Run all drills and print the table; return 1 when something acknowledged was lost."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else "")
-    parser.add_argument("--drills", nargs="+", default=tuple(DRILLS))
+    parser.add_argument("--drills", nargs="+", default=tuple(DRILLS), choices=tuple(DRILLS))
     parser.add_argument("--variants", nargs="+", default=tuple(VARIANTS), choices=tuple(VARIANTS))
     parser.add_argument("--runs", type=int, default=5)
     parser.add_argument("--keep", type=Path, help="a file of rows: those in it are not run again, new ones are added")

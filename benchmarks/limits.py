@@ -1,7 +1,7 @@
 """The peak memory and tasks of each unit that has a memory limit, at the reference size of `benchmarks.sizes`.
 
-One cluster has both databases, shared files, backups, logs and metrics. Its processes are sampled from outside, so the
-limits need not be in force on this computer. A run takes about an hour and 50 GB of disk space.
+One cluster has both databases, shared files, backups, logs and metrics. Its processes are sampled from outside, so
+the limits need not be in force on this computer. A run takes about an hour and 50 GB of disk space.
 """
 
 import argparse
@@ -30,14 +30,15 @@ from holdfast.components.dashboard.service.web import MAX_CONNECTIONS
 
 TITLE = "Resource limits"
 INTRODUCTION = """\
-`python -m benchmarks.limits`: the peaks of each unit with a memory limit, in a cluster with the larger data sizes above.
-Memory is what the kernel cannot reclaim, so without the page cache. Units that ended between two samples are missing."""
+`python -m benchmarks.limits`: the peaks of each unit with a memory limit, in a cluster with the larger data sizes
+above. Memory is without the page cache, which the kernel can reclaim."""
 SPEC = f"""\
 name: limits
 hosts: {{a: 10.78.4.11, b: 10.78.4.12, c: 10.78.4.13}}
 layers:
   edge: {{vip: 10.78.4.100}}
-  app: {{domains: [shop.example.org], source: shop, command: python3 -m shop, packages: [PACKAGES], database: database}}
+  app: {{domains: [shop.example.org], source: shop, command: python3 -m shop, packages: [PACKAGES],
+    database: database}}
   orders: {{kind: app, domains: [orders.example.org], {IDLE_APP}, database: database}}
   album: {{kind: app, domains: [album.example.org], {IDLE_APP}, database: maria, files: [uploads]}}
   database: {{}}

@@ -220,10 +220,10 @@ def test_a_benchmark_goes_on_where_it_was_broken_off(tmp_path: Path) -> None:
     assert kept_rows(None) == kept_rows(keep) == []
     keep_row(row, keep)
     assert kept_rows(keep) == [row]
-    drills, variants = ("leader-crash", "switchover", "vip-holder-power-off"), ("as it is", "pigsty fast")
+    drills, variants = ("leader-crash", "leader-power-off", "switchover"), ("as it is", "Pigsty's")
     assert wanted(drills, variants, [row]) == {
-        "as it is": ["switchover", "vip-holder-power-off"],
-        "pigsty fast": ["leader-crash", "switchover"],
+        "as it is": ["leader-power-off", "switchover"],
+        "Pigsty's": ["leader-power-off"],
     }
     assert wanted(("leader-crash",), ("as it is",), [row]) == {}
     for other in ("{", "[]", '{"drill": "x"}'):
