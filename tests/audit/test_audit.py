@@ -11,7 +11,7 @@ import pytest
 from holdfast.audit import access, packages, ports
 from holdfast.audit.lists import EXPLOITED_FILE, VulnerabilityLists
 from holdfast.audit.result import (
-    SERVERS,
+    SERVERS_CHECK,
     Audit,
     Check,
     IncompleteCheck,
@@ -101,7 +101,7 @@ def test_an_old_package_is_found_by_its_update() -> None:
 
 def test_a_package_from_elsewhere_is_found() -> None:
     found = list(packages.judge_packages("a", facts(debians=["libssl3t64"]), VulnerabilityLists()))
-    assert [(each.check, each.subject) for each in found] == [(packages.THIRD_PARTY, "hello")]
+    assert [(each.check, each.subject) for each in found] == [(packages.THIRD_PARTY_CHECK, "hello")]
 
 
 def test_what_was_not_fetched_is_unknown_since_its_day() -> None:
@@ -213,7 +213,7 @@ def test_changes_since_the_last_audit_are_told() -> None:
     now = compare_with_previous(an_audit(replace(FINDING, hosts=("a", "c"))), former)
     assert (now.new_findings, now.resolved_findings) == ((replace(FINDING, hosts=("c",)),), (other,))
     silent = compare_with_previous(
-        replace(an_audit(), incomplete_checks=(IncompleteCheck(SERVERS, "off", ("a",)),)), former
+        replace(an_audit(), incomplete_checks=(IncompleteCheck(SERVERS_CHECK, "off", ("a",)),)), former
     )
     assert silent.resolved_findings == (replace(other, hosts=("b",)),), (
         "of a server that is silent nobody can say that"

@@ -1,4 +1,4 @@
-"""Audit of accounts, SSH settings and the permissions of files with secrets. Pure."""
+"""Audit of accounts, SSH settings and the permissions of files with secrets. This module does no I/O."""
 
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -12,20 +12,21 @@ from holdfast.model.ssh_keys import fingerprint
 from holdfast.model.warnings import KEYS_ONLY_REMEDY, PASSWORD_LOGIN
 
 # The names of this module's three checks, as the report shows them.
-SECRETS, ACCOUNTS, SSH = "files with secrets", "accounts and keys", "SSH"
+SECRETS_CHECK, ACCOUNTS_CHECK, SSH_CHECK = "files with secrets", "accounts and keys", "SSH"
 MIN_RSA_BITS = 2048
 
 
 def secret_files(design: Design, host: str) -> dict[str, File]:
     """Return the design's files with secrets on ``host``, keyed by path."""
     secret_names = {secret.name for secret in design.secrets()}
-    return {
-        part.path: part
-        for member in design.members_on(host)
-        for part in design.parts[member]
-        if isinstance(part, File)
-        and (part.sensitive or any(name in secret_names or name.endswith(".key") for name in values_in(part.content)))
-    }
+
+    def has_secrets(file: File) -> bool:
+        return file.sensitive or any(
+            name in secret_names or name.endswith(".key") for name in values_in(file.content)
+        )
+
+    parts = (part for member in design.members_on(host) for part in design.parts[member])
+    return {part.path: part for part in parts if isinstance(part, File) and has_secrets(part)}
 
 
 def judge_access(host: str, facts: AuditFacts, designed_files: Mapping[str, File]) -> Iterator[Finding]:
@@ -37,42 +38,56 @@ def judge_access(host: str, facts: AuditFacts, designed_files: Mapping[str, File
 
 def _judge_files(host: str, facts: AuditFacts, designed_files: Mapping[str, File]) -> Iterator[Finding]:
     for path, permissions in facts.secret_files.items():
-        part, mode = designed_files[path], permissions.mode
+        expected, mode = designed_files[path], permissions.mode
         if permissions.is_world_readable:
             severity, summary = Severity.HIGH, "can be read by every user and service of the server"
-        elif mode & ~part.mode or permissions.owner != part.owner:
+        elif mode & ~expected.mode or permissions.owner != expected.owner:
             severity, summary = Severity.MEDIUM, "has wider permissions than it should"
         else:
             continue
-        evidence = f"{permissions.owner} {mode:04o} instead of {part.owner} {part.mode:04o}"
+        evidence = f"{permissions.owner} {mode:04o} instead of {expected.owner} {expected.mode:04o}"
         yield make_finding(
-            SECRETS, path, severity, f"{path} {summary}", evidence, "holdfast apply corrects its owner and mode", host
+            SECRETS_CHECK,
+            path,
+            severity,
+            f"{path} {summary}",
+            evidence,
+            "holdfast apply corrects its owner and mode",
+            host,
         )
     for path in set(facts.readable_keys) - designed_files.keys():
         summary = f"the private key {path} can be read by every user and service of the server"
         remedy = f"chmod 600 {path}; if anyone may have read it, replace the key"
         yield make_finding(
-            SECRETS, path, Severity.HIGH, summary, "all users may read the file and enter its folder", remedy, host
+            SECRETS_CHECK,
+            path,
+            Severity.HIGH,
+            summary,
+            "all users may read the file and enter its folder",
+            remedy,
+            host,
         )
 
 
 def _judge_accounts(host: str, accounts: Iterable[Account]) -> Iterator[Finding]:
     for account in accounts:
         user = account.user
-        if not account.uid and user != "root":
+        if account.uid == 0 and user != "root":
             remedy = f"userdel {user}, unless you know why the account exists"
             yield make_finding(
-                ACCOUNTS, user, Severity.HIGH, f"{user} is a second root account", "its UID is 0", remedy, host
+                ACCOUNTS_CHECK, user, Severity.HIGH, f"{user} is a second root account", "its UID is 0", remedy, host
             )
         if account.has_empty_password:
             summary, remedy = f"{user} has an empty password", f"passwd --lock {user}"
-            yield make_finding(ACCOUNTS, f"password of {user}", Severity.HIGH, summary, "/etc/shadow", remedy, host)
+            yield make_finding(
+                ACCOUNTS_CHECK, f"password of {user}", Severity.HIGH, summary, "/etc/shadow", remedy, host
+            )
         for key in account.keys:
             if key.kind == "ssh-dss" or 0 < key.bits < MIN_RSA_BITS:
                 summary = f"{user} has an authorized key that is too weak"
                 remedy = "create a new key (ssh-keygen -t ed25519), and remove this one from authorized_keys"
                 yield make_finding(
-                    ACCOUNTS, key.fingerprint, Severity.MEDIUM, summary, _describe_key(key), remedy, host
+                    ACCOUNTS_CHECK, key.fingerprint, Severity.MEDIUM, summary, _describe_key(key), remedy, host
                 )
 
 
@@ -85,7 +100,7 @@ def find_unlisted_keys(host: str, facts: AuditFacts, ssh: Ssh) -> Iterator[Findi
     if not operator_keys:
         return
     for account in facts.accounts:
-        severity = Severity.HIGH if account.user == ssh.user or not account.uid else Severity.MEDIUM
+        severity = Severity.HIGH if account.user == ssh.user or account.uid == 0 else Severity.MEDIUM
         summary = f"{account.user} has an authorized key that is not in `ssh.operators`"
         remedy = (
             "holdfast apply removes the key" if account.user == ssh.user else "remove the key from authorized_keys"
@@ -93,7 +108,7 @@ def find_unlisted_keys(host: str, facts: AuditFacts, ssh: Ssh) -> Iterator[Findi
         for key in account.keys:
             if key.fingerprint not in operator_keys:
                 subject = f"{key.fingerprint} of {account.user}"
-                yield make_finding(ACCOUNTS, subject, severity, summary, _describe_key(key), remedy, host)
+                yield make_finding(ACCOUNTS_CHECK, subject, severity, summary, _describe_key(key), remedy, host)
 
 
 def _judge_sshd(host: str, settings: Mapping[str, str]) -> Iterator[Finding]:
@@ -104,7 +119,7 @@ def _judge_sshd(host: str, settings: Mapping[str, str]) -> Iterator[Finding]:
     if methods:
         severity = Severity.HIGH if permits_empty_passwords else Severity.MEDIUM
         evidence = f"sshd -T says {' and '.join(methods)} yes"
-        yield make_finding(SSH, "passwords", severity, PASSWORD_LOGIN, evidence, KEYS_ONLY_REMEDY, host)
+        yield make_finding(SSH_CHECK, "passwords", severity, PASSWORD_LOGIN, evidence, KEYS_ONLY_REMEDY, host)
 
 
 def _describe_key(key: AuthorizedKey) -> str:
@@ -132,9 +147,9 @@ def summarize_checks(facts: Mapping[str, AuditFacts]) -> Iterator[Check | Incomp
     keys = {
         key.fingerprint for host_facts in facts.values() for account in host_facts.accounts for key in account.keys
     }
-    yield Check(SECRETS, f"{file_count} files of the design, and private keys elsewhere")
-    yield Check(ACCOUNTS, f"users who may log in: {len(users)}, different keys: {len(keys)}")
-    yield Check(SSH, f"the effective settings on {len(facts)} servers")
+    yield Check(SECRETS_CHECK, f"{file_count} files of the design, and private keys elsewhere")
+    yield Check(ACCOUNTS_CHECK, f"users who may log in: {len(users)}, different keys: {len(keys)}")
+    yield Check(SSH_CHECK, f"the effective settings on {len(facts)} servers")
     for host, host_facts in facts.items():
         if not host_facts.is_key_search_complete:
-            yield IncompleteCheck(SECRETS, "the search for private keys timed out", (host,))
+            yield IncompleteCheck(SECRETS_CHECK, "the search for private keys timed out", (host,))

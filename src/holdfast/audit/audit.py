@@ -9,7 +9,7 @@ from holdfast import __version__
 from holdfast.audit import access, packages, ports, tls
 from holdfast.audit.facts import AuditFacts
 from holdfast.audit.lists import VulnerabilityLists
-from holdfast.audit.result import SERVERS, Audit, Check, IncompleteCheck, merge_incomplete_checks, rank_findings
+from holdfast.audit.result import SERVERS_CHECK, Audit, Check, IncompleteCheck, merge_incomplete_checks, rank_findings
 from holdfast.design.design import Design
 from holdfast.host import records
 from holdfast.model.finding import Finding
@@ -18,23 +18,24 @@ from holdfast.runner.agent import HelperError
 from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.wire.base import Wire
 
-# If a query fails on a server, the corresponding check is reported as incomplete.
+# The check that is reported as incomplete if a query fails on a server, by the query's name. The query "debians"
+# lists the packages that come from Debian.
 CHECK_BY_QUERY = {
-    "ssh": access.SSH,
+    "ssh": access.SSH_CHECK,
     "sockets": ports.CHECK_NAME,
-    "packages": packages.VULNERABILITIES,
-    "updates": packages.UPDATES,
-    "debians": packages.THIRD_PARTY,
+    "packages": packages.VULNERABILITIES_CHECK,
+    "updates": packages.UPDATES_CHECK,
+    "debians": packages.THIRD_PARTY_CHECK,
 }
 
 
-async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, authority: Path, now: datetime) -> Audit:
+async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, ca_file: Path, now: datetime) -> Audit:
     """Audit every reachable host: collect facts on the host itself, and probe its ports over the network.
 
-    ``authority`` is the cluster's CA certificate file.
+    ``ca_file`` is the cluster's CA certificate file.
     """
     handshake_task = asyncio.create_task(
-        asyncio.to_thread(tls.probe_endpoints, tls.public_endpoints(design), authority)
+        asyncio.to_thread(tls.probe_endpoints, tls.public_endpoints(design), ca_file)
     )
     facts, host_errors = await run_on_hosts(fleet, lambda host, wire: _fetch_facts(design, host, wire))
     listening_ports = {
@@ -56,7 +57,7 @@ async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, aut
     incomplete_checks = [entry for entry in coverage if isinstance(entry, IncompleteCheck)]
     skipped_hosts = {host.name: "left out on purpose" for host in design.spec.hosts if host.name not in facts}
     incomplete_checks += [
-        IncompleteCheck(SERVERS, reason, (host,))
+        IncompleteCheck(SERVERS_CHECK, reason, (host,))
         for host, reason in {**skipped_hosts, **fleet.unreachable, **host_errors}.items()
     ]
     return Audit(
@@ -84,7 +85,7 @@ async def _fetch_facts(design: Design, host: str, wire: Wire) -> AuditFacts:
 def _list_failed_queries(facts: Mapping[str, AuditFacts]) -> Iterable[IncompleteCheck]:
     for host, host_facts in facts.items():
         for query, reason in host_facts.query_errors.items():
-            yield IncompleteCheck(CHECK_BY_QUERY.get(query, SERVERS), reason, (host,))
+            yield IncompleteCheck(CHECK_BY_QUERY.get(query, SERVERS_CHECK), reason, (host,))
 
 
 def _judge_hosts(design: Design, facts: Mapping[str, AuditFacts], lists: VulnerabilityLists) -> Iterable[Finding]:

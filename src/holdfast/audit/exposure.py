@@ -53,6 +53,6 @@ async def send_exposure(wire: Wire, lists: VulnerabilityLists) -> dict[str, Any]
         return {}
     installed = records.parse(InstalledSoftware, await call_patch_tool(wire, "installed", {}))
     report = build_exposure_report(installed, lists)
-    # The patch tool's verb "holes" stores the report.
+    # "holes" is the subcommand of the server's patch tool that stores the report.
     await call_patch_tool(wire, "holes", report)
     return report

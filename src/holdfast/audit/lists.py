@@ -14,8 +14,8 @@ from holdfast.runner.vault import FOLDER, make_private_folder
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpClient
 
-# The file name of CISA's list of vulnerabilities that are known to be exploited. The list of Debian's security
-# tracker has the release's codename as its name.
+# The file name of CISA's list of vulnerabilities that are known to be exploited. The other list, from Debian's
+# security tracker, is stored under the codename of the Debian release, such as "trixie".
 EXPLOITED_FILE = "known_exploited_vulnerabilities.json"
 CONNECT_TIMEOUT_S, FETCH_TIMEOUT_S = 5.0, 60.0
 T = TypeVar("T")
@@ -37,7 +37,7 @@ class VulnerabilityLists:
 
 
 def list_sources(debian: Debian) -> dict[str, tuple[str, str, Callable[[bytes], object]]]:
-    """Return the base URL, the path and the parser for each list's file name. Only this computer downloads them."""
+    """Return (base URL, URL path, parser) for each list, keyed by the list's file name."""
     tracker_path = f"/tracker/debsecan/release/1/{debian.codename}"
     return {
         debian.codename: ("https://security-tracker.debian.org", tracker_path, read_vulnerabilities),

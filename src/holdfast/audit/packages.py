@@ -1,4 +1,4 @@
-"""Audit of packages: missing updates, known vulnerabilities and third-party packages. Pure."""
+"""Audit of packages: missing updates, known vulnerabilities and third-party packages. This module does no I/O."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
@@ -11,7 +11,11 @@ from holdfast.model.finding import Finding, Severity
 from holdfast.model.updates import read_updates
 
 # The names of this module's three checks, as the report shows them.
-VULNERABILITIES, UPDATES, THIRD_PARTY = "known vulnerabilities", "missing updates", "packages from elsewhere"
+VULNERABILITIES_CHECK, UPDATES_CHECK, THIRD_PARTY_CHECK = (
+    "known vulnerabilities",
+    "missing updates",
+    "packages from elsewhere",
+)
 # The origin that apt reports for an update from Debian's own repositories.
 DEBIAN = "Debian"
 # Lists older than this count as outdated. The vulnerability lists change daily, and apt's package lists are valid
@@ -22,6 +26,7 @@ REMEDY = "holdfast host patch installs security updates, host by host; --all add
 
 def judge_packages(host: str, facts: AuditFacts, lists: VulnerabilityLists) -> Iterator[Finding]:
     """Yield the package findings of one host."""
+    # An entry without an old version is a newly installed package, not an update.
     updates = [update for update in read_updates(facts.updates) if update.old]
     source_by_package = {package.name: package.source for package in facts.packages}
     reported_sources = set()
@@ -35,11 +40,11 @@ def judge_packages(host: str, facts: AuditFacts, lists: VulnerabilityLists) -> I
         elif source_by_package.get(update.name) not in reported_sources:
             summary = f"{update.name} is missing a security update"
             evidence = f"{update.old} is installed, {update.new} is available"
-            yield make_finding(UPDATES, update.name, Severity.MEDIUM, summary, evidence, REMEDY, host)
+            yield make_finding(UPDATES_CHECK, update.name, Severity.MEDIUM, summary, evidence, REMEDY, host)
     if other_updates:
         evidence = join_limited(other_updates)
         yield make_finding(
-            UPDATES, "other updates", Severity.LOW, "packages have newer versions", evidence, REMEDY, host
+            UPDATES_CHECK, "other updates", Severity.LOW, "packages have newer versions", evidence, REMEDY, host
         )
     yield from _find_third_party(host, facts, {update.name for update in updates if DEBIAN in update.origin})
 
@@ -76,7 +81,7 @@ def _vulnerability_finding(
     remedy = REMEDY
     if not any(entry.has_update for entry in urgent_entries):
         remedy = "Debian has no update yet: stop the affected service, or block access to it with the firewall"
-    return make_finding(VULNERABILITIES, source, severity, f"{source} {summary}", evidence, remedy, host)
+    return make_finding(VULNERABILITIES_CHECK, source, severity, f"{source} {summary}", evidence, remedy, host)
 
 
 def _find_third_party(host: str, facts: AuditFacts, updatable_from_debian: set[str]) -> Iterator[Finding]:
@@ -90,7 +95,7 @@ def _find_third_party(host: str, facts: AuditFacts, updatable_from_debian: set[s
     for package in facts.packages:
         if package.name not in debian_packages:
             yield make_finding(
-                THIRD_PARTY,
+                THIRD_PARTY_CHECK,
                 package.name,
                 Severity.LOW,
                 f"{package.name} is not from Debian, so its vulnerabilities are not tracked",
@@ -117,9 +122,9 @@ def summarize_checks(
     scope = f"{package_count} packages on {len(facts)} servers"
     if lists.vulnerabilities:
         scope += f"; {len(unfixed_names)} known vulnerabilities have no update from Debian yet"
-    yield Check(VULNERABILITIES, scope)
-    yield Check(UPDATES, f"{package_count} packages")
-    yield Check(THIRD_PARTY, f"{package_count} packages")
+    yield Check(VULNERABILITIES_CHECK, scope)
+    yield Check(UPDATES_CHECK, f"{package_count} packages")
+    yield Check(THIRD_PARTY_CHECK, f"{package_count} packages")
     list_labels = {
         lists.tracker_file: "the list of vulnerabilities",
         EXPLOITED_FILE: "the list of exploited vulnerabilities",
@@ -127,7 +132,7 @@ def summarize_checks(
     for name, label in list_labels.items():
         if _is_outdated(list_date := lists.dates.get(name), now - MAX_LIST_AGE):
             reason = f" ({lists.errors[name]})" if name in lists.errors else ""
-            yield IncompleteCheck(VULNERABILITIES, f"{label}: {_format_unknown_since(list_date)}{reason}")
+            yield IncompleteCheck(VULNERABILITIES_CHECK, f"{label}: {_format_unknown_since(list_date)}{reason}")
     for host, host_facts in facts.items():
         list_date = (
             datetime.fromtimestamp(host_facts.apt_lists_updated_s, UTC) if host_facts.apt_lists_updated_s else None
@@ -136,9 +141,9 @@ def summarize_checks(
             problem = (
                 f"{_format_unknown_since(list_date)} (run apt-get update on the server to renew its package lists)"
             )
-            yield IncompleteCheck(UPDATES, f"available updates: {problem}", (host,))
+            yield IncompleteCheck(UPDATES_CHECK, f"available updates: {problem}", (host,))
             if not host_facts.debian_packages:
-                yield IncompleteCheck(THIRD_PARTY, f"origins of packages: {problem}", (host,))
+                yield IncompleteCheck(THIRD_PARTY_CHECK, f"origins of packages: {problem}", (host,))
 
 
 def _is_outdated(list_date: datetime | None, oldest_acceptable: datetime) -> bool:

@@ -29,6 +29,8 @@ WELL_KNOWN_PORTS, CONNECT_TIMEOUT_S = range(1, 1025), 1.0
 # UDP sockets on these ports are not services: an ephemeral port waits for the answer to a program's own query, and
 # ports 68 and 546 belong to DHCP clients.
 FIRST_EPHEMERAL_PORT, DHCP_CLIENT_PORTS = 32768, (68, 546)
+# In place of a host's name, this stands for the operator's computer, which is outside the cluster.
+OUTSIDE = ""
 # An address and a TCP port.
 Target = tuple[str, int]
 
@@ -38,7 +40,7 @@ class PortScan:
     """The result of a port scan.
 
     - ``attempts``, ``accepted``: the targets that were tried, and those that accepted the connection. Both are keyed
-      by the host that connected; "" stands for this computer, outside the cluster.
+      by the host that connected, or by `OUTSIDE`.
     - ``local_addresses``: the source addresses that this computer used.
     """
 
@@ -62,12 +64,13 @@ def _admits_any(flow: Flow, addresses: Collection[str]) -> bool:
 def expected_targets(design: Design, source: str, client_addresses: Collection[str] = ()) -> frozenset[Target]:
     """Return the addresses and TCP ports that the design allows the host ``source`` to reach.
 
-    If ``source`` is "", the result is for an outside client at ``client_addresses``.
+    If ``source`` is `OUTSIDE`, the result is for an outside client at ``client_addresses``.
     """
     private_addresses = {host.name: host.address for host in design.spec.hosts}
     public_addresses = _public_addresses(design)
     if source:
         client_addresses = {private_addresses[source], design.spec.host(source).external_address}
+    # A flow without a source is open to every client.
     tcp_flows = (flow for flow in design.flows if flow.protocol == "tcp")
     flows = [flow for flow in tcp_flows if flow.source in ("", source) and _admits_any(flow, client_addresses)]
     targets = {(private_addresses[flow.target], flow.port) for flow in flows if flow.target != source}
@@ -84,7 +87,7 @@ def expected_targets(design: Design, source: str, client_addresses: Collection[s
 
 
 def scan_targets(design: Design, listening_ports: Mapping[str, Iterable[int]]) -> Mapping[str, tuple[Target, ...]]:
-    """Return the targets to scan, keyed by the host that connects to them; "" stands for this computer.
+    """Return the targets to scan, keyed by the host that connects to them, or by `OUTSIDE`.
 
     ``listening_ports`` has, for each host, the TCP ports on which that host reports a listener.
     """
@@ -101,7 +104,7 @@ def scan_targets(design: Design, listening_ports: Mapping[str, Iterable[int]]) -
     ports = {port for host_ports in listening_ports.values() for port in host_ports}
     ports |= {flow.port for flow in design.flows if flow.protocol == "tcp"}
     external_addresses = (*(private_addresses | public_addresses).values(), *vip)
-    targets = {"": product(external_addresses, sorted({*WELL_KNOWN_PORTS, *ports}))}
+    targets = {OUTSIDE: product(external_addresses, sorted({*WELL_KNOWN_PORTS, *ports}))}
     for source in listening_ports:
         peer_addresses = [address for host, address in host_addresses if host != source]
         targets[source] = product(peer_addresses, sorted(ports))
@@ -124,17 +127,18 @@ async def scan_ports(
 
     def scan_from_outside() -> frozenset[Target]:
         # Ports with a known listener get the longer default timeout, so that a lost packet cannot hide them.
-        listening_targets = [target for target in targets[""] if target[1] in known_ports]
-        other_targets = [target for target in targets[""] if target[1] not in known_ports]
+        listening_targets = [(address, port) for address, port in targets[OUTSIDE] if port in known_ports]
+        other_targets = [(address, port) for address, port in targets[OUTSIDE] if port not in known_ports]
         outcomes = try_connections(listening_targets) | try_connections(other_targets, CONNECT_TIMEOUT_S)
         return frozenset(target for target, outcome in outcomes.items() if outcome == OPEN)
 
     outside_scan = asyncio.create_task(asyncio.to_thread(scan_from_outside))
     scanning_fleet = Fleet({host: wire for host, wire in fleet.wires.items() if host in listening_ports}, {})
     accepted, scan_errors = await run_on_hosts(scanning_fleet, scan_from_host)
-    local_addresses = frozenset(filter(None, map(_source_address_for, {address for address, _ in targets[""]})))
+    scanned_addresses = {address for address, _ in targets[OUTSIDE]}
+    local_addresses = frozenset(_source_address_for(address) for address in scanned_addresses) - {""}
     accepted_from_outside = await outside_scan
-    scan = PortScan(targets, {"": accepted_from_outside} | accepted, local_addresses)
+    scan = PortScan(targets, {OUTSIDE: accepted_from_outside} | accepted, local_addresses)
     return scan, find_unscanned_hosts(design, accepted_from_outside, listening_ports) | scan_errors
 
 
@@ -177,8 +181,8 @@ def judge_ports(design: Design, listening: Mapping[str, Iterable[Listener]], sca
         or (listener.port < FIRST_EPHEMERAL_PORT and listener.port not in DHCP_CLIENT_PORTS)
     }
     designed_ports = {(flow.target, flow.protocol, flow.port) for flow in design.flows}
-    # Each key is (host, protocol, port). For a port on the floating address, that address takes the place of the
-    # host. Such a key is dropped if the same port is reported for a host, because it is usually the same listener.
+    # Each port is identified by (host, protocol, port number). A port on the floating address has that address in
+    # place of the host. It is left out if the same number is open on a host, because that is usually one listener.
     ports_open_on_hosts = {port for host, _, port in sources_by_port if host in host_by_address.values()}
     unexpected_ports = {
         (host, protocol, port)
@@ -199,12 +203,13 @@ def _port_finding(
 ) -> Finding:
     """Return the finding for one port. ``port_key`` is (host, protocol, port number).
 
-    ``sources`` are the hosts that reached the port; "" stands for this computer. ``program`` is None if the server
-    reports no listener, and "" if the listener's name is unknown. ``networks`` are those that the design admits.
+    ``sources`` are the hosts that reached the port, and may include `OUTSIDE`. ``program`` is None if the server
+    reports no listener, and "" if the listener's name is unknown. ``networks`` are the client networks that the
+    design allows to reach the port.
     """
     host, protocol, number = port_key
     reason = f"though only {', '.join(networks)} should reach it" if networks else "and the design does not need it"
-    if "" in sources:
+    if OUTSIDE in sources:
         severity, summary = Severity.HIGH, f"is open to everybody, {reason}"
     elif sources:
         severity, summary = Severity.MEDIUM, f"is open to other servers, {reason}"
@@ -224,8 +229,9 @@ def _port_finding(
 def summarize_checks(scan: PortScan, scan_errors: Mapping[str, str]) -> Iterable[Check | IncompleteCheck]:
     """Yield the scope of the scan, and an `IncompleteCheck` for each host where it failed."""
     internal_count = sum(
-        len(targets) for source, targets in scan.attempts.items() if source in scan.accepted and source
+        len(targets) for source, targets in scan.attempts.items() if source in scan.accepted and source != OUTSIDE
     )
-    scope = f"{len(scan.attempts[''])} ports tried from outside, {internal_count} between servers, and every listener"
+    outside_count = len(scan.attempts[OUTSIDE])
+    scope = f"{outside_count} ports tried from outside, {internal_count} between servers, and every listener"
     yield Check(CHECK_NAME, scope)
     yield from (IncompleteCheck(CHECK_NAME, reason, (host,)) for host, reason in scan_errors.items())

@@ -1,4 +1,4 @@
-"""The result of an audit, and its differences from the previous audit. Pure."""
+"""The result of an audit, and its differences from the previous audit. This module does no I/O."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -9,8 +9,8 @@ from holdfast.model.finding import Finding, Severity, merge_hosts
 from holdfast.model.stored_keys import stored_keys
 
 SCHEMA_VERSION = 1
-# This check tests whether a server responds. All other checks of the server depend on it.
-SERVERS = "servers"
+# The name of the check that tests whether a server responds. All other checks of the server depend on it.
+SERVERS_CHECK = "servers"
 
 
 @stored_keys(reason="why")
@@ -88,7 +88,9 @@ def make_finding(
     ``subject`` names what the finding is about, such as a path or a package. It must stay the same from one audit to
     the next, because findings are matched by their check, subject and host.
     """
-    return Finding(summary, "", remedy, severity, (host,), evidence, check, subject)
+    return Finding(
+        summary, remedy=remedy, severity=severity, hosts=(host,), evidence=evidence, check=check, subject=subject
+    )
 
 
 def join_limited(names: Iterable[str], limit: int = 12) -> str:
@@ -125,7 +127,7 @@ def compare_with_previous(audit: Audit, previous: Mapping[str, Any]) -> Audit:
     unchecked_pairs = {(entry.check, host) for entry in audit.incomplete_checks for host in entry.hosts or ("",)}
 
     def is_resolved(finding: Finding, host: str) -> bool:
-        was_checked = unchecked_pairs.isdisjoint({(finding.check, ""), (finding.check, host), (SERVERS, host)})
+        was_checked = unchecked_pairs.isdisjoint({(finding.check, ""), (finding.check, host), (SERVERS_CHECK, host)})
         return was_checked and (finding.check, finding.subject, host) not in current_keys
 
     def is_new(finding: Finding, host: str) -> bool:

@@ -19,7 +19,7 @@ from holdfast.model.terms import EdgeTerms
 
 CHECK_NAME = "TLS"
 TIMEOUT_S = 5.0
-MAX_PARALLEL = 8
+MAX_PARALLEL_PROBES = 8
 # Let's Encrypt certificates are renewed 30 days before expiry, so one with this little time left was not renewed.
 EXPIRY_MARGIN = timedelta(days=14)
 DEPRECATED_VERSIONS = {"TLS 1.0": ssl.TLSVersion.TLSv1, "TLS 1.1": ssl.TLSVersion.TLSv1_1}
@@ -56,12 +56,13 @@ class Handshake:
 def public_endpoints(design: Design) -> tuple[Endpoint, ...]:
     """Return an endpoint for each combination of public TLS port and domain name that visitors can request."""
     # Without a domain, visitors use the floating address, or else the address of a host.
-    names = requestable_names(design.spec.domains) or ((design.spec.edge.vip,) if design.spec.edge.vip else ())
+    vip = (design.spec.edge.vip,) if design.spec.edge.vip else ()
+    names = requestable_names(design.spec.domains) or vip
     public_ports = {
         (member.host, offer.port)
         for member, declaration in design.declarations.items()
         for offer in declaration.offers
-        # The edge's `live_port` is skipped. It is the plain HTTP port, which redirects visitors to HTTPS.
+        # Skip the load balancer's plain HTTP port (`live_port`), which only redirects visitors to HTTPS.
         if offer.public and not (isinstance(offer.terms, EdgeTerms) and offer.port == offer.terms.live_port)
     }
     addresses = {host.name: host.external_address for host in design.spec.hosts}
@@ -72,14 +73,14 @@ def public_endpoints(design: Design) -> tuple[Endpoint, ...]:
     )
 
 
-def probe_endpoints(endpoints: Iterable[Endpoint], authority: Path) -> tuple[Handshake, ...]:
-    """Try handshakes with each endpoint. ``authority`` is the cluster's CA certificate file."""
+def probe_endpoints(endpoints: Iterable[Endpoint], ca_file: Path) -> tuple[Handshake, ...]:
+    """Try handshakes with each endpoint. ``ca_file`` is the cluster's CA certificate file."""
     with warnings.catch_warnings():
         # These versions are tried precisely because they are deprecated.
         warnings.simplefilter("ignore", DeprecationWarning)
         deprecated_contexts = {name: _context_for_version(version) for name, version in DEPRECATED_VERSIONS.items()}
-    cluster_context = ssl.create_default_context(cafile=str(authority)) if authority.exists() else None
-    with ThreadPoolExecutor(max_workers=MAX_PARALLEL) as pool:
+    cluster_context = ssl.create_default_context(cafile=str(ca_file)) if ca_file.exists() else None
+    with ThreadPoolExecutor(max_workers=MAX_PARALLEL_PROBES) as pool:
         return tuple(
             pool.map(lambda endpoint: _probe_endpoint(endpoint, cluster_context, deprecated_contexts), endpoints)
         )

@@ -1,4 +1,4 @@
-"""Parse the `debsecan` list of Debian's security tracker, and CISA's list of exploited vulnerabilities. Pure."""
+"""Parse the `debsecan` list of Debian's security tracker, and CISA's list of exploited vulnerabilities."""
 
 import json
 import re
@@ -13,6 +13,7 @@ from holdfast.audit.versions import version_sort_key
 # The tracker's list for a single Debian release begins with this line. For the format of the list, see the function
 # `fetch_data` of debsecan 0.4.20.
 FIRST_LINE = "VERSION 1"
+# The Debian release in a package version, such as "deb13" in "3.5.1-1+deb13u1".
 _RELEASE = re.compile(r"deb\d+")
 
 
@@ -67,8 +68,8 @@ def read_vulnerabilities(data: bytes) -> Mapping[str, tuple[Vulnerability, ...]]
         by_package: dict[str, list[Vulnerability]] = {}
         for line in takewhile(bool, lines):
             package, name_index, flags, fixed_version, other_versions = line.split(",", 4)
-            # The flag "B" marks an entry for a binary package. Such entries occur only in the list that covers all
-            # Debian releases together.
+            # The four flags are: "B" for a binary package, the urgency, "R" for remotely exploitable, and "F" for a
+            # published fix. Binary packages are skipped; only the combined list of all Debian releases has them.
             if flags[0] != "B":
                 name, is_remote, has_update = names[int(name_index)], flags[2] == "R", flags[3] == "F"
                 entry = Vulnerability(name, fixed_version, tuple(other_versions.split()), is_remote, has_update)

@@ -8,6 +8,7 @@ import re
 import sys
 from functools import cache
 
+# The epoch, and the sort keys of the upstream version and of the Debian revision.
 VersionKey = tuple[int, tuple[object, ...], tuple[object, ...]]
 # The (text, number) pair that stands for the end of a string: no characters, and the number 0.
 _END = ((0,), 0)
@@ -16,17 +17,20 @@ _END = ((0,), 0)
 @cache
 def version_sort_key(version: str) -> VersionKey:
     """Return a key that sorts versions in Debian's order."""
-    epoch, colon, rest = version.partition(":")
-    upstream, _, revision = (rest if colon else epoch).rpartition("-")
+    # A version has the form [epoch:]upstream[-revision].
+    epoch_text, rest = version.split(":", 1) if ":" in version else ("", version)
+    epoch = int(epoch_text) if epoch_text.isdigit() else 0
+    upstream, _, revision = rest.rpartition("-")
     if not upstream:
         upstream, revision = revision, ""
-    return int(epoch) if colon and epoch.isdigit() else 0, _part_sort_key(upstream), _part_sort_key(revision)
+    return epoch, _part_sort_key(upstream), _part_sort_key(revision)
 
 
 def _part_sort_key(part: str) -> tuple[object, ...]:
     """Return a sort key for an upstream version or a revision: a sequence of (text, number) pairs.
 
-    A missing number counts as 0. The end of the string sorts after "~" and before every other character.
+    Each text is a tuple of character weights. It ends with the weight 0, so that the end of a text sorts after "~"
+    and before every other character. A missing number counts as 0.
     """
     pairs = [
         ((*map(_character_weight, text), 0), int(digits or 0))
