@@ -1,4 +1,4 @@
-"""Find the saturated resource that makes visitors wait, and collect the evidence. Pure."""
+"""Find the saturated resource that makes visitors wait, and collect the evidence. This module does no I/O."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -61,7 +61,7 @@ def _find_causes(step: RateStep, usages: Sequence[HostUsage]) -> Iterator[Bottle
     # Check the processors before the waits of database sessions, because a lack of processor time also makes sessions
     # wait for each other.
     yield from _cpu_bottlenecks(usages)
-    yield from _wait_bottlenecks(usages)
+    yield from _database_wait_bottlenecks(usages)
     yield from _single_process_bottlenecks(usages)
 
 
@@ -75,7 +75,7 @@ def _disk_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
         yield Bottleneck(f"the disk of {slowest_host.host}", tuple(evidence), remedy)
 
 
-def _wait_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
+def _database_wait_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
     """Yield a bottleneck if the sessions that run the dominant statement are waiting, for example for a lock."""
     activity = _dominant_activity(usages)
     if activity and activity.waits_for:
@@ -95,35 +95,35 @@ def _dominant_activity(usages: Sequence[HostUsage]) -> Activity | None:
 
 
 def _cpu_bottlenecks(usages: Sequence[HostUsage]) -> Iterator[Bottleneck]:
-    saturated_hosts = [
+    saturated_usages = [
         usage
         for usage in usages
         if usage.busy_share + usage.stolen_share >= CPU_BUSY_LIMIT or usage.cpu_wait_share >= CPU_WAIT_LIMIT
     ]
-    if not saturated_hosts:
+    if not saturated_usages:
         return
     processors_by_unit: Counter[str] = Counter()
-    for usage in saturated_hosts:
+    for usage in saturated_usages:
         processors_by_unit.update(usage.processors_by_unit)
     top_units = ", ".join(f"{name} {processors:.1f}" for name, processors in processors_by_unit.most_common(3))
     evidence = [
         *(
             f"{usage.host}: {usage.busy_share:.0%} busy, processes wait {usage.cpu_wait_share:.0%} of the time"
-            for usage in saturated_hosts
+            for usage in saturated_usages
         ),
         f"busiest units, with the processors that each uses: {top_units}",
     ]
     if steal_times := [
         f"{usage.host} {usage.stolen_share:.0%}"
-        for usage in saturated_hosts
+        for usage in saturated_usages
         if usage.stolen_share >= MIN_STOLEN_SHARE
     ]:
         evidence.append(f"the hypervisor steals processor time: {', '.join(steal_times)}")
-    activity = _dominant_activity(saturated_hosts)
+    activity = _dominant_activity(saturated_usages)
     if activity and not activity.waits_for:
         evidence.insert(0, f"{activity.sessions:.1f} sessions at a time execute this statement")
         yield Bottleneck(f"{_SLOW_STATEMENT}: {activity.statement}", tuple(evidence), _SLOW_STATEMENT_REMEDY)
-    hosts = ", ".join(usage.host for usage in saturated_hosts)
+    hosts = ", ".join(usage.host for usage in saturated_usages)
     yield Bottleneck(f"the processors of {hosts}", tuple(evidence), "more or faster processors")
 
 

@@ -1,4 +1,4 @@
-"""Statistics of the requests sent at one fixed rate, as visitors experienced them. Pure."""
+"""Statistics of the requests sent at one fixed rate, as visitors experienced them."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -12,8 +12,8 @@ from holdfast.model.stored_keys import stored_keys
 class Visit:
     """One request of a simulated visitor.
 
-    ``due_s`` is its scheduled start, and ``latency_s`` counts from then. If the request failed, ``latency_s`` is None
-    and ``reason`` says why.
+    ``due_s`` is the time at which the request was scheduled to start, and ``latency_s`` is measured from that time.
+    If the request failed, ``latency_s`` is None and ``reason`` says why.
     """
 
     due_s: float

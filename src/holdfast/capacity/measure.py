@@ -55,7 +55,10 @@ class Capacity:
 
 
 class CapacityTest:
-    """A running capacity test, as an asynchronous context manager. ``status`` fetches the cluster's status."""
+    """A running capacity test, used as an asynchronous context manager.
+
+    ``status`` is a function that fetches the cluster's status.
+    """
 
     def __init__(self, environment: Environment, visitors: Visitors, status: StatusReader) -> None:
         self._environment, self._visitors, self._read_status = environment, visitors, status
@@ -72,18 +75,18 @@ class CapacityTest:
         """Close all connections."""
         await asyncio.gather(*(wire.close() for wire in self._wires.values()), return_exceptions=True)
 
-    async def find_capacity_without(self, host: str, first_per_s: float) -> Capacity:
+    async def find_capacity_without(self, host: str, first_rate_per_s: float) -> Capacity:
         """Find the capacity with the services of ``host`` stopped. Then start them and wait for recovery."""
         async with self._out_of_service(host):
-            return await self.find_capacity(host, first_per_s)
+            return await self.find_capacity(host, first_rate_per_s)
 
-    async def find_capacity(self, stopped_host: str = "", first_per_s: float = INITIAL_RATE_PER_S) -> Capacity:
-        """Raise the rate from ``first_per_s`` until visitors wait too long, then bisect to find the capacity."""
+    async def find_capacity(self, stopped_host: str = "", first_rate_per_s: float = INITIAL_RATE_PER_S) -> Capacity:
+        """Raise the rate from ``first_rate_per_s`` until visitors wait too long, then bisect to find the capacity."""
         steps: list[RateStep] = []
         # The step with the lowest rate that overloaded the cluster, and the hosts' usage during that step.
         lowest_overload: tuple[RateStep, tuple[HostUsage, ...]] | None = None
         request_ms = 0.0
-        while (rate := next_rate(steps, first_per_s)) is not None:
+        while (rate := next_rate(steps, first_rate_per_s)) is not None:
             step, usages = await self._run_step(rate, stopped_host)
             steps.append(step)
             self._environment.say(_format_step(step))
@@ -105,13 +108,15 @@ class CapacityTest:
 
     async def _measure_usage(self, host: str, finished_event: asyncio.Event) -> HostUsage:
         """Measure a host's usage until ``finished_event`` is set."""
-        wire, samples = self._wires[host], list[tuple[Activity, ...]]()
+        wire = self._wires[host]
+        samples: list[tuple[Activity, ...]] = []
         before = await agent.ask(wire, "usage", {})
         while not finished_event.is_set():
             samples.append(await self._sample_activities(host, wire))
         return usage_between(host, before, await agent.ask(wire, "usage", {}), average_activities(samples))
 
     async def _sample_activities(self, host: str, wire: Wire) -> tuple[Activity, ...]:
+        """Watch the database sessions on ``host`` for `SAMPLE_S`, and return the statements that they run."""
         design = self._environment.design
         probes = []
         for member in design.members_on(host):
@@ -153,7 +158,8 @@ class CapacityTest:
 def stop_services_injection(design: Design, host: str) -> Injection:
     """Return a fault injection that cleanly stops the vital services on ``host``.
 
-    A service is vital if customers depend on it. Undoing the injection starts the services again.
+    A service is vital if visitors depend on it. Services of the operating system keep running. Undoing the injection
+    starts the stopped services again.
     """
     units = [
         part.name

@@ -1,4 +1,4 @@
-"""Choose the request rates to try in the search for the highest rate that is served in time. Pure."""
+"""Choose the request rates to try in the search for the highest rate that is served in time."""
 
 import math
 from collections import Counter
@@ -42,10 +42,10 @@ def highest_served_rate(steps: Sequence[RateStep]) -> float:
     return max((step.rate_per_s for step in steps if step.was_served), default=0.0)
 
 
-def next_rate(steps: Sequence[RateStep], first_per_s: float) -> float | None:
+def next_rate(steps: Sequence[RateStep], first_rate_per_s: float) -> float | None:
     """Return the next rate to try (per second), or None when the search is finished."""
     if not steps:
-        return first_per_s
+        return first_rate_per_s
     served_rate = highest_served_rate(steps)
     failures = Counter(step.rate_per_s for step in steps if not step.was_served and step.rate_per_s > served_rate)
     if not failures:
@@ -55,4 +55,7 @@ def next_rate(steps: Sequence[RateStep], first_per_s: float) -> float | None:
         return failed_rate
     if not served_rate:
         return failed_rate / 2 if failed_rate / 2 >= MIN_RATE_PER_S else None
-    return None if failed_rate / served_rate <= STOP_RATIO else math.sqrt(failed_rate * served_rate)
+    if failed_rate / served_rate <= STOP_RATIO:
+        return None
+    # Bisect at the geometric mean, because the search stops at a ratio of the rates, not at a difference.
+    return math.sqrt(failed_rate * served_rate)

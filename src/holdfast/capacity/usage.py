@@ -1,4 +1,4 @@
-"""The resource usage of a host while a capacity test holds one request rate. Pure.
+"""The resource usage of a host while a capacity test holds one request rate.
 
 The usage is the difference between two samples of the host's counters.
 """
@@ -6,9 +6,17 @@ The usage is the difference between two samples of the host's counters.
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from holdfast.model.activity import Activity
+
+
+class ProcessUsage(NamedTuple):
+    """A process, its systemd unit, and the number of processors that it used on average."""
+
+    name: str = ""
+    unit: str = ""
+    used_processors: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +29,7 @@ class HostUsage:
     - ``disk_wait_share``: the share of the time in which some process waited for the disk.
     - ``used_processors``: how many processors the host's own processes used, on average.
     - ``processors_by_unit``: how many processors each of the five busiest systemd units used.
-    - ``busiest_process``: the name and the unit of the busiest process, and how many processors it used.
+    - ``busiest_process``: the process that used the most processor time.
     - ``activities``: the statements that the sessions of the host's databases were running.
     """
 
@@ -33,7 +41,7 @@ class HostUsage:
     disk_wait_share: float
     used_processors: float = 0.0
     processors_by_unit: Mapping[str, float] = field(default_factory=dict)
-    busiest_process: tuple[str, str, float] = ("", "", 0.0)
+    busiest_process: ProcessUsage = field(default_factory=ProcessUsage)
     activities: tuple[Activity, ...] = ()
 
 
@@ -48,7 +56,7 @@ def usage_between(
     for pid, process in after["processes"].items():
         used_processors = (process["spent_s"] - _previous_cpu_s(before, pid, process)) / interval_s
         processors_by_unit[process["unit"] or process["name"]] += used_processors
-        process_usages.append((process["name"], process["unit"], used_processors))
+        process_usages.append(ProcessUsage(process["name"], process["unit"], used_processors))
     return HostUsage(
         host=host,
         processors=after["processors"],
@@ -57,14 +65,14 @@ def usage_between(
         cpu_wait_share=(after["waited_s"] - before["waited_s"]) / interval_s,
         disk_wait_share=(after["disk_waited_s"] - before["disk_waited_s"]) / interval_s,
         processors_by_unit=dict(processors_by_unit.most_common(5)),
-        busiest_process=max(process_usages, key=lambda usage: usage[2], default=("", "", 0.0)),
+        busiest_process=max(process_usages, key=lambda usage: usage.used_processors, default=ProcessUsage()),
         used_processors=processors_by_unit.total(),
         activities=activities,
     )
 
 
 def average_activities(samples: Sequence[tuple[Activity, ...]]) -> tuple[Activity, ...]:
-    """Average the session counts over periods of equal length. The activity with the most sessions is first."""
+    """Return each activity with its mean number of sessions in ``samples``, the highest number first."""
     totals = sum_activities(activity for sample in samples for activity in sample)
     return tuple(replace(activity, sessions=activity.sessions / len(samples)) for activity in totals)
 

@@ -40,7 +40,7 @@ class Visitors:
     """
 
     def __init__(self, client: HttpRequester, pages: tuple[str, ...], limit_s: float) -> None:
-        self._client, self._pages, self._limit_s = client, pages, limit_s
+        self._client, self._pages, self._max_latency_s = client, pages, limit_s
         self._places_orders = False
         self._visits: list[Visit] = []
         self._last_served_s = 0.0
@@ -86,12 +86,12 @@ class Visitors:
         generator_cpu_share = (time.process_time() - cpu_start_s) / (time.monotonic() - started_s)
         finished.set()
         # Let pending requests finish before the next rate is tried.
-        await scheduler.stop(2 * self._limit_s, hang_up=lambda: None)
-        return judge_step(rate_per_s, self._visits, started_s, self._limit_s, generator_cpu_share)
+        await scheduler.stop(2 * self._max_latency_s, hang_up=lambda: None)
+        return judge_step(rate_per_s, self._visits, started_s, self._max_latency_s, generator_cpu_share)
 
     async def run_fixed_rate(self, rate_per_s: float, duration_s: float) -> Tally:
         """Send requests at a rate for ``duration_s``, even if they fail or are late, and return their tally."""
-        scheduler, timeout_s = RequestScheduler(), max(TIMEOUT_S, TIMEOUT_FACTOR * self._limit_s)
+        scheduler, timeout_s = RequestScheduler(), max(TIMEOUT_S, TIMEOUT_FACTOR * self._max_latency_s)
         self._visits = []
         scheduler.begin(rate_per_s, partial(self._visit, timeout_s=timeout_s), time.monotonic())
         await asyncio.sleep(duration_s)
@@ -100,13 +100,14 @@ class Visitors:
 
     def current_tally(self) -> Tally:
         """Return the tally of the visits completed so far at the current rate."""
-        return tally_visits(self._visits, self._limit_s)
+        return tally_visits(self._visits, self._max_latency_s)
 
     async def _visit(self, number: int, due_s: float, timeout_s: float = 0.0) -> None:
-        timeout_s = timeout_s or TIMEOUT_FACTOR * self._limit_s
+        """Send the request with the sequence number ``number``, scheduled for ``due_s``, and record its result."""
+        timeout_s = timeout_s or TIMEOUT_FACTOR * self._max_latency_s
         if self._places_orders and number % ORDER_EVERY == 0:
             # Vary the product, or all orders would wait for the lock on the same row.
-            product = 1 + number // ORDER_EVERY % PRODUCT_COUNT
+            product = 1 + (number // ORDER_EVERY) % PRODUCT_COUNT
             result = await shop.place_order(self._client, f"load-{uuid4().hex}", timeout_s, product)
         else:
             page = self._pages[number % len(self._pages)]
@@ -114,7 +115,7 @@ class Visitors:
             result = await shop.read_page(self._client, page, timeout_s, judge)
         latency_s = time.monotonic() - due_s if result.outcome is Outcome.OK else None
         self._visits.append(Visit(due_s, latency_s, result.reason))
-        if latency_s is not None and latency_s <= self._limit_s:
+        if latency_s is not None and latency_s <= self._max_latency_s:
             self._last_served_s = max(self._last_served_s, due_s + latency_s)
 
 
@@ -125,6 +126,7 @@ def judge_step(
 
     The step began at ``started_s``. ``generator_cpu_share`` is the share of a processor used by the load generator.
     """
+    # If no visit came after the warm-up, all visits are used.
     measured_visits = [visit for visit in visits if visit.due_s >= started_s + WARMUP_S] or visits
     latencies_s = [visit.latency_s for visit in measured_visits if visit.latency_s is not None]
     timely_count = sum(latency_s <= limit_s for latency_s in latencies_s)
