@@ -1,4 +1,4 @@
-"""The ``app import`` command: load an existing site's database and uploaded files, or follow its server."""
+"""The ``app import`` command: load an existing site's database and uploaded files, or replicate them live."""
 
 from pathlib import Path
 from typing import Annotated

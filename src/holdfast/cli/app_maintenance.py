@@ -16,7 +16,7 @@ from holdfast.workflows.maintenance import make_page, read_page, set_maintenance
 
 
 class Position(StrEnum):
-    """The positions of the switch."""
+    """Whether the maintenance page is switched on or off."""
 
     ON = "on"
     OFF = "off"
@@ -39,10 +39,15 @@ def app_maintenance(
         raise UsageError("--message and --page go with `on`")
     if message and page_file:
         raise UsageError("give either --message or --page")
-    page = "" if position is Position.OFF else read_page(page_file) if page_file else make_page(message)
+    if position is Position.OFF:
+        page = ""
+    elif page_file:
+        page = read_page(page_file)
+    else:
+        page = make_page(message)
     cluster = open_cluster(file)
     layer = resolve_application(file, cluster.design.spec, app)
     report = asyncio.run(set_maintenance_page(cluster, layer, page))
     for host, reason in report.unreachable.items():
-        say(f"{host} did not answer ({reason}); it follows by itself when it is back")
+        say(f"{host} did not answer ({reason}); it picks up the change when it is back")
     say(f"{layer}: {MODE_DESCRIPTIONS[report.mode].format(app=layer)}")

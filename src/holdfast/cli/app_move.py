@@ -53,8 +53,10 @@ def app_move(
     smtp_options = {"user": mail_user, "password": PASSWORD_FILE if mail_user else "", "ca": mail_ca}
     mail_section = _parse_mail_options(mail, mail_sender or mail_user, smtp_options)
     new_host = host_of_url(url) if url else ""
-    # With --from, the second argument is the first server.
-    addresses = (*filter(None, (dump,) if source else ()), *(servers or ()))
+    addresses = list(servers or ())
+    if source and dump:
+        # With --from there is no dump, so the argument that was parsed as ``dump`` is really the first server.
+        addresses.insert(0, dump)
     options = MoveOptions(parse_servers(addresses, vip, standby=()), new_host, acme, mail_section, rehearse)
     if source and (rehearse or replace_data):
         raise UsageError("--rehearse and --replace need a dump instead of --from")

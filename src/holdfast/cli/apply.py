@@ -38,8 +38,9 @@ def apply(
     cluster = open_cluster(file, timeout_s, without)
     plan = _read_plan(saved) if saved else asyncio.run(cluster.plan())
     is_saved = saved is not None
+    # A saved plan was already reviewed, so its file diffs are hidden (False) instead of abbreviated (None).
     diffs = False if is_saved else None
-    apply_plan(cluster, plan, yes or is_saved, diffs, take_over=take_over, skip_preflight=skip_preflight)
+    apply_plan(cluster, plan, yes=yes or is_saved, diffs=diffs, take_over=take_over, skip_preflight=skip_preflight)
 
 
 def _read_plan(path: Path) -> Plan:

@@ -28,7 +28,8 @@ def check(
 ) -> None:
     """Check a cluster file offline. Report its errors, and what would be lost if a machine or zone died."""
     design = open_design(file)
-    # Without a vault, as in CI, an unknown name may be a secret. It is then only a finding.
+    # The cluster file may refer to secrets, which are stored in the vault. Without the vault (as in CI), a reference
+    # to an unknown name may still be valid, so it is reported as a finding instead of an error.
     if (file.parent / ".holdfast/vault.json").exists():
         refuse_unknown_references(file, design)
     spec = design.spec

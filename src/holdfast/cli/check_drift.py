@@ -20,7 +20,7 @@ def check_drift(
     """Show what was changed on the servers since the last apply (drift). The exit code is 6 if there is drift."""
     full_plan = asyncio.run(open_cluster(file, without=without).plan())
     drifted_changes = tuple(change for change in full_plan.changes if change.drift)
-    drift = Plan(full_plan.cluster, full_plan.digest, drifted_changes, (), full_plan.unreachable)
+    drift = Plan(full_plan.cluster, full_plan.digest, drifted_changes, unreachable=full_plan.unreachable)
     emit(output, drift.as_json(), plan_lines(drift, diffs=True))
     if full_plan.unreachable:
         print_error("\n".join(full_plan.unreachable.values()))

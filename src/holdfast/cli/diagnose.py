@@ -1,4 +1,4 @@
-"""The ``diagnose`` command: explain the present trouble, or a past outage."""
+"""The ``diagnose`` command: explain a current problem or a past outage."""
 
 import asyncio
 from dataclasses import asdict
@@ -38,17 +38,18 @@ def diagnose(
         _explain_past_outage(cluster, parse_time("--at", at, datetime.now().astimezone()), output)
         return
     examination = asyncio.run(examine(cluster))
+    # A lead is a possible cause. The verdict names the most likely one, and lists the others.
     verdict = weigh_leads(cluster.design, examination)
-    facts = ((member.host, reading.facts) for member, reading in examination.status.members)
+    host_facts = ((member.host, reading.facts) for member, reading in examination.status.members)
     data = {
         "now": examination.status.as_json(),
-        "cause": verdict.cause and verdict.cause.as_json(),
+        "cause": verdict.cause.as_json() if verdict.cause else None,
         "leads": [lead.as_json() for lead in verdict.others],
         "figures": [
             {"member": member.name, "figures": list(observation.figures)}
             for member, _, observation in examination.observations
         ],
-        "limits": [asdict(limit) for limit in list_limits(facts)],
+        "limits": [asdict(limit) for limit in list_limits(host_facts)],
         "not_measured": list(examination.gaps),
     }
     emit(output, data, examination_lines(examination, verdict))

@@ -47,7 +47,9 @@ class VerbGroup(TyperGroup):
 
         The entries of ``commands`` cannot be run. They are stubs with only a name and a summary, for the help.
         """
-        name, stub, rest = super().resolve_command(ctx, args if self.prefix else expand_alias(args))
+        if not self.prefix:
+            args = expand_alias(args)
+        name, stub, rest = super().resolve_command(ctx, args)
         return _find_verb(f"{self.prefix} {name}".strip(), rest) if stub else (name, stub, rest)
 
     def invoke(self, ctx: Any) -> Any:
@@ -56,9 +58,9 @@ class VerbGroup(TyperGroup):
             signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})
             return super().invoke(ctx)
         except KeyboardInterrupt:
-            # `invoked_subcommand` is still None if Ctrl-C arrives while the verb's module is being imported.
+            # `invoked_subcommand` is still None if Ctrl-C arrives while the verb's module is being imported. Nothing
+            # has been changed by then, so the message for read-only commands (the section `LOOK`) applies.
             verb = VERBS.get(ctx.invoked_subcommand)
-            # In that case nothing has been changed yet, so the message for read-only commands (`LOOK`) applies.
             section = verb.section if verb else LOOK
             raise report_error(StoppedError(f"interrupted; {AFTER_CTRL_C[section]}"), ctx) from None
         except BrokenPipeError:
@@ -88,9 +90,11 @@ def _find_verb(verb_path: str, args: list[str]) -> tuple[str, Any, list[str]]:
     # `release NAME` becomes `release --app NAME`. The other is a `-f` that does not mean --file: `logs -f` becomes
     # `logs --follow`.
     if argument is not None and (current_form := ALIASES.get(f"{verb_path} NAME")):
-        args = [current_form.split()[-2], argument, *other_args]
+        *_, option, _placeholder = current_form.split()
+        args = [option, argument, *other_args]
     if current_form := ALIASES.get(f"{verb_path} -f"):
-        args = list(_replace_short_flag(args, current_form.split()[-1]))
+        *_, long_flag = current_form.split()
+        args = list(_replace_short_flag(args, long_flag))
     return verb_path, command, args
 
 
@@ -115,13 +119,16 @@ def _split_first_argument(command: Any, args: list[str]) -> tuple[str | None, li
 def _replace_short_flag(args: list[str], flag: str) -> Iterator[str]:
     """Yield ``args`` with ``flag`` in place of each `-f` that is not followed by the name of a cluster file."""
     for index, arg in enumerate(args):
-        value = arg[2:] or "".join(args[index + 1 : index + 2])
+        next_arg = args[index + 1] if index + 1 < len(args) else ""
+        # The value of a short option is either attached (`-fFILE`) or the next argument.
+        value = arg[2:] or next_arg
         is_cluster_file = value == "-" or value.endswith((".yaml", ".yml"))
         if not arg.startswith("-f") or is_cluster_file or "--" in args[:index]:
             yield arg
         elif arg == "-f":
             yield flag
         else:
+            # Split combined short options: `-fn5` becomes ``flag`` and `-n5`.
             yield from (flag, f"-{value}")
 
 

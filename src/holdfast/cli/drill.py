@@ -17,6 +17,7 @@ from holdfast.workflows.drill_suite import choose_seed, run_single_drill, run_su
 from holdfast.workflows.load import LoadOptions, run_load_test
 
 DEFAULT_DURATION_S = 60.0
+# A drill's verdict says whether the cluster kept the promises in its cluster file, such as `rto` and `rpo`.
 EXIT_CODES = {Verdict.KEPT: Exit.OK, Verdict.BROKEN: Exit.UNSAFE, Verdict.UNKNOWN: Exit.UNKNOWN}
 
 
@@ -97,4 +98,5 @@ def drill_load(
     if duration_s and not rate_per_s:
         raise UsageError("--for sets how long a rate is held, so it needs --rate")
     options = LoadOptions(app, tuple(page or ()), within_s, failures, rate_per_s, duration_s or DEFAULT_DURATION_S)
-    emit(output, *run_load_test(file, options, yes))
+    data, report = run_load_test(file, options, yes)
+    emit(output, data, report)

@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from holdfast.cli.common import FileOption
-from holdfast.cli.init_backup import FORMS, read_backup_destination
+from holdfast.cli.init_backup import BACKUP_URL_FORMS, read_backup_destination
 from holdfast.cli.interview import interview
 from holdfast.design.planning.answers import Answers
 from holdfast.design.planning.first_file import LAB_VIP, Servers, lab_servers
@@ -56,7 +56,7 @@ def init(
         list[Path] | None, typer.Option("--compose", help="Translate this Compose file. Repeat it for overrides.")
     ] = None,
     domain: Annotated[str, typer.Option("--domain", help="The DNS name of the project's site.")] = "",
-    backup: Annotated[str, typer.Option("--backup", help=f"Off-site storage for backups: {FORMS}.")] = "",
+    backup: Annotated[str, typer.Option("--backup", help=f"Off-site storage for backups: {BACKUP_URL_FORMS}.")] = "",
     kind: Annotated[
         ProjectKind | None, typer.Option("--kind", help="How to run a project that could run in several ways.")
     ] = None,
@@ -72,11 +72,12 @@ def init(
     Holdfast does not fit, it says why and exits with 7. Your answers are kept in answers.yaml. A cluster file that
     you have edited or applied is never overwritten.
     """
-    wants_design = answers or answer or ask
-    if wants_design and (compose or kind or domain or backup):
+    wants_planner = answers or answer or ask
+    if wants_planner and (compose or kind or domain or backup):
         raise UsageError("--compose, --kind, --domain and --backup are for a project, and take no answers")
     project = None
-    if not (compose or wants_design) and (kind or not (file.parent / ANSWERS_FILE).exists()):
+    # Answers saved by an earlier run take precedence over a project in the folder, unless --kind is given.
+    if not (compose or wants_planner) and (kind or not (file.parent / ANSWERS_FILE).exists()):
         project, kind = recognise_project(file, kind)
         compose = [file.parent / find_compose_file(project)] if kind is ProjectKind.COMPOSE else None
     if compose or kind:
@@ -87,9 +88,9 @@ def init(
         raise UsageError(
             f"--domain and --backup need a project, and {file.resolve().parent} has none that init knows"
         )
-    given_servers = _with_network(parse_servers(servers or (), vip, standby or ()), public or (), subnet)
+    given_servers = _with_network_options(parse_servers(servers or (), vip, standby or ()), public or (), subnet)
     with _as_usage_error("--domain"):
-        domain = domain and check_app_domain(domain)
+        domain = check_app_domain(domain) if domain else ""
     offsite = read_backup_destination(backup, file.parent)
     if compose:
         lab_address = LAB_VIP if project and not given_servers else ""
@@ -103,20 +104,24 @@ def init(
 
 
 def _ask_for_destination(vip: str, domain: str, backup: str) -> tuple[list[str], str, str, str]:
-    """Ask for the servers, and for the floating address, domain and backup storage that are not given yet."""
+    """Return (servers, floating address, domain, backup storage), prompting for the values that are missing."""
     with on_interrupt("nothing is written"):
         servers = read_answer("Your servers' addresses (Enter for a lab)").replace(",", " ").split()
         if len(servers) > 1:
             vip = vip or read_answer("A free address that floats between them (Enter for none)")
         if servers:
             domain = domain or read_answer("The site's domain (Enter to set it later)")
-            backup = backup or read_answer(f"Backup storage, as {FORMS} (Enter to keep backups on the servers)")
+            backup = backup or read_answer(
+                f"Backup storage, as {BACKUP_URL_FORMS} (Enter to keep backups on the servers)"
+            )
     return servers, vip, domain, backup
 
 
 def _plan_from_answers(file: Path, servers: Servers | None, answers: Answers | None, ask: bool) -> bool:
+    """Plan a cluster from the user's answers, asking for them if needed. Return whether Holdfast suits the user."""
     prices = load_prices(file)
-    if ask or (not (answers or servers or file.exists()) and sys.stdin.isatty()):
+    has_input = answers or servers or file.exists()
+    if ask or (not has_input and sys.stdin.isatty()):
         answers = interview(dict(answers.texts) if answers else {}, prices)
     return plan_first_file(file, answers, prices, servers)
 
@@ -138,7 +143,7 @@ def _read_answers(file: Path, answers_file: Path | None, options: Sequence[str])
 
 @contextmanager
 def _as_usage_error(prefix: str, hint: str = "") -> Iterator[None]:
-    """Turn a FieldError into a UsageError that begins with ``prefix``. ``hint`` is the default hint."""
+    """Turn a FieldError into a UsageError that begins with ``prefix``. ``hint`` is used if the error has none."""
     try:
         yield
     except FieldError as error:
@@ -152,7 +157,9 @@ def parse_servers(hosts: Sequence[str], vip: str, standby: Sequence[str]) -> Ser
             raise UsageError("--vip and --standby need the servers of the main site: holdfast init ADDRESS...")
         return None
     lab = lab_servers(len(hosts), len(standby))
-    return Servers(_parse_hosts(hosts, lab.hosts), vip and _parse_address(vip), _parse_hosts(standby, lab.standby))
+    main_hosts = _parse_hosts(hosts, lab.hosts)
+    vip_address = _parse_address(vip) if vip else ""
+    return Servers(main_hosts, vip_address, _parse_hosts(standby, lab.standby))
 
 
 def _parse_hosts(servers: Sequence[str], default_names: Iterable[str]) -> Mapping[str, str]:
@@ -171,7 +178,7 @@ def _parse_address(text: str) -> str:
         return check_address(text)
 
 
-def _with_network(servers: Servers | None, public: Sequence[str], subnet: str) -> Servers | None:
+def _with_network_options(servers: Servers | None, public: Sequence[str], subnet: str) -> Servers | None:
     """Return the servers with their public addresses and subnet.
 
     Raises UsageError if the options are invalid, or if the servers are not in one /24 and no subnet is given.
@@ -188,4 +195,6 @@ def _with_network(servers: Servers | None, public: Sequence[str], subnet: str) -
         )
     with _as_usage_error("--network"):
         public_addresses = dict(zip(names, map(_parse_address, public), strict=False))
-        return servers and replace(servers, public=public_addresses, subnet=subnet and check_network(subnet))
+        if not servers:
+            return None
+        return replace(servers, public=public_addresses, subnet=check_network(subnet) if subnet else "")

@@ -10,21 +10,21 @@ from holdfast.model.errors import UsageError
 from holdfast.moving.compose.layer import Options
 from holdfast.views.terminal import say
 
-FORMS = "s3://ACCESS_KEY@ENDPOINT/BUCKET or sftp://USER@SERVER/PATH"
+BACKUP_URL_FORMS = "s3://ACCESS_KEY@ENDPOINT/BUCKET or sftp://USER@SERVER/PATH"
 KEY_FILE, HOST_KEYS_FILE = "backup.key", "backup.known_hosts"
 _ADDRESS = re.compile(r"(s3|sftp)://([\w.-]+)@([\w.:-]+)(/[\w./-]*\w)/?")
 
 
 def read_backup_destination(address: str, folder: Path) -> Options | None:
-    """Return the entry for the backup layer's option ``to``; None if ``address`` is "".
+    """Convert a backup URL into an entry for the option ``to`` of the backup layer. Return None for "".
 
-    On a terminal, a bucket's secret key is asked for and saved in ``folder``. Raises UsageError.
+    If the secret key of an S3 bucket is not yet in ``folder``, prompt for it and save it there. Raises UsageError.
     """
     if not address:
         return None
     if not (match := _ADDRESS.fullmatch(address)):
-        # The address is not repeated, because it may contain a password.
-        raise UsageError(f"--backup: write {FORMS}, without a password")
+        # The message does not quote the address, because the address may contain a password.
+        raise UsageError(f"--backup: write {BACKUP_URL_FORMS}, without a password")
     scheme, user, server, path = match.groups()
     key_file = folder / KEY_FILE
     if scheme == "sftp":
@@ -36,10 +36,13 @@ def read_backup_destination(address: str, folder: Path) -> Options | None:
         key_files = {"key": KEY_FILE, "known_hosts": HOST_KEYS_FILE}
         return {"sftp": {"server": server, "user": user, "path": path, **key_files}}
     if not key_file.exists():
-        if not (secret := getpass("The bucket's secret key: ").strip() if sys.stdin.isatty() else ""):
+        secret = getpass("The bucket's secret key: ").strip() if sys.stdin.isatty() else ""
+        if not secret:
             raise UsageError(f"save the bucket's secret key as {key_file}, and repeat this command")
         files.replace(key_file.resolve(), f"{secret}\n", 0o600)
         say(f"wrote {key_file}. Keep it out of git.")
     bucket = {"endpoint": server, "bucket": path[1:], "access_key": user, "secret_key": KEY_FILE}
-    region = re.fullmatch(r"s3\.([\w-]+)\.[\w-]+\.[\w.]+", server)
-    return {"s3": bucket | ({"region": region[1]} if region else {})}
+    # An endpoint such as s3.eu-central-1.amazonaws.com contains the region.
+    if region_match := re.fullmatch(r"s3\.([\w-]+)\.[\w-]+\.[\w.]+", server):
+        bucket["region"] = region_match[1]
+    return {"s3": bucket}

@@ -33,7 +33,8 @@ def interview(earlier_answers: dict[str, str], prices: Prices) -> Answers:
             index = max(0, index - 1)
             continue
         index, answers = index + 1, new_answers
-        meaning = answers if key == "database" and answers.databases else format_answer(answers, key)
+        # `str(answers)` names each application with its database.
+        meaning = str(answers) if key == "database" and answers.databases else format_answer(answers, key)
         if key != "notes":
             say(f"  {'Understood' if key in answers.texts else 'Assumed'}: {meaning}")
         for unused_key, phrase in answers.unused_parts:
@@ -56,7 +57,9 @@ def _ask_question(answers: Answers, key: str) -> Answers | None:
         try:
             return _with_answer(answers, key, validate_answer(key, text)) if text else answers
         except FieldError as error:
-            print_error(f"  {error}; {error.hint}".removesuffix("; ").partition(":\n")[0])
+            message = f"  {error}; {error.hint}".removesuffix("; ")
+            # A hint may end with the menu of choices, which is already on the screen.
+            print_error(message.partition(":\n")[0])
     return None
 
 
@@ -66,11 +69,10 @@ def _with_answer(answers: Answers, key: str, text: str) -> Answers:
     If this changes the answer to "software", the answer to "database" is dropped, because it may no longer fit.
     """
     answer_texts = {**answers.texts, key: text}
-    software_changed = key == "software" and format_answer(interpret_answers({key: text}), key) != format_answer(
-        answers, key
-    )
-    if software_changed and "database" in answer_texts:
-        say(f"  Not used any more: {answer_texts.pop('database')}")
+    if key == "software":
+        new_software = format_answer(interpret_answers({key: text}), key)
+        if new_software != format_answer(answers, key) and "database" in answer_texts:
+            say(f"  Not used any more: {answer_texts.pop('database')}")
     return interpret_answers(answer_texts)
 
 

@@ -39,12 +39,15 @@ def lab_up(
     with on_interrupt("run holdfast lab up again to continue, or holdfast lab down to remove the machines"):
         design = open_design(file)
         topology = network or (Topology.PUBLIC if design.spec.wireguard else lab_of(file, design).plan.topology)
-        # Check the topology before the lab is created. A new lab writes its SSH key, and from then on
-        # commands in this folder can no longer reach real servers.
+        # Reject an unsuitable topology before the lab is created. Creating a lab writes its SSH key into this folder,
+        # after which commands run here can no longer reach real servers.
         check_topology(file, design.spec, topology)
         lab = new_lab(file, design, bare, topology)
         lab.up(disk_gb)
-    say(f"Next: {'holdfast lab outside, and there ' if lab.plan.simulates_provider else ''}holdfast apply")
+    if lab.plan.simulates_provider:
+        say("Next: holdfast lab outside, and there holdfast apply")
+    else:
+        say("Next: holdfast apply")
 
 
 def lab_copy(
@@ -76,8 +79,8 @@ def lab_down(file: FileOption = CLUSTER_FILE) -> None:
     """
     folder = state_folder(file)
     with on_interrupt("run holdfast lab down again to continue"):
-        # Removing machines needs root. If the machines are already gone, a user without root skips that step, and can
-        # still set the lab's state aside.
+        # Removing machines needs root. So that step is skipped if no lab exists and this user could not run one; the
+        # user can then still archive the secrets that an earlier lab has left.
         if lab_state.has_lab(folder) or not lab_obstacle():
             lab_of(file, open_design(file)).down()
         if lab_state.retire_lab_state(folder):

@@ -42,7 +42,7 @@ def lab_demo(
 
 def _suggest_next_steps(file: Path, design: Design) -> tuple[str, ...]:
     file_option = "" if file == CLUSTER_FILE else f" -f {shlex.quote(str(file))}"
-    # sudo finds a program by its name only in the system's folders. Anywhere else, the full path is needed.
+    # sudo searches only the system's folders for a program, so a holdfast installed elsewhere needs its full path.
     is_installed = sys.argv[0] in ("/usr/bin/holdfast", "/usr/local/bin/holdfast")
     program = "holdfast" if is_installed else shlex.quote(sys.argv[0])
     root_program = f"sudo {program}" if "SUDO_UID" in os.environ else program

@@ -51,10 +51,11 @@ def logs(
         raise UsageError(f"--level {level}: no such level; known: {', '.join(LEVELS)}")
     if unknown_hosts := set(host or ()) - {server.name for server in design.spec.hosts}:
         raise UsageError(f"--host {min(unknown_hosts)}: no such host in {file}")
+    named_units = [name if "." in name else f"{name}.service" for name in unit or ()]
     query = LogQuery(
         words=tuple(words or ()),
         hosts=tuple(host or ()),
-        units=(*(name if "." in name else f"{name}.service" for name in unit or ()), *units_of(design, app)),
+        units=(*named_units, *units_of(design, app)),
         level=LEVELS.index(level),
         since=_parse_time_or_age("--since", since, now),
         until=_parse_time_or_age("--until", until, now),
@@ -88,7 +89,8 @@ def units_of(design: Design, name: str) -> tuple[str, ...]:
     component = design.member_name_for(name) if name in design.spec.layers else name
     parts = [part for member in design.members_of(component) for part in design.parts[member]]
     units = {part.name for part in parts if isinstance(part, Unit) and part.running}
-    # Jobs and single workers are started by other units, so the design has only their unit files.
+    # Scheduled jobs, and workers that run on one host at a time, are started by other units. The design has no
+    # `Unit` for them, so they are found by their unit files.
     units |= {match[1] for part in parts if isinstance(part, File) and (match := SERVICE_FILE.fullmatch(part.path))}
     if not units:
         known_names = sorted({*design.spec.layers, *(member.component for member in design.members)})
@@ -101,5 +103,6 @@ def _parse_time_or_age(option: str, text: str, now: datetime) -> datetime | None
     if not text:
         return None
     if age_match := re.fullmatch(r"(\d+)([smhdw])", text):
-        return now - timedelta(**{AGE_SUFFIXES[age_match[2]]: int(age_match[1])})
+        amount, suffix = age_match.groups()
+        return now - timedelta(**{AGE_SUFFIXES[suffix]: int(amount)})
     return parse_time(option, text, now)

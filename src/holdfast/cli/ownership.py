@@ -37,7 +37,9 @@ def files_owned_by_user() -> Iterator[None]:
     def record_created_path(event: str, arguments: tuple[Any, ...]) -> None:
         with suppress(OSError):
             if path := _created_path(event, arguments):
-                created_paths.add(next((folder for folder in path.parents if folder.name == _STATE_FOLDER), path))
+                # For a path inside a state folder, record that whole folder.
+                state_folder = next((folder for folder in path.parents if folder.name == _STATE_FOLDER), None)
+                created_paths.add(state_folder or path)
 
     sys.addaudithook(record_created_path)
     try:
@@ -56,15 +58,21 @@ def _new_owner() -> tuple[int, int]:
 
 def _created_path(event: str, arguments: tuple[Any, ...]) -> Path | None:
     """Return the absolute path that the audited call is about to create, or None."""
+    # ``folder_fd`` is the call's ``dir_fd``: the folder to which ``name`` is relative, or -1 for the current folder.
     match event, arguments:
         case "open", (name, _, flags) if flags & os.O_CREAT and not isinstance(name, int):
             folder_fd = -1
-        case ("os.mkdir", (name, _, folder_fd)) | ("os.rename" | "os.symlink", (_, name, *_, folder_fd)):
+        case "os.mkdir", (name, _, folder_fd):
+            pass
+        case "os.rename" | "os.symlink", (_, name, *_, folder_fd):
             pass
         case _:
             return None
     path = Path(f"/proc/self/fd/{folder_fd}" if folder_fd >= 0 else "", os.fsdecode(name))
-    return path.parent.resolve() / path.name if event == "os.rename" or not os.path.lexists(path) else None
+    # Only a rename puts a new file in the place of an existing one.
+    if event != "os.rename" and os.path.lexists(path):
+        return None
+    return path.parent.resolve() / path.name
 
 
 def _chown_tree(path: Path, uid: int, gid: int) -> None:

@@ -103,6 +103,7 @@ def _parse_target(to: str, before_drop: bool, latest: bool, undo: bool) -> str:
     """Return the recovery target: a keyword such as `LATEST`, or an ISO 8601 time in UTC. Raises UsageError."""
     flags = {BEFORE_DROP: before_drop, LATEST: latest, UNDO: undo}
     keywords = [keyword for keyword, is_given in flags.items() if is_given]
-    if len(keywords) + bool(to) != 1:
+    target_count = len(keywords) + (1 if to else 0)
+    if target_count != 1:
         raise UsageError("choose one recovery target: --to '2026-12-18 14:03:00', --before-drop, --latest or --undo")
     return keywords[0] if keywords else parse_time("--to", to, datetime.now().astimezone()).isoformat()

@@ -38,5 +38,6 @@ def _find_sections(topic: str) -> tuple[str, ...]:
         return (slug,)
     if matches := tuple(name for name in read_sections() if all(word in name for word in slug.split("-"))):
         return matches
-    suggestion = "".join(f"did you mean {name}? " for name in get_close_matches(slug, read_sections(), 1, cutoff=0.8))
+    similar_names = get_close_matches(slug, read_sections(), n=1, cutoff=0.8)
+    suggestion = f"did you mean {similar_names[0]}? " if similar_names else ""
     raise UsageError(f"the runbook has no section on {topic!r}: {suggestion}holdfast runbook lists the symptoms")

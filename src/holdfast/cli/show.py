@@ -58,7 +58,8 @@ def show_console(file: FileOption = CLUSTER_FILE) -> None:
     if not consoles:
         raise RunError(NO_CONSOLE_MESSAGE)
     secret_values = cluster.vault.values_for(cluster.design, now())
-    for user, secret_name in next(iter(consoles.values())).passwords.items():
+    first_console = next(iter(consoles.values()))
+    for user, secret_name in first_console.passwords.items():
         say(f"user {user}, password {secret_values[secret_name]}")
     asyncio.run(_open_console(cluster, consoles))
 
@@ -93,6 +94,7 @@ def show_history(
 
 
 async def _pull_runs(cluster: Cluster) -> None:
+    """Download the records of other operators' commands from the servers."""
     async with cluster.open_fleet() as fleet:
         try:
             await state.pull_runs(fleet, cluster.vault.recovery_key, cluster.vault.path.parent)

@@ -52,6 +52,7 @@ def show_design(
 
 
 def _load_subject(file: Path, answers_file: Path | None) -> Subject:
+    """Return the input of the document: the design, its weaknesses, and how well it meets the user's answers."""
     design, answers = open_design(file), load_answers(file, answers_file)
     proposal = assess(answers, load_prices(file), design) if answers and design.spec.of_kind("app") else None
     return Subject(design, (*weaknesses(file, design.spec), *source_findings(file, design)), proposal)

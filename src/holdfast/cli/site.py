@@ -1,4 +1,4 @@
-"""The ``site switch`` command: put the other site in charge."""
+"""The ``site switch`` command: make the standby site the active one, which accepts writes."""
 
 from typing import Annotated
 
@@ -27,5 +27,6 @@ def site_switch(
     (other_site,) = set(site_names) - {to}
     if lost not in ("", other_site):
         raise UsageError(f"--lost must name the site that {to} takes over from: --lost {other_site}")
-    switch_site(cluster_of(file, design, timeout_s), to, bool(lost), yes)
+    is_other_site_lost = bool(lost)
+    switch_site(cluster_of(file, design, timeout_s), to, is_other_site_lost, yes)
     say(f"{to} is in charge; {other_site} follows by itself as soon as it can. Next: holdfast status")

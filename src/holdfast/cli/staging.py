@@ -54,7 +54,8 @@ def staging_status(app: AppOption = "", file: FileOption = CLUSTER_FILE, output:
     cluster, layer, staging = open_staging(file, app)
     member = Member(StagingNames(layer).member, staging.host)
     listing = asyncio.run(fetch_listing(cluster, layer, staging))
-    created_s = float(asyncio.run(cluster.observe((member,)))[member].facts.get("made", 0))
+    readings = asyncio.run(cluster.observe((member,)))
+    created_s = float(readings[member].facts.get("made", 0))
     created_at, changes = datetime.fromtimestamp(created_s, UTC), promotion.list_changes(listing)
     data = {"domain": staging.domain, "host": staging.host, "made": created_at.isoformat()}
     change_data = [
