@@ -1,4 +1,4 @@
-"""The announcer's program on one edge host, and the units that start it."""
+"""The files and systemd units of the announcer, which tells a provider or name server where to send visitors."""
 
 import json
 
@@ -15,7 +15,7 @@ SETTINGS_FILE, KEY_FILE = "/etc/holdfast/announce.json", "/etc/holdfast/announce
 STATE_DIR = "/run/holdfast-announce"
 ANNOUNCE_UNIT, DRY_RUN_UNIT = "holdfast-announce", "holdfast-announce-dry-run"
 TRIGGER_UNIT = "holdfast-announce-trigger.service"
-SECRET = "edge/announce"  # noqa: S105
+KEY_SECRET_NAME = "edge/announce"  # noqa: S105
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -24,7 +24,10 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Declare that the announcer starts after the edge, so that the first apply sends no traffic to a closed port."""
+    """Declare that the announcer starts after the edge proxy, which offers the service "entry".
+
+    Otherwise the first apply would direct traffic to a port that is still closed.
+    """
     return Declaration(needs=(Need("entry", connects=False),))
 
 
@@ -41,9 +44,9 @@ def build(context: Context) -> tuple[Part, ...]:
     trigger_unit = render(__package__, "trigger.service.j2", service=f"{ANNOUNCE_UNIT}.service")
     return (
         *map(Package, dict.fromkeys(packages)),
-        *((Secret(SECRET, file=announce.key),) if announce.key else ()),
+        *((Secret(KEY_SECRET_NAME, file=announce.key),) if announce.key else ()),
         launcher_file(PROGRAM, "announcer announce"),
-        _config_file(KEY_FILE, value_mark(SECRET) if announce.key else "", sensitive=True),
+        _config_file(KEY_FILE, value_mark(KEY_SECRET_NAME) if announce.key else "", sensitive=True),
         _config_file(SETTINGS_FILE, escape_marks(json.dumps(make_settings(context, announce), indent=2) + "\n")),
         _service_file(ANNOUNCE_UNIT, "announce"),
         _service_file(DRY_RUN_UNIT, "dry-run"),
@@ -70,9 +73,10 @@ def check_interval(announce: Announce) -> str:
 def make_settings(context: Context, announce: Announce) -> dict[str, object]:
     """Return the JSON form of the program's `AnnouncerSettings`."""
     vip, other_site = context.spec.edge.vip, context.spec.other_site
-    # Normally only the site in charge announces. But if each site has its own floating address at a provider, each
-    # site announces its address, even while it is the standby.
-    only_in_charge = other_site and not (announce.provider and other_site.edge.vip != vip)
+    # Of two sites, normally only the active one (the site "in charge") directs traffic to itself. But if each site
+    # has its own floating address at a provider, the standby site must keep its address routed too.
+    has_address_per_site = other_site and announce.provider and other_site.edge.vip != vip
+    only_in_charge = other_site and not has_address_per_site
     return {
         "state": STATE_DIR,
         "key": KEY_FILE,
@@ -98,6 +102,6 @@ def _config_file(path: str, content: str, sensitive: bool = False) -> File:
     return File(path, content, mode=0o600, unit=f"{DRY_RUN_UNIT}.timer", effect=Effect.RESTART, sensitive=sensitive)
 
 
-def _service_file(name: str, verb: str) -> File:
-    text = render(__package__, "announce.service.j2", program=PROGRAM, verb=verb, settings=SETTINGS_FILE)
+def _service_file(name: str, subcommand: str) -> File:
+    text = render(__package__, "announce.service.j2", program=PROGRAM, verb=subcommand, settings=SETTINGS_FILE)
     return File(f"/etc/systemd/system/{name}.service", text)

@@ -9,6 +9,7 @@ from holdfast.model.probes import Probe, host_state
 def probes(_context: Context) -> tuple[Probe, ...]:
     """Return the probe that reads the results of the last announcement and the last dry run."""
     triggers = (f"{ANNOUNCE_UNIT}.path", f"{ANNOUNCE_UNIT}.timer", f"{DRY_RUN_UNIT}.timer")
-    collector = host_state(units=triggers, texts={verb: f"{STATE_DIR}/{verb}" for verb in ("announce", "dry-run")})
+    error_files = {subcommand: f"{STATE_DIR}/{subcommand}" for subcommand in ("announce", "dry-run")}
+    collector = host_state(units=triggers, texts=error_files)
     units = (f"{ANNOUNCE_UNIT}.service", f"{DRY_RUN_UNIT}.service")
     return (Probe("hook", collector, read_announcer_status, units),)

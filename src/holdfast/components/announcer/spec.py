@@ -8,8 +8,12 @@ from holdfast.model.spec import Layer, Problem, Spec
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse an ``announce`` option that cannot work.
 
-    A provider needs a floating address to move. A command needs one too if there are several edge hosts, because
-    each of them would otherwise direct traffic to itself. DNS updates need a second site and a name to update.
+    ``announce`` directs visitors to a host in one of three ways:
+
+    - ``provider`` calls a hosting provider's API. It needs a floating address (``vip``) to move.
+    - ``command`` runs the user's command. With several edge hosts it needs a floating address too, because each host
+      would otherwise direct traffic to itself.
+    - ``dns`` updates a name server. It needs a second site and a domain name to update.
     """
     path = ("layers", layer.name, "announce")
     if spec.edge.announce and spec.edge.announce.provider and not spec.edge.vip:

@@ -1,1 +1,1 @@
-"""The program that runs on edge hosts."""
+"""The announcer's program, which runs on edge hosts and directs visitors' traffic to them."""

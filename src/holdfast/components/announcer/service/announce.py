@@ -1,7 +1,9 @@
 """Tell the hosting provider or the name server to send visitors to this host.
 
-announce announce SETTINGS   direct traffic to this host, if this host should receive it
-announce dry-run SETTINGS    test whether that would work, without changing anything
+The program's arguments are a subcommand and the path of the settings file:
+
+    announce SETTINGS   direct traffic to this host, if this host should receive it
+    dry-run SETTINGS    test whether that would work, without changing anything
 
 The *holder* is the edge host that was elected to hold the floating address. A *hook* directs traffic without a
 built-in provider: it runs the user's own commands, or updates a name server. A *term* is a numbered period in which
@@ -37,7 +39,7 @@ LONGEST_PAUSE_S, LONGEST_PAUSE_OF_HOOK_S, LONGEST_RETRY_AFTER_S = 30.0, 120.0, 3
 RECLAIM_DELAY_S = 90.0
 # Every API refuses a call now and then. An error is reported only after this many failures in a row.
 REPORT_AFTER_FAILURES = 5
-# The built-in exceptions occur if a response differs from the provider's documentation.
+# LookupError, TypeError and ValueError occur if a response differs from the provider's documentation.
 ANNOUNCE_ERRORS = (HostError, LookupError, TypeError, ValueError)
 
 
@@ -76,7 +78,8 @@ def must_not_reclaim(settings: AnnouncerSettings, done_file: Path) -> bool:
     """Return whether this host must not take the address back yet.
 
     That is the case if this host is isolated and had the address recently, as the age of ``done_file`` shows. If the
-    address has moved away since then, the host that took it is alive, and may be the one that has the majority.
+    address has moved since then, the host that took it is alive, and may be on the majority's side of the network
+    partition.
     """
     alone_file = Path(settings.alone_file)
     is_isolated = alone_file.exists() and alone_file.read_text().strip() == "1"
@@ -89,9 +92,9 @@ def make_mover(settings: AnnouncerSettings, term: str) -> Hetzner | DigitalOcean
 
 
 def address_stays(settings: AnnouncerSettings, term: str) -> bool:
-    """Return whether the address stays here for as long as a move takes.
+    """Watch the address for as long as a move takes, and return whether it stayed on this host.
 
-    The former holder may have requested a move that is still in progress.
+    This detects a move that the former holder requested, and that is still in progress.
     """
 
     def is_gone() -> bool:
@@ -133,18 +136,18 @@ def announce(settings: AnnouncerSettings, term: str | None) -> None:
     """Direct traffic here if it belongs here. Raises one of `ANNOUNCE_ERRORS`.
 
     ``term`` is the result of `current_claim`. The file ``done`` records the term and the settings of the last
-    success. If they are unchanged, nothing is done, unless another edge host could have taken the address or
-    the address's location can be queried.
+    success. A change of either is a *new claim*, for which traffic is always directed here. Otherwise the address is
+    checked again only if another edge host could have taken it, or if its location can be queried.
     """
-    done_file, fingerprint = Path(settings.state_dir, "done"), f"{term} {settings}"
-    is_new_claim = not done_file.exists() or done_file.read_text() != fingerprint
+    done_file, claim_record = Path(settings.state_dir, "done"), f"{term} {settings}"
+    is_new_claim = not done_file.exists() or done_file.read_text() != claim_record
     if term is not None and (is_new_claim or settings.holder_file or settings.can_locate_address):
         may_move = is_new_claim or not must_not_reclaim(settings, done_file)
         bring_address_here(settings, term, is_new_claim, may_move)
     if term is None or current_claim(settings) != term:
         done_file.unlink(missing_ok=True)
         return
-    done_file.write_text(fingerprint)
+    done_file.write_text(claim_record)
     if is_new_claim:
         print(f"traffic is directed to {', '.join(settings.addresses)}")
 
@@ -206,16 +209,16 @@ def dry_run(settings: AnnouncerSettings) -> str:
     return ""
 
 
-def main(verb: str, settings_file: str) -> int:
-    """Run the subcommand ``verb``. Return 1 if systemd must start it again."""
+def main(subcommand: str, settings_file: str) -> int:
+    """Run the subcommand ``subcommand``. Return 1 if systemd must start it again."""
     settings = records.read(AnnouncerSettings, Path(settings_file))
     Path(settings.state_dir).mkdir(mode=0o700, exist_ok=True)
-    if verb == "announce":
-        return int(not try_announce(settings))
+    if subcommand == "announce":
+        return 0 if try_announce(settings) else 1
     failure = dry_run(settings)
-    Path(settings.state_dir, verb).write_text(failure)
+    Path(settings.state_dir, subcommand).write_text(failure)
     if failure:
-        print(f"{verb} failed: {failure}")
+        print(f"{subcommand} failed: {failure}")
     return 0
 
 

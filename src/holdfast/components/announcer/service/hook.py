@@ -15,7 +15,7 @@ TTL_S = 30
 class Hook:
     """Directs traffic to this host without a built-in provider API. Every method may raise HostError.
 
-    ``term`` is the number of the period in which this site is in charge. It is passed to the user's commands.
+    ``term`` is a counter that rises with every switch between two sites. It is passed to the user's commands.
     """
 
     settings: AnnouncerSettings
@@ -69,6 +69,9 @@ def nsupdate_script(settings: AnnouncerSettings, is_dry_run: bool) -> str:
         additions = (f"update add {name}. {TTL_S} A {address}" for address in settings.addresses)
         # A dry run deletes a record that does not exist. That changes nothing, but needs the same key and the same
         # permission as a real update.
-        lines += [f"update delete {name}. A 0.0.0.0"] if is_dry_run else [f"update delete {name}. A", *additions]
+        if is_dry_run:
+            lines.append(f"update delete {name}. A 0.0.0.0")
+        else:
+            lines += [f"update delete {name}. A", *additions]
         lines.append("send")
     return "\n".join(lines) + "\n"

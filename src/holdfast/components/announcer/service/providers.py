@@ -33,14 +33,15 @@ def request(endpoint: str, path: str, token: str = "", body: object = None) -> A
     url = urlsplit(endpoint)
     connection_class = http.client.HTTPSConnection if url.scheme == "https" else http.client.HTTPConnection
     headers = {"Content-Type": "application/json", "User-Agent": "holdfast"}
-    headers |= {"Authorization": f"Bearer {token}"} if token else {}
+    if token:
+        headers["Authorization"] = f"Bearer {token}"
     method, body_json = ("GET", None) if body is None else ("POST", json.dumps(body))
     try:
         with closing(connection_class(url.netloc, timeout=TIMEOUT_S)) as connection:
             connection.request(method, path, body_json, headers)
             response = connection.getresponse()
             data = response.read()
-        if response.status < http.client.MULTIPLE_CHOICES:
+        if response.status < 300:
             return json.loads(data)
     except (OSError, ValueError, http.client.HTTPException) as error:
         raise HostError(f"no usable answer from {url.netloc}: {error}") from None

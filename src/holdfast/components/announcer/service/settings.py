@@ -23,8 +23,8 @@ class AnnouncerSettings:
 
     - ``state_dir``: the folder in which the announcer keeps its results.
     - ``key_file``: the file with the API token or DNS key.
-    - ``in_charge_file``: the file that exists while this site is in charge. The field is "" if the site's
-      role does not matter.
+    - ``in_charge_file``: the file that exists while this site is the active one of two sites. The field is "" if
+      the site's role does not matter.
     - ``holder_file``: the file that contains 1 while this host is elected to hold the floating address. The field is
       "" if this is the only edge host, or if traffic is directed by DNS.
     - ``alone_file``: the file that contains 1 while this host reaches no other edge host.
@@ -59,5 +59,5 @@ class AnnouncerSettings:
 
     @property
     def timeout_s(self) -> float:
-        """The time limit of a command or a move. It is generous, because starting over is no faster than waiting."""
+        """The time limit of a command or a move. It is long, because retrying a slow move does not speed it up."""
         return max(30.0, 2 * self.move_duration_s)
