@@ -33,7 +33,8 @@ from holdfast.model.terms import LocalSqlTerms
 def before_release_package_parts(context: Context) -> Iterator[Part]:
     """Yield the parts that run the ``before_release`` command of an application that is a Debian package.
 
-    A design does not know the package's version, so only a change of command or package name causes a new run.
+    Holdfast does not know the package's version, so the command runs again only if the command itself or the
+    package's name changes.
     """
     layer, options = context.layer, AppOptions.of(context.layer)
     if options.package and options.before_release:
@@ -49,7 +50,8 @@ def before_release_parts(context: Context, digest: str, folder: str) -> Iterator
     ``digest`` identifies the release.
     """
     layer, options = context.layer, AppOptions.of(context.layer)
-    # During a live import the schema is the old site's. The apply that ends the cutover runs the command.
+    # During a live import, the database replicates the old site's, so its schema must not be migrated. The command
+    # runs later, in the apply that ends the import.
     if not options.before_release or layer.name in context.spec.live_imports:
         return
     migrations = _migrations(context)
@@ -72,8 +74,9 @@ def before_release_parts(context: Context, digest: str, folder: str) -> Iterator
     yield File(settings_file, json.dumps(settings, indent=1) + "\n")
     content = render(__package__, "app.env.j2", variables=environment_variables(context))
     yield File(environment_path, content, mode=0o600, sensitive=True)
+    release_name = digest[:12] if options.package else folder.rpartition("/")[2]
     yield Once(
-        f"before release {digest[:12] if options.package else folder.rpartition('/')[2]}",
+        f"before release {release_name}",
         (program, settings_file, "run", digest, folder, options.before_release),
         unless=(program, settings_file, "known", digest),
         mark=(program, settings_file, "mark", digest),
@@ -86,12 +89,13 @@ def prepared_releases_query(context: Context) -> PreparedReleasesQuery | None:
     layer, spec = context.layer, context.spec
     if not AppOptions.of(layer).before_release or layer.name not in spec.sources or layer.name in spec.live_imports:
         return None
+    # The query runs where the releases are recorded: on the database server, or else on the application's host.
     record_keeper = context.bindings_of(SqlTerms)[0].server if _migrations(context) else context.member
     return PreparedReleasesQuery(record_keeper.component, (*_launcher_argv(layer), "list"), read_prepared_releases)
 
 
 def read_prepared_releases(output: Output) -> Mapping[str, datetime] | None:
-    """Read when each release's command ran. Return None if the query failed."""
+    """Return the time at which ``before_release`` ran for each release, or None if the query failed."""
     if output.exit_code:
         return None
     return {

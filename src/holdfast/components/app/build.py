@@ -83,7 +83,8 @@ BUILDER = UntrustedUser(User("nobody"))
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Declare what the application offers to the edge or to its clients, and the local routes that it needs."""
     options = AppOptions.of(layer)
-    # The application connects through the local router. The database and the caches provide only the logins.
+    # The application connects to the HAProxy on its own host ("local-sql", "local-cache"). From the database and the
+    # caches themselves ("sql", "cache"), it needs only the credentials.
     needs = [
         Need("local-sql", options.database, scope="here", optional=True),
         Need("sql", options.database, optional=True, connects=False, account=database_account(layer)),
@@ -101,13 +102,19 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         needs.append(Need("lock"))
     if mail_mode_of(spec, layer):
         needs.append(Need("mail", scope="here"))
-    health_host, is_closed = health_check_host(spec, layer, host), is_awaiting_import(spec, layer)
-    terms = HttpTerms(
-        options.health, health_host, options.domains, options.path, is_closed, options.page_cache_s, options.single
+    health_host, awaits_import = health_check_host(spec, layer, host), is_awaiting_import(spec, layer)
+    http_terms = HttpTerms(
+        options.health,
+        health_host,
+        options.domains,
+        options.path,
+        awaits_import,
+        options.page_cache_s,
+        options.single,
     )
     service_terms = ServiceTerms(options.health, options.single)
-    # The port is unauthenticated: the application trusts the headers in which the edge describes the visitor.
-    offer = Offer(service_terms if options.clients else terms, port_of(layer), unauthenticated=True)
+    # The port is unauthenticated: the application trusts the edge's X-Forwarded-* headers, whoever sends them.
+    offer = Offer(service_terms if options.clients else http_terms, port_of(layer), unauthenticated=True)
     return Declaration(
         offers=(offer, *_backup_offers(spec, layer, host)),
         needs=tuple(needs),
@@ -118,6 +125,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 
 def _untrusted_user(spec: Spec, layer: Layer) -> UntrustedUser:
+    """Return the application's user with the services that the firewall allows it to connect to."""
     id_range = container_id_range(layer) if AppOptions.of(layer).image else None
     allowed_services = ("local-sql", "local-cache", "cache-shard", "local-service", "mail")
     return UntrustedUser(
@@ -137,12 +145,12 @@ def _backup_offers(spec: Spec, layer: Layer, host: Host) -> tuple[Offer[KeptFile
     takes over while the first one makes no backups.
     """
     shared_folders = tuple(shared_folder_paths(spec, layer).values())
-    primary = shared_folders if host.name in layer.hosts[:1] else ()
-    standby = shared_folders if host.name in layer.hosts[1:2] else ()
-    folders = (*local_data_folders(spec, layer), *local_volume_folders(spec, layer), *primary)
+    primary_folders = shared_folders if host.name in layer.hosts[:1] else ()
+    fallback_folders = shared_folders if host.name in layer.hosts[1:2] else ()
+    folders = (*local_data_folders(spec, layer), *local_volume_folders(spec, layer), *primary_folders)
     volumes = tuple(volume_folders(spec, layer).values())
-    terms = KeptFilesTerms(layer.name, folders, app_name(layer), primary, standby, volumes)
-    return (Offer(terms, port_of(layer)),) if terms.folders or standby else ()
+    terms = KeptFilesTerms(layer.name, folders, app_name(layer), primary_folders, fallback_folders, volumes)
+    return (Offer(terms, port_of(layer)),) if terms.folders or fallback_folders else ()
 
 
 def database_account(layer: Layer) -> str:
@@ -201,11 +209,14 @@ def _web_unit_parts(context: Context) -> Iterator[Part]:
     if options.single:
         instance_role = replace(role, part_of=single_target_name(layer), is_single=True)
         instance_text = render_app_unit(context, web_unit(layer), command, instance_role)
-        # A restart of the main unit restarts the guard, and with it the instance.
+        # With `single`, the web server has a unit of its own, which a guard process starts on one host at a time.
+        # Restarting the application's main unit restarts the guard, and therefore the web server.
         yield File(
             f"/etc/systemd/system/{web_unit(layer)}", instance_text, unit=app_unit(layer), effect=Effect.RESTART
         )
-        command, role = "true", UnitRole(f"Prepare this host to run {app_name(layer)}", 10, only_prepares=True)
+        # The main unit then runs no program of the application.
+        command = "true"
+        role = UnitRole(f"Prepare this host to run {app_name(layer)}", stop_s=10, only_prepares=True)
     yield systemd_unit(app_unit(layer), render_app_unit(context, app_unit(layer), command, role))
     yield ports_drop_in(context, web_unit(layer))
     yield File(program_path(layer, "ended"), render(__package__, "ended.sh.j2", name=app_name(layer)), mode=0o755)
@@ -216,8 +227,14 @@ def _web_unit_parts(context: Context) -> Iterator[Part]:
         checks.append(shlex.join((program_path(layer, "volumes"), "check", image_folder)))
         checks.append(TUN_CHECK)
     verify = ("sh", "-c", " && ".join(checks)) if checks else ()
-    stall_s = MERGE_STALL_S if sharing_check else SEED_STALL_S if options.kept_volumes else 0
-    yield Unit(app_unit(layer), verify=verify, timeout_s=restart_timeout_s(layer) + stall_s, loads_data=bool(stall_s))
+    # The unit gets more time if it may first have to copy files into a shared folder or a volume.
+    copy_timeout_s: float = 0
+    if sharing_check:
+        copy_timeout_s = MERGE_STALL_S
+    elif options.kept_volumes:
+        copy_timeout_s = SEED_STALL_S
+    timeout_s = restart_timeout_s(layer) + copy_timeout_s
+    yield Unit(app_unit(layer), verify=verify, timeout_s=timeout_s, loads_data=bool(copy_timeout_s))
 
 
 def _generated_secret(layer: Layer, variable: str) -> Secret:
@@ -233,7 +250,7 @@ def _settings_parts(context: Context) -> Iterator[Part]:
         name = f"{app_name(layer)}/settings/{number}"
         yield Secret(name, file=local_file, variables=settings_file_variables(context))
         file = private_config_file(layer, settings_path(layer, path), value_mark(name))
-        # Any of an image's users may need the file. On the host, its folder lets only root in.
+        # In a container, any user may need to read the file. On the host, only root can enter the file's folder.
         yield replace(file, group="root", mode=0o644) if AppOptions.of(layer).image else file
 
 

@@ -47,7 +47,8 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         _check_files,
     ):
         for option, message, hint in check_options(spec, layer):
-            yield Problem(("layers", layer.name, *filter(None, option.split("."))), message, hint)
+            option_path = [key for key in option.split(".") if key]
+            yield Problem(("layers", layer.name, *option_path), message, hint)
     yield from check_writable_paths(spec, layer)
     yield from check_volumes(spec, layer)
     yield from _check_write_behind(spec, layer)
@@ -145,14 +146,16 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[OptionError]:
     reserved = (*RESERVED_VARIABLES, *shard_layers_by_variable(spec, layer), *cache_layers_by_variable(spec, layer))
     for name, text in options.environment.items():
         option, library_paths = f"environment.{name}", re.split("[: ]", text)
-        # A program may need the URL in another form, or use its name for a database of its own.
+        # A reserved variable may be overridden on purpose: to rebuild its URL in another form from @@NAME@@
+        # references, or to point DATABASE_URL at a database outside the cluster.
         is_deliberate = REFERENCE.search(text) or (name == "DATABASE_URL" and options.database == NO_DATABASE)
         if name in reserved and not is_deliberate:
             yield option, f"{name} is set by the layer itself", "leave it out"
         elif "." in name and not options.image:
             yield option, f"{name} has a dot, which only an image's variables may have", "write _ instead"
         elif REFERENCE.search(text) and (name.startswith("LD_") or name in container_only_variables(layer)):
-            # A container gets these on podman's command line, and library paths are checked below.
+            # A secret must not appear on podman's command line, which is how a container gets these variables. The
+            # value of an LD_* variable must be literal, so that its paths can be checked below.
             yield option, f"{name} cannot refer to a variable or secret", "write the value itself"
         elif name == "PHP_CHILDREN" and options.php and not re.fullmatch("(0*[1-9][0-9]*)?", text):
             yield option, "PHP_CHILDREN must be 1 or more, or PHP does not start", "leave it out"

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from holdfast.components.app.spec import AppOptions, listen_port_of
 from holdfast.model.command_checks import command_findings, script_findings
@@ -9,58 +10,67 @@ from holdfast.model.fields import duration_seconds, quote_input
 from holdfast.model.finding import Finding
 from holdfast.model.spec import Layer
 
-# Each entry: a pattern for the option's name, a pattern for the mistake in its command, the harm, and the remedy.
+
+class _Mistake(NamedTuple):
+    """A command is a mistake if it contains ``command_pattern`` and its option's name matches ``option_pattern``."""
+
+    option_pattern: str
+    command_pattern: str
+    harm: str
+    remedy: str
+
+
 _MISTAKES = (
-    (
+    _Mistake(
         "command|workers.*",
         r" --(daemon|daemonize|detach)( |$)|^(pm2|forever) start(?!.*--no-daemon)|gunicorn .*(?<= )-D( |$)",
         "the program goes into the background, so systemd stops and restarts it endlessly",
         "run it in the foreground",
     ),
-    (
+    _Mistake(
         "command",
         r"manage\.py runserver|\bflask (.* )?run\b|artisan serve|\bphp -S"
         r"|(npm run|yarn|next) dev\b|nodemon| --reload\b",
         "this server is meant for development, not for visitors",
         "use the production server of your framework: docs/how-to/another-app.md",
     ),
-    (
+    _Mistake(
         "command",
         r" (-b|-H|--bind|--host|--listen|--http)[ =](tcp://)?(127\.0\.0\.1|localhost|unix:)",
         "the edge cannot reach a program that listens on localhost or a socket",
         "have it listen on 0.0.0.0",
     ),
-    (
+    _Mistake(
         "before_release|command",
         r"migrate(:| )(fresh|refresh|reset)|db:(drop|reset|wipe|schema:load)|manage\.py flush|--force-reset|dropdb ",
         "this empties the database, at every release",
         "use the command that only applies new migrations",
     ),
-    (
+    _Mistake(
         "command|workers.*",
         r"^(/\S+/)?(true|false|echo .*|(ba)?sh|node|php|python3?)$",
         "this command exits at once, and is restarted endlessly",
         "give the command that keeps running",
     ),
-    (
+    _Mistake(
         "before_release",
         r"migrat.*(\|\| *(true|:|exit 0)|[^&]&)\s*$",
         "a release goes live even if its migration fails",
         "let the command end with the migration's exit code",
     ),
-    (
+    _Mistake(
         "before_release|command",
         r"\brm -\w*r\w* /(var/lib/app(-[\w-]+)?/?)?\*?( |$)",
         "this deletes all of the application's files",
         "name only the folder to delete",
     ),
-    (
+    _Mistake(
         ".*",
         r"(curl|wget) [^|]*http://[^|]*\| *(ba)?sh\b",
         "anyone on the network path can modify this script",
         "put the script into the source",
     ),
-    (
+    _Mistake(
         "build.*",
         r"(manage\.py|artisan) migrate|db:migrate|alembic upgrade|migrate deploy",
         "a build cannot reach the database",
@@ -68,14 +78,14 @@ _MISTAKES = (
     ),
 )
 _MISTAKES_OUTSIDE_CONTAINERS = (
-    (
+    _Mistake(
         ".*",
         r"(^|&& |; )(/\S+/)?(sudo|su|systemctl|service|docker(-compose)?|podman"
         r"|apt(-get)?( -y)? (install|update)) ",
         "this needs root, which the application's commands do not have",
         "run the program directly; list Debian packages under `packages`, and name a container in `image`",
     ),
-    (
+    _Mistake(
         ".*",
         r"^(\S+ )?/(home|root|Users)/",
         "the application cannot see home folders",
@@ -84,7 +94,9 @@ _MISTAKES_OUTSIDE_CONTAINERS = (
 )
 # A `longest_lock` above this many seconds is reported.
 _LOCK_MAX_S = 600
+# Captures the port number in a server's command line.
 _PORT = re.compile(r" (?:--port[ =]|(?:-b|--bind|--listen|--http)[ =]\S*:|http\.server )(\d+)\b")
+# The task schedulers of Celery and Laravel.
 _SCHEDULER = re.compile(r"celery .*(?<= )(beat|--beat|-B)( |$)|artisan schedule:work")
 
 
@@ -144,6 +156,7 @@ def command_weaknesses(layer: Layer) -> Iterator[Finding]:
             yield Finding(message, f"{prefix}.workers.{name}", "add `single: true`")
     for name, job in options.schedule.items():
         location = f"{prefix}.schedule.{name}.at"
+        # `_CALENDAR` expects exactly one space after each word, including the last.
         if not _CALENDAR.fullmatch(" ".join(job.at.split()) + " "):
             message = f"systemd does not understand the time {quote_input(job.at)}: the job would never run"
             yield Finding(message, location, 'write a time such as "03:00", "Mon 08:00" or "*:0/15"')

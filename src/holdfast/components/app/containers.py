@@ -1,4 +1,4 @@
-"""Applications in containers: podman runs them in place of a plain program. `network.py` connects them.
+"""Applications in containers: the commands with which podman builds and runs them. See also `network.py`.
 
 A release is the image itself, as a directory in the OCI layout. Podman loads it from there at each start and caches
 the unpacked layers. Losing that cache costs only seconds.
@@ -41,6 +41,7 @@ _NO_IDMAP = "_CONTAINERS_OVERLAY_DISABLE_IDMAP=yes"
 # podman's storage.
 _CHECKED_FILE = "/run/holdfast-images-checked"
 _CHECK_STORAGE = f"test -e {_CHECKED_FILE} || {{ {PODMAN} system check --repair --force; touch {_CHECKED_FILE}; }}"
+# Extracts the image's name from the output of `podman load`.
 _LOADED_NAME_FILTER = "sed -n 's/^Loaded image[^:]*: //p'"
 
 
@@ -87,7 +88,8 @@ def _obtain_image_command(layer: Layer) -> str:
     options = AppOptions.of(layer)
     image = shlex.quote(options.image)
     if options.image.startswith("docker://"):
-        # With this prefix Podman resolves a short name as Docker does, but `podman tag` does not accept it.
+        # The prefix makes podman resolve a short name as Docker does. `podman tag` rejects the prefix, so the image
+        # is tagged by its ID.
         return f'image_id=$(podman pull --quiet {image}) && podman tag "$image_id" {_IMAGE_TAG}'
     if not options.source:
         return f"podman pull --quiet {image} && podman tag {image} {_IMAGE_TAG}"
@@ -98,7 +100,7 @@ def _obtain_image_command(layer: Layer) -> str:
     id_maps = " ".join(
         f"--userns-{kind}-map=0:{container_id_range(layer)[0]}:{IDS_PER_APP}" for kind in ("uid", "gid")
     )
-    # If the registry is unreachable, the cached base image is good enough.
+    # With --pull=newer, the build falls back to the cached base image if the registry is unreachable.
     return f"{_NO_IDMAP} podman build --network=host {id_maps} --pull=newer --tag={_IMAGE_TAG} --file={image} ."
 
 
@@ -112,8 +114,8 @@ def image_check_unit_file() -> File:
 def container_command(context: Context, name: str, command: str, *, is_web_server: bool) -> str:
     """Return the command line that runs ``command`` ("" for the image's default) in a container called ``name``."""
     directory = current_release(context.layer)
-    # Podman forwards the output from pipes. With passthrough, the container would get the journal's socket,
-    # which cannot be opened as /dev/stderr, and the images of Apache, nginx and PHP would not start.
+    # The container writes its output to pipes, which podman forwards. With --log-driver=passthrough it would get the
+    # journal's socket instead. A socket cannot be opened as /dev/stderr, so Apache, nginx and PHP would not start.
     arguments = (f"--name={name}", "--replace", "--log-driver=none", f"oci:{directory}", *shlex.split(command))
     run_command = podman_run_command(context, is_web_server=is_web_server)
     return " ".join((run_command, *container_options(context), *map(shlex.quote, arguments)))
@@ -122,7 +124,7 @@ def container_command(context: Context, name: str, command: str, *, is_web_serve
 def unpack_command(layer: Layer) -> str:
     """Return the command line that unpacks the live image, so that its first container starts at once.
 
-    It creates a container that never runs. That container also keeps the image from being pruned.
+    The command creates a container that never runs. That container also keeps the image from being pruned.
     """
     first_id, _ = container_id_range(layer)
     options = " ".join(unpack_options(first_id))
@@ -142,7 +144,8 @@ def as_container_root(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:
     first_id, _ = container_id_range(layer)
     id_maps = (f"--map-{kind}=0:{first_id}:{IDS_PER_APP}" for kind in ("users", "groups"))
     namespace = ("setpriv", "--clear-groups", "--no-new-privs", "unshare", *id_maps, "--setuid=0", "--setgid=0")
-    # `app_data_dir` is closed until a container has run on this host. Volumes do not need it.
+    # The container's root cannot enter `app_data_dir` until a container has run on this host. So that folder is used
+    # only if the application has `files`; volumes are stored elsewhere.
     state_dir = app_data_dir(layer) if AppOptions.of(layer).files else "/"
     return (*namespace, "env", f"STATE_DIRECTORY={state_dir}", *argv)
 

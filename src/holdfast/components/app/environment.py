@@ -24,7 +24,7 @@ from holdfast.model.sql import SqlLogin, SqlTerms
 from holdfast.model.terms import CacheShardTerms, CacheTerms, LocalCacheTerms, LocalSqlTerms
 
 CA_FILE = "/etc/holdfast/ca.crt"
-# In a value of the option ``environment``, this stands for one of Holdfast's variables or for a secret.
+# A *reference*, @@NAME@@, in a value of the option ``environment``. It stands for a Holdfast variable or a secret.
 REFERENCE = re.compile(r"@@([A-Z_][A-Z0-9_]*)@@")
 # Variables that control where podman, which runs as root, looks for programs and settings.
 _PODMAN_VARIABLES = re.compile(r"HOME|PATH|TMPDIR|(LD|XDG|CONTAINERS)_\w*")
@@ -45,7 +45,7 @@ def container_only_variables(layer: Layer) -> dict[str, str]:
     """Return the variables that are passed to the container only, and are not set for podman itself.
 
     Podman runs as root, and these variables could make it load files from a folder that the container can write to.
-    Variables with a dot in their names go this way too, because systemd does not accept them.
+    Variables with a dot in their names are also included, because systemd does not accept such names.
     """
     options = AppOptions.of(layer)
     environment = options.environment if options.image else {}
@@ -67,14 +67,17 @@ def settings_file_variables(context: Context) -> tuple[tuple[str, str], ...]:
 def check_references(context: Context) -> Iterator[Problem]:
     """Yield a problem for each reference in the option ``environment`` that has no value."""
     layer = context.layer
-    known = _reference_only_variables(context) | _common_variables(context) | _host_variables(context)
-    if names := service_variables(context).keys() & (_database_variables(context) | _cache_fields(context)).keys():
-        message = f"{min(names)} would stand for an internal service, and for a database or cache of {layer.name}"
+    known_variables = _reference_only_variables(context) | _common_variables(context) | _host_variables(context)
+    data_store_variables = _database_variables(context) | _cache_url_fields(context)
+    if ambiguous_names := service_variables(context).keys() & data_store_variables.keys():
+        message = (
+            f"{min(ambiguous_names)} would stand for an internal service, and for a database or cache of {layer.name}"
+        )
         yield Problem(("layers", layer.name), message, "give the service another name")
     for variable, text in AppOptions.of(layer).environment.items():
-        for name in sorted(set(REFERENCE.findall(text)) - known.keys()):
+        for name in sorted(set(REFERENCE.findall(text)) - known_variables.keys()):
             message = f"{variable} refers to {name}, which is neither a secret nor a variable that Holdfast provides"
-            choices = suggest_spelling(name, known) or f"there are {', '.join(sorted(known))}."
+            choices = suggest_spelling(name, known_variables) or f"there are {', '.join(sorted(known_variables))}."
             hint = f"{choices} For a secret: holdfast secret set {name} --app {layer.name}"
             yield Problem(("layers", layer.name, "environment", variable), message, hint)
 
@@ -84,22 +87,24 @@ def _with_user_variables(context: Context, provided: dict[str, str]) -> dict[str
 
     A variable is left out if one of its references has no value, as on a staging copy, which has no cache.
     """
-    variables, known = dict(provided), _reference_only_variables(context) | provided
+    variables, known_variables = dict(provided), _reference_only_variables(context) | provided
     container_only = container_only_variables(context.layer)
     for name, text in AppOptions.of(context.layer).environment.items():
-        # Literal text and the names of references alternate.
+        # The pieces at even indexes are literal text, and those at odd indexes are the names of references.
         pieces = REFERENCE.split(text)
         references = set(pieces[1::2])
+        # A secret of the same name overrides the option, unless the option's value refers to that secret.
         is_replaced_by_secret = name in operator_variable_names(context) and name not in references
-        if references <= known.keys() and name not in container_only and not is_replaced_by_secret:
+        if references <= known_variables.keys() and name not in container_only and not is_replaced_by_secret:
             variables[name] = "".join(
-                known[piece] if index % 2 else escape_marks(piece) for index, piece in enumerate(pieces)
+                known_variables[piece] if index % 2 else escape_marks(piece) for index, piece in enumerate(pieces)
             )
     return variables
 
 
 def _reference_only_variables(context: Context) -> dict[str, str]:
-    return service_variables(context) | _cache_fields(context)
+    """Return the variables that references can use, but that are not put into the environment."""
+    return service_variables(context) | _cache_url_fields(context)
 
 
 def _common_variables(context: Context) -> dict[str, str]:
@@ -111,7 +116,8 @@ def _common_variables(context: Context) -> dict[str, str]:
 
 def _host_variables(context: Context) -> dict[str, str]:
     """Return the variables that may differ between hosts, except those that an operator has set."""
-    address = "0.0.0.0" if AppOptions.of(context.layer).image else context.host.address  # noqa: S104 (its own network)
+    # A container may listen on all addresses, because it has its own network namespace.
+    address = "0.0.0.0" if AppOptions.of(context.layer).image else context.host.address  # noqa: S104
     variables = {"HOST": address, "PORT": str(listen_port_of(context.layer))}
     for name, cache_layer in shard_layers_by_variable(context.spec, context.layer).items():
         variables[name] = _shard_addresses(context, cache_layer)
@@ -155,16 +161,18 @@ def _cache_variables(context: Context) -> dict[str, str]:
         terms, port = cache_terms_and_port(context, layer)
         location = f":{value_mark(terms.secret)}@127.0.0.1:{port}/0"
         if terms.has_plain_clients:
+            # Without TLS, the URL scheme loses its trailing "s".
             urls[name] = f"{terms.scheme.removesuffix('s')}://{location}"
         else:
             urls[name] = f"{terms.scheme}://{terms.user}{location}?ssl_ca_certs={CA_FILE}"
     return urls
 
 
-def _cache_fields(context: Context) -> dict[str, str]:
+def _cache_url_fields(context: Context) -> dict[str, str]:
     """Return the fields of each cache's URL as separate variables, such as CACHE_HOST.
 
-    They exist only for references: in the environment, they would override the same names in a site's .env file.
+    They can only be used in references. If they were put into the environment, they would override variables of the
+    same names in a site's .env file.
     """
     variables: dict[str, str] = {}
     for name, layer in cache_layers_by_variable(context.spec, context.layer).items():

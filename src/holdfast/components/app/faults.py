@@ -1,4 +1,4 @@
-"""The fault that is specific to applications: running out of memory."""
+"""The fault that drills can inject into an application: running out of memory."""
 
 from holdfast.components.app.spec import AppOptions, app_name, app_unit
 from holdfast.components.injections import on_each_host
@@ -43,16 +43,19 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             promise="the other hosts serve; the affected host may return errors, but never a wrong answer",
             diagnosis="the application on {hosts} has no memory left",
             injections=on_each_host(hosts, lambda host: _limit_memory(host, layer)),
+            # The code of the known incident that this fault reproduces, as shown by `holdfast drill list`.
             codes=("B6",),
         ),
     )
 
 
 def _limit_memory(host: str, layer: Layer) -> Injection:
-    inject, heal, show = (
+    limit_argv, lift_argv, show_argv = (
         shell_argv(script, app_unit(layer), app_name(layer)) for script in (_LIMIT_MEMORY, _LIFT_LIMIT, _SHOW_LIMIT)
     )
-    return Injection(host, inject=(inject,), heal=(heal,), evidence=(Evidence(show, read_memory_limit),))
+    return Injection(
+        host, inject=(limit_argv,), heal=(lift_argv,), evidence=(Evidence(show_argv, read_memory_limit),)
+    )
 
 
 def read_memory_limit(output: Output) -> str:

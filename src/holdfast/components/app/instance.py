@@ -1,7 +1,8 @@
 """An application with the option ``single``: its web server, the *instance*, runs on one host at a time.
 
-The guard of `workers.py` starts the instance, and `service/instance.py` fences and moves it. The application's main
-unit then only prepares its host, so that a takeover is quick.
+On each host, a *guard* process (see `workers.py`) competes for a lock, and the winner starts the instance.
+`service/instance.py` fences the instance and moves it to another host. The application's main systemd unit runs no
+web server; it only prepares its host, so that a takeover is quick.
 """
 
 import shlex
@@ -54,11 +55,12 @@ def _table_name(layer: Layer, purpose: str) -> str:
 
 
 def instance_parts(context: Context) -> Iterator[Part]:
-    """Yield the rules of the fence, and the program that drains the instance before it stops."""
+    """Yield the firewall rules that fence the instance, and the script that drains it before it stops."""
     layer, user = context.layer, app_name(context.layer)
     users = [f'"{user}"']
     if AppOptions.of(layer).image:
-        users.append("-".join(map(str, container_id_range(layer))))
+        first_id, last_id = container_id_range(layer)
+        users.append(f"{first_id}-{last_id}")
     ports = sorted({port for folder in context.bindings_of(SharedFolderTerms) for port in folder.offer.terms.ports})
     fence_table, drain_table = _table_name(layer, "fence"), _table_name(layer, "drain")
     yield from (Package("nftables"), Package("iproute2"))
@@ -69,7 +71,10 @@ def instance_parts(context: Context) -> Iterator[Part]:
 
 
 def after_folder_opens(spec: Spec, layer: Layer, command: str) -> str:
-    """Return a command line that runs ``command`` once the last files have arrived from the other site."""
+    """Wrap ``command`` so that it waits until the shared folder is accessible.
+
+    After a switch between sites, the folder's mount point gets `FOLDER_OPEN_MODE` only when all files have arrived.
+    """
     folders = shared_folder_paths(spec, layer).values()
     if not folders or not AppOptions.of(layer).single:
         return command
@@ -79,25 +84,32 @@ def after_folder_opens(spec: Spec, layer: Layer, command: str) -> str:
 
 
 def move_task(context: Context, guard_command: tuple[str, ...], target_host: str) -> Task:
-    """Return the task that moves the instance from this member to ``target_host``, or to any other host for ""."""
+    """Return the task that moves the instance from this host to ``target_host``.
+
+    If ``target_host`` is "", any other host may take over.
+    """
     member = context.member
 
     def select_pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
-        if tuple(until_role_left(member, INSTANCE_ROLE)(readings)):
-            # If the instance has come back, the journal of the host on which it failed has the reason.
-            failed = (other for other, reading in readings.items() if Code.INSTANCE_MOVED in reading.warnings)
-            return tuple(dict.fromkeys((member, *failed)))
+        """Return the members that the move is still waiting for. The move is complete when there are none."""
+        select_if_still_here = until_role_left(member, INSTANCE_ROLE)
+        if tuple(select_if_still_here(readings)):
+            # The instance may have failed on its new host and returned here. Include that host, because its journal
+            # shows why the instance failed.
+            failed_members = (other for other, reading in readings.items() if Code.INSTANCE_MOVED in reading.warnings)
+            return tuple(dict.fromkeys((member, *failed_members)))
         holders = [other for other, reading in readings.items() if reading.role == INSTANCE_ROLE]
         if not holders:
             return (member,) if readings[member].state is State.STARTING else ()
         return tuple(holder for holder in holders if readings[holder].state is State.DOWN)
 
+    target_arguments = (target_host,) if target_host else ()
     return Task(
         member,
-        (*guard_command, "move", *filter(None, (target_host,))),
-        f"move the instance from {member.name} to {target_host or 'another host'}",
-        "the old instance ends before the new one starts",
-        "requests wait at the edge until the application has started",
-        select_pending,
-        MOVE_TIMEOUT_S,
+        argv=(*guard_command, "move", *target_arguments),
+        description=f"move the instance from {member.name} to {target_host or 'another host'}",
+        reason="the old instance ends before the new one starts",
+        interruption="requests wait at the edge until the application has started",
+        pending=select_pending,
+        timeout_s=MOVE_TIMEOUT_S,
     )

@@ -14,13 +14,15 @@ from holdfast.model.terms import CacheTerms, LocalCacheTerms, LocalSqlTerms
 
 CONTAINER_PROGRAM = f"{LIBRARY}/container"
 NETWORK_PACKAGES = ("iproute2", "nftables", "passt", "procps")
-# Fails on a server that cannot give a container its network, before the running container is stopped.
+# A shell command that fails if the server lacks the TUN device, which a container's network needs. It runs before
+# a restart, so that a working container is not stopped on such a server.
 TUN_CHECK = "{ test -c /dev/net/tun || ! echo 'containers need the device /dev/net/tun' >&2; }"
 # Every container has these addresses. RFC 7335 reserves them for use inside a host, so they hide no real machine.
-_ADDRESS, _GATEWAY = "192.0.0.2", "192.0.0.1"
-# A port inside containers, just above the ephemeral ports.
+_CONTAINER_ADDRESS, _CONTAINER_GATEWAY = "192.0.0.2", "192.0.0.1"
+# Inside a container, this port is forwarded to the host in place of a port on which the container itself listens.
+# It is just above the range of ephemeral ports.
 _SPARE_PORT = 61000
-_LOCAL = "127.0.0.1"
+_LOOPBACK = "127.0.0.1"
 
 
 def container_program(context: Context, podman: str) -> File:
@@ -30,8 +32,8 @@ def container_program(context: Context, podman: str) -> File:
         "container.sh.j2",
         podman=podman,
         host_address=context.host.address,
-        address=_ADDRESS,
-        gateway=_GATEWAY,
+        address=_CONTAINER_ADDRESS,
+        gateway=_CONTAINER_GATEWAY,
         spare_port=_SPARE_PORT,
     )
     return File(CONTAINER_PROGRAM, text, mode=0o755)
@@ -40,50 +42,61 @@ def container_program(context: Context, podman: str) -> File:
 def podman_run_command(context: Context, *, is_web_server: bool) -> str:
     """Return the command that takes the place of ``podman run``.
 
-    A container reaches those ports of the host's loopback address that the firewall allows to the application.
-    The web server's port is published on the host. In other containers, that port leads to this host's web server.
+    Inside the container, some loopback ports are forwarded to the host: those that the firewall allows the
+    application to use. The web server's container publishes its port on the host. In the application's other
+    containers, such as workers, the same port is forwarded to this host's web server.
     """
-    user, port, host_port = app_name(context.layer), listen_port_of(context.layer), port_of(context.layer)
+    user, listen_port, host_port = app_name(context.layer), listen_port_of(context.layer), port_of(context.layer)
     allowance = next(entry for entry in context.egress.allowed if entry.untrusted.user.name == user)
-    routes = {route: str(route) for address, route in allowance.endpoints if address == _LOCAL}
-    for default_port, route in _default_port_routes(context):
-        if default_port not in (0, port):
-            routes.setdefault(default_port, f"{default_port}:{route}")
-    if is_web_server and port in routes:
-        routes[port] = f"{_SPARE_PORT}:{port}"
+    # For each port in the container, its forwarding rule: PORT, or CONTAINER_PORT:HOST_PORT if the two differ.
+    forwards = {port: str(port) for address, port in allowance.endpoints if address == _LOOPBACK}
+    for default_port, router_port in _default_port_routes(context):
+        if default_port not in (0, listen_port):
+            forwards.setdefault(default_port, f"{default_port}:{router_port}")
+    if is_web_server and listen_port in forwards:
+        forwards[listen_port] = f"{_SPARE_PORT}:{listen_port}"
     elif not is_web_server:
-        routes.setdefault(port, f"{port}:{host_port}")
-    published = f"{host_port}:{port}" if is_web_server else "none"
-    return f"{CONTAINER_PROGRAM} run {user} {published} {','.join(routes.values()) or 'none'}"
+        forwards.setdefault(listen_port, f"{listen_port}:{host_port}")
+    published = f"{host_port}:{listen_port}" if is_web_server else "none"
+    return f"{CONTAINER_PROGRAM} run {user} {published} {','.join(forwards.values()) or 'none'}"
 
 
 def _default_port_routes(context: Context) -> Iterator[tuple[int, int]]:
-    """Yield the default port of each database and cache that the application uses without TLS, and its route.
+    """Yield (default port, port of the host's HAProxy) for each database and cache that is used without TLS.
 
-    Many images have a variable for their database's host, but none for its port.
+    The default port must work too, because many images let the user configure a database's host but not its port.
     """
     options = AppOptions.of(context.layer)
-    databases = {binding.need.layer: binding.offer.terms for binding in context.bindings_of(SqlTerms)}
-    for route in () if options.database_tls else context.bindings_of(LocalSqlTerms):
-        yield databases[route.need.layer].default_port, route.offer.terms.plain_ports[0]
-    caches = {binding.need.layer: binding.offer.terms for binding in context.bindings_of(CacheTerms)}
-    for cache_route in () if options.cache_tls else context.bindings_of(LocalCacheTerms):
-        yield caches[cache_route.need.layer].default_port, cache_route.offer.port
+    if not options.database_tls:
+        databases = {binding.need.layer: binding.offer.terms for binding in context.bindings_of(SqlTerms)}
+        for route in context.bindings_of(LocalSqlTerms):
+            leader_port, _replica_port = route.offer.terms.plain_ports
+            yield databases[route.need.layer].default_port, leader_port
+    if not options.cache_tls:
+        caches = {binding.need.layer: binding.offer.terms for binding in context.bindings_of(CacheTerms)}
+        for cache_route in context.bindings_of(LocalCacheTerms):
+            yield caches[cache_route.need.layer].default_port, cache_route.offer.port
 
 
 def service_needs(spec: Spec, layer: Layer) -> Iterator[Need]:
-    """Yield an application's needs for its internal services. They start first, unless they need it in turn."""
+    """Yield an application's dependencies on internal services, which are applications that it is a client of.
+
+    A service starts before the application, unless the service also depends on the application.
+    """
     for service in services_of(spec, layer):
         yield Need(LocalServiceTerms.kind, service.name, scope="here")
-        yield Need(ServiceTerms.kind, service.name, connects=False, starts_first=not _uses(spec, service, layer))
+        yield Need(
+            ServiceTerms.kind, service.name, connects=False, starts_first=not _depends_on(spec, service, layer)
+        )
 
 
-def _uses(spec: Spec, client: Layer, service: Layer) -> bool:
+def _depends_on(spec: Spec, client: Layer, service: Layer) -> bool:
     """Return whether ``client`` uses ``service``, directly or through other services."""
-    used = list(services_of(spec, client))
-    for layer in used:
-        used += (other for other in services_of(spec, layer) if other not in used)
-    return service in used
+    dependencies = list(services_of(spec, client))
+    # The loop also visits the entries that it appends.
+    for layer in dependencies:
+        dependencies += (other for other in services_of(spec, layer) if other not in dependencies)
+    return service in dependencies
 
 
 def service_variables(context: Context) -> dict[str, str]:
@@ -91,9 +104,9 @@ def service_variables(context: Context) -> dict[str, str]:
     variables: dict[str, str] = {}
     for route in context.bindings_of(LocalServiceTerms):
         prefix, port = route.need.layer.upper().replace("-", "_"), route.offer.port
-        variables |= {f"{prefix}_HOST": _LOCAL, f"{prefix}_PORT": str(port)}
+        variables |= {f"{prefix}_HOST": _LOOPBACK, f"{prefix}_PORT": str(port)}
         if AppOptions.of(context.spec.layers[route.need.layer]).health != TCP_HEALTH:
-            variables[f"{prefix}_URL"] = f"http://{_LOCAL}:{port}"
+            variables[f"{prefix}_URL"] = f"http://{_LOOPBACK}:{port}"
     return variables
 
 
@@ -122,7 +135,8 @@ def _check_service(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]]:
         if getattr(options, key):
             yield key, "an internal service is not behind the edge", f"remove `{key}` or `clients`"
     for other in others:
-        # An application may connect to its own port on any host. Clashes on one host are reported for all layers.
+        # The firewall lets an application connect to its own port number on any host, so another application with
+        # this port could reach the service. If the two share a host, the general check for port clashes reports it.
         if port_of(other) == port_of(layer) and not {*other.hosts} & {*layer.hosts}:
             message = f"{other.name} has port {port_of(layer)} too, and so could reach this service"
             yield options.port_option, message, f"set `{options.port_option}` to another port"

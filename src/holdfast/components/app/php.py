@@ -64,7 +64,7 @@ def php_parts(context: Context) -> Iterator[Part]:
     # The option `php` names the document root. It is relative to the release; for a package it is absolute.
     root = posixpath.normpath(posixpath.join(current_release(layer), options.php))
     shared_paths = list(shared_folder_paths(context.spec, layer).values())
-    # `layer.owner` is set only for a staging copy, and names the production application.
+    # Only a staging copy has a `layer.owner`: the name of the production application that it was copied from.
     is_staging = bool(layer.owner)
     production = context.spec.layers.get(layer.owner, layer)
     # Apache runs no scripts in the upload folders. A staging copy has the same upload folders as production.
@@ -93,8 +93,8 @@ def php_parts(context: Context) -> Iterator[Part]:
         sensitive_path=SENSITIVE_PATH,
     )
     yield _config_file(layer, "apache.conf", apache_conf)
-    # With the default health path, only the probe of the home page runs PHP code, so one process is enough for health
-    # checks. A custom health path is requested four times a second, and needs more processes.
+    # The number of PHP processes reserved for health checks. The default health path runs no PHP code, which leaves
+    # only the probe of the home page. A custom health path runs PHP four times a second, so it needs more processes.
     check_processes = 1 if options.health == DEFAULT_HEALTH_PATH else 4
     yield _config_file(layer, "php-fpm.conf", render_template("php-fpm.conf.j2", check_processes=check_processes))
     yield from _ini_parts(context)
@@ -132,15 +132,18 @@ def php_mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str],
 def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return a command that fails if the path to a mount point contains a symlink; () if there are no mounts.
 
-    A build may have created such a link, and systemd would mount the site's files at the link's target. systemd does
-    so before every command of the unit, even those that run as root, so a check inside the unit would come too late.
+    A build may have created such a link, and systemd would mount the site's files at the link's target. The check
+    cannot be part of the unit, because systemd sets up the mounts before each of the unit's commands, even those
+    that run as root.
     """
     source = spec.sources.get(layer.name)
-    paths = [mount_point.removeprefix("/").split("/") for _, mount_point in php_mounts(spec, layer, "")]
-    if source is None or not paths:
+    split_paths = [mount_point.removeprefix("/").split("/") for _, mount_point in php_mounts(spec, layer, release="")]
+    if source is None or not split_paths:
         return ()
-    prefixes = sorted({"/".join(path[: depth + 1]) for path in paths for depth in range(len(path))})
-    return ("sh", "-c", _REFUSE_LINKS, release_directories(install_dir(layer), source.digest)[0], *prefixes)
+    # Check each mount point and all its parent folders: "a/b" gives "a" and "a/b".
+    prefixes = sorted({"/".join(names[: depth + 1]) for names in split_paths for depth in range(len(names))})
+    release_folder, _ = release_directories(install_dir(layer), source.digest)
+    return ("sh", "-c", _REFUSE_LINKS, release_folder, *prefixes)
 
 
 def purge_cache_command(layer: Layer) -> tuple[str, ...]:

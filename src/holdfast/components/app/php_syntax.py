@@ -26,7 +26,7 @@ _NON_CODE = re.compile(
 _FEATURE_TEST = re.compile(r"function_exists|is_callable|extension_loaded|PHP_(MAJOR_)?VERSION|phpversion")
 # Matches text that ends in a variable, a property or an array element.
 _ENDS_IN_VARIABLE = re.compile(r"(\$\w+|->\w+|\])\Z")
-# A name that follows such a prefix is not a built-in function. It may be a method, for example.
+# Matches text after which a name is not a call of a built-in function, such as "->", "::", "$" or "function".
 _NON_CALL_PREFIX = re.compile(r"([\w$.]|(->|::|\bfunction|\bnew|\bconst)\s*&?\s*|\w\\)\Z")
 
 
@@ -66,12 +66,20 @@ REMOVED_FUNCTIONS = {
 
 @lru_cache(maxsize=4)
 def mask_non_code(text: str, keep_strings: bool = False) -> str:
-    """Blank out all but the code of a PHP file, preserving offsets. With ``keep_strings``, string literals stay."""
+    """Replace the comments, strings and HTML of a PHP file with spaces, so that only code is left at its offsets.
+
+    With ``keep_strings``, string literals are left too.
+    """
 
     def blank(match: re.Match[str]) -> str:
         return match[0] if keep_strings and match.lastgroup not in ("comment", "text") else " " * len(match[0])
 
     return _NON_CODE.sub(blank, text)
+
+
+def _is_code(text: str, position: int) -> bool:
+    """Return whether the character at ``position`` is PHP code, and not part of a comment, a string or HTML."""
+    return mask_non_code(text)[position] != " "
 
 
 def line_at(text: str, position: int) -> int:
@@ -83,7 +91,8 @@ def find_calls(text: str, pattern: str) -> Iterator[re.Match[str]]:
     """Yield the calls of built-in functions that match ``pattern``. Methods of the same name are skipped."""
     for match in re.finditer(rf"{pattern}(?= ?\()", text):
         start = match.start()
-        if not _NON_CALL_PREFIX.search(text[max(start - 16, 0) : start]) and mask_non_code(text)[start] != " ":
+        preceding_text = text[max(start - 16, 0) : start]
+        if not _NON_CALL_PREFIX.search(preceding_text) and _is_code(text, start):
             yield match
 
 
@@ -105,16 +114,17 @@ def find_obsolete_code(scripts: Mapping[str, str]) -> Iterator[tuple[str, int, s
 
 def _is_refused(text: str, position: int) -> bool:
     """Return whether a match of a `SyntaxRule` at ``position`` is code that PHP refuses, and not a false alarm."""
-    # A brace is an index only after a variable. Test that first, because `mask_non_code` is slow.
-    if text[position] == "{" and not _ENDS_IN_VARIABLE.search(text[max(position - 40, 0) : position]):
+    # A brace is an index only after a variable. Test that first, because `_is_code` is slow.
+    preceding_text = text[max(position - 40, 0) : position]
+    if text[position] == "{" and not _ENDS_IN_VARIABLE.search(preceding_text):
         return False
-    return mask_non_code(text)[position] != " "
+    return _is_code(text, position)
 
 
 def _is_guarded(text: str, call: re.Match[str]) -> bool:
     """Return whether a feature test seems to guard a call.
 
-    Any feature test before the call counts. So does the function's name in quotes, anywhere in the file.
+    A call counts as guarded if any feature test precedes it, or if the file has the function's name in quotes.
     """
     return bool(_FEATURE_TEST.search(text, 0, call.start()) or re.search(f"['\"]{call[0]}['\"]", text))
 

@@ -28,7 +28,7 @@ from holdfast.model.services import TCP_HEALTH
 from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Layer
 
-# Asking the dcs may take two seconds while one of its hosts is down.
+# The probe of a single instance also queries etcd, which may take two seconds while one of etcd's hosts is down.
 INSTANCE_TIMEOUT_S = LOCAL_REQUEST_TIMEOUT_S + 3
 
 
@@ -39,16 +39,20 @@ def probes(context: Context) -> tuple[Probe, ...]:
     """
     options = AppOptions.of(context.layer)
     is_tcp = options.health == TCP_HEALTH
-    http_probes = [_tcp_probe(context) if is_tcp else _http_probe(context, "health", options.health, read_health)]
+    health_probe = _tcp_probe(context) if is_tcp else _http_probe(context, "health", options.health, read_health)
+    web_probes = [health_probe]
     if options.php and options.health == DEFAULT_HEALTH_PATH:
-        http_probes.append(_http_probe(context, "page", f"{options.path}/", read_page))
+        web_probes.append(_http_probe(context, "page", f"{options.path}/", read_page))
     if options.single:
-        return (_instance_probe(context, http_probes[-1]), *_volume_probes(context.layer))
-    return (*http_probes, *_worker_probes(context.layer), *_volume_probes(context.layer))
+        return (_instance_probe(context, web_probes[-1]), *_volume_probes(context.layer))
+    return (*web_probes, *_worker_probes(context.layer), *_volume_probes(context.layer))
 
 
 def _volume_probes(layer: Layer) -> Iterator[Probe]:
-    """Yield the probe that reads a timer's search for SQLite. It does not touch the volumes, which may hang."""
+    """Yield the probe that reports SQLite databases on shared volumes.
+
+    A systemd timer searches the volumes. The probe reads only the result, because access to a volume may hang.
+    """
     if "shared" in AppOptions.of(layer).volumes.values():
         yield Probe("volumes", host_state(texts={"sqlite": sqlite_report(layer)}), read_sqlite_report)
 
@@ -70,20 +74,25 @@ def _http_probe(context: Context, probe_name: str, path: str, reader: Callable[.
 
 
 def _instance_probe(context: Context, web_probe: Probe) -> Probe:
-    """Return the probe of an application with the option ``single``. It includes ``web_probe``.
+    """Return the probe of an application with the option ``single``, which runs on one host at a time.
 
-    As two probes, they could see a starting instance once as absent and once as present, and take it for healthy.
+    The probe finds out which host runs the application, and also runs ``web_probe`` on that host. Two separate probes
+    would run at different moments, and their combined answers could make a starting application look healthy.
     """
     layer = context.layer
+    _, settings_file = guard_command(layer)
+    _, _, collector_name = web_probe.collect.function.partition(":")
     options = {
-        "settings_file": guard_command(layer)[1],
+        "settings_file": settings_file,
         "gate_file": IN_CHARGE if context.spec.sites else "",
-        "collector": web_probe.collect.function.partition(":")[2],
+        "collector": collector_name,
         "options": web_probe.collect.options,
     }
     collect = Call(f"{__package__}.service.single:collect_instance", options)
     units = (web_unit(layer), app_unit(layer), guard_unit_name(layer))
-    read = partial(read_instance, web_probe=web_probe.name, **getattr(web_probe.read, "keywords", {}))
+    # The reader of an HTTP probe is a `partial`, whose arguments `read_instance` needs too.
+    reader_arguments = getattr(web_probe.read, "keywords", {})
+    read = partial(read_instance, web_probe=web_probe.name, **reader_arguments)
     return Probe("instance", collect, read, units, INSTANCE_TIMEOUT_S)
 
 

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from holdfast.model.probes import Answer, Output, Reading, State, merge_readings
 from holdfast.model.warnings import Code, CodedWarning, by_code
 
-# The role of the host that runs an application with the option ``single``.
+# An application with the option ``single`` runs on one host at a time, as *the instance*. That host has this role.
 INSTANCE_ROLE = "instance"
 # How many characters of an error response are quoted.
 _QUOTED_CHARS_MAX = 200
@@ -33,7 +33,7 @@ _REDIRECT_LOOP = (
 
 
 def read_health(answer: Answer, host_header: str, path: str) -> Reading:
-    """Read the response of the health path. ``host_header`` and ``path`` are those of the request."""
+    """Interpret the response to a health check, which requested ``path`` with the given Host header."""
     if "error" in answer:
         return Reading(State.DOWN, reason=answer["error"])
     status, location = str(answer["status"]), urlsplit(answer["headers"].get("location", ""))
@@ -79,9 +79,15 @@ def read_worker_states(output: Output) -> Reading:
     """Read systemd's states of the workers that run on every host."""
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=f"systemd does not answer: {output.stderr.strip()}")
-    units = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in output.stdout.split("\n\n")]
+    units = [_parse_properties(block) for block in output.stdout.split("\n\n")]
     problems = "; ".join(_stopped_workers(units))
     return Reading(State.DEGRADED if problems else State.OK, reason=problems)
+
+
+def _parse_properties(text: str) -> dict[str, str]:
+    """Parse the NAME=VALUE lines that `systemctl show` prints for one unit."""
+    split_lines = (line.partition("=") for line in text.splitlines())
+    return {name: value for name, _, value in split_lines}
 
 
 def read_single_workers(output: Output) -> Reading:
@@ -105,8 +111,9 @@ def read_single_workers(output: Output) -> Reading:
 def read_instance(answer: Answer, web_probe: str, **arguments: str) -> Reading:
     """Read the answer of `collect_instance` in `service/single.py`.
 
-    ``web_probe`` names the probe whose reader judges the web server's part, with ``arguments``.
-    A host that does not run the instance is healthy if it could take over.
+    The web server's response is interpreted by the reader of the probe named ``web_probe``, which is called with
+    ``arguments``. A host that does not run the instance is healthy if it could take over. For that, its guard (the
+    process that starts the instance) must be running.
     """
     if answer["guard"] != "active":
         return Reading(State.DEGRADED, reason=f"it cannot run the instance: its guard is {answer['guard']}")
@@ -121,8 +128,9 @@ def read_instance(answer: Answer, web_probe: str, **arguments: str) -> Reading:
 
 
 def _read_lock_holder(status: Mapping[str, Any]) -> Reading:
+    """Return the health of the single workers and jobs, on the host that holds the lock and therefore runs them."""
     problems, warnings = "; ".join(_stopped_workers(status["units"])), by_code(_job_warnings(status["jobs"]))
-    # "busy" says how long a restart waits for each running job.
+    # "busy" maps each running job to the number of seconds that a restart waits for the job to finish.
     waits_s = {f"job {name}": float(limit_s) for name, limit_s in status.get("busy", {}).items()}
     state = State.DEGRADED if problems else State.OK
     return Reading(state, role="workers", reason=problems, warnings=warnings, restart_waits_s=waits_s)
@@ -158,4 +166,5 @@ def _job_warnings(jobs: Mapping[str, Mapping[str, Any]]) -> Iterator[CodedWarnin
 
 
 def _format_time(text: str) -> str:
+    """Shorten an ISO 8601 time in UTC to the form "2026-12-18 14:03 UTC"."""
     return f"{text[:16].replace('T', ' ')} UTC"
