@@ -17,7 +17,7 @@ RENEW_BEFORE = timedelta(days=30)
 # The start of a certificate's validity is backdated by this much, because the verifier's clock may be behind.
 BACKDATE = timedelta(hours=1)
 FOLDER = Path("/var/lib/holdfast/certificates")
-_PEM_BLOCK = re.compile(r"-----BEGIN ([A-Z ]+)-----.+?-----END \1-----\n", re.DOTALL)
+_PEM_BLOCK = re.compile(r"-----BEGIN (?P<label>[A-Z ]+)-----.+?-----END (?P=label)-----\n", re.DOTALL)
 
 
 def certificate_paths(name: str) -> tuple[Path, Path]:
@@ -26,12 +26,13 @@ def certificate_paths(name: str) -> tuple[Path, Path]:
 
 
 def read_placeholder_value(placeholder: str) -> str:
-    """Return the PEM text that replaces a placeholder in a file of the design. Raises HostError.
+    """Return the PEM text that replaces a placeholder in a generated configuration file. Raises HostError.
 
     ``placeholder`` is ``NAME.crt`` for the certificate chain, or ``NAME.key`` for the private key.
     """
-    name, _, kind = placeholder.rpartition(".")
-    return read_pem_blocks(certificate_paths(name)[0], private_keys=kind == "key")
+    name, _, suffix = placeholder.rpartition(".")
+    certificate_path, _ = certificate_paths(name)
+    return read_pem_blocks(certificate_path, private_keys=suffix == "key")
 
 
 def read_pem_blocks(path: Path, private_keys: bool) -> str:
@@ -40,4 +41,4 @@ def read_pem_blocks(path: Path, private_keys: bool) -> str:
         blocks = _PEM_BLOCK.finditer(path.read_text())
     except OSError as error:
         raise HostError(f"{path} cannot be read: {error.strerror}; run apply again") from error
-    return "".join(block[0] for block in blocks if ("KEY" in block[1]) == private_keys)
+    return "".join(block[0] for block in blocks if ("KEY" in block["label"]) == private_keys)

@@ -1,6 +1,6 @@
 """The collectors that most probes use, and helpers for the collectors that components define themselves.
 
-A probe is a health check of a member. Its collector is the function that gathers the data on the member's host.
+A probe is a health check of one component on one host. Its collector is the function that gathers the data there.
 Nothing here has a timeout, because `host/probe_runner.py` limits the probe as a whole.
 """
 
@@ -50,7 +50,7 @@ def read_unit_states(*units: str) -> list[str]:
 
 
 def read_text(path: str) -> str | None:
-    """Return the stripped text of a file; None if it is missing. Raises OSError for a service's symlink."""
+    """Return the stripped text of a file; None if it is missing. Raises OSError if the path has an untrusted link."""
     try:
         with files.open_for_reading(Path(path)) as file:
             return file.read().decode(errors="replace").strip()
@@ -106,7 +106,8 @@ def parse_validity(certificate_der: bytes) -> list[str]:
     times = _DER_TIME.findall(certificate_der)[:2]
     if len(times) < 2:
         raise HostError("the certificate is malformed")
-    return [(b"%s%sT%sZ" % (century or b"20", day, time_of_day)).decode() for century, day, time_of_day in times]
+    # UTCTime omits the century.
+    return [(b"%s%sT%sZ" % (century or b"20", date, time_of_day)).decode() for century, date, time_of_day in times]
 
 
 def request_http(
@@ -132,22 +133,24 @@ def request_http(
         request_headers["Content-Length"] = str(len(body.encode()))
     header_lines = "".join(f"{name}: {value}\r\n" for name, value in request_headers.items())
     request = f"{'POST' if body else 'GET'} {target} HTTP/1.1\r\n{header_lines}\r\n{body}".encode()
-    is_unix_socket, port = address.startswith("/"), url_parts.port or (80 if url_parts.scheme == "http" else 443)
+    is_unix_socket = address.startswith("/")
+    port = url_parts.port or (80 if url_parts.scheme == "http" else 443)
     with socket.socket(socket.AF_UNIX if is_unix_socket else socket.AF_INET) as connection:
         try:
             connection.connect(address if is_unix_socket else (address or url_parts.hostname, port))
         except (ConnectionRefusedError, FileNotFoundError):
-            raise HostError(f"nothing listens on {address if is_unix_socket else f'port {port}'}") from None
+            destination = address if is_unix_socket else f"port {port}"
+            raise HostError(f"nothing listens on {destination}") from None
         if url_parts.scheme == "http":
-            return _exchange(connection, request)
+            return _send_request(connection, request)
         context = _make_tls_context(ca_file, identity)
         with context.wrap_socket(connection, server_hostname=url_parts.hostname) as tls_socket:
             validity = parse_validity(tls_socket.getpeercert(binary_form=True) or b"")
-            return _exchange(tls_socket, request) | {"validity": validity}
+            return _send_request(tls_socket, request) | {"validity": validity}
 
 
 def connect_tcp(address: str, port: int) -> Data:
-    """Connect to a port, and return ``connected``. Raises OSError, HostError."""
+    """Connect to a port, and return ``{"connected": True}``. Raises OSError, HostError."""
     try:
         socket.create_connection((address, port)).close()
     except ConnectionRefusedError:
@@ -167,7 +170,7 @@ def _make_tls_context(ca_file: str | None, identity: str) -> ssl.SSLContext:
     return context
 
 
-def _exchange(connection: socket.socket, request: bytes) -> Data:
+def _send_request(connection: socket.socket, request: bytes) -> Data:
     # A server that rejects the client may have closed the connection already, so that sending fails. The server's
     # reason for the rejection can still be read.
     with suppress(OSError):
@@ -177,6 +180,7 @@ def _exchange(connection: socket.socket, request: bytes) -> Data:
             response.begin()
             # http.client would mistake an interim response, such as 103 Early Hints, for the final one.
             while response.status < http.client.OK:
+                # `begin` reads the next response only if no headers are set.
                 response.headers = None  # type: ignore[assignment]
                 response.begin()
             body = response.read().decode(errors="replace")

@@ -2,7 +2,8 @@
 
 `run` returns the result, `output` requires success, `pipe` connects two commands, and `spawn` is for reading from
 or writing to a running command. By default a command does not inherit the caller's stdin.
-A command whose run time grows with the data takes a `Stall` instead of a timeout.
+A command whose run time grows with the data takes a `Stall` instead of a timeout: a limit on the time that it may
+spend without making progress.
 """
 
 import math
@@ -167,7 +168,10 @@ def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options])
     if sink_result.ok:
         return sink_result if source_result.ok else source_result
     # If both commands failed, either may have caused the other's failure, so report the errors of both.
-    return sink_result._replace(stderr=source_result.stderr + sink_result.stderr) if exit_code > 0 else sink_result
+    # A source that was killed by a signal has a negative exit code, and is not reported.
+    if exit_code > 0:
+        return sink_result._replace(stderr=source_result.stderr + sink_result.stderr)
+    return sink_result
 
 
 def follow_output(process: "subprocess.Popen[bytes]", silence_s: float) -> Iterator[str]:
@@ -177,17 +181,21 @@ def follow_output(process: "subprocess.Popen[bytes]", silence_s: float) -> Itera
     bar.
     """
     assert process.stdout
-    partial_line, has_ended, due_s = b"", False, time.monotonic() + silence_s
+    partial_line, has_ended = b"", False
+    next_yield_s = time.monotonic() + silence_s
     while not has_ended:
         decoded_lines = []
-        if select.select([process.stdout], [], [], max(due_s - time.monotonic(), 0))[0]:
+        readable, _, _ = select.select([process.stdout], [], [], max(next_yield_s - time.monotonic(), 0))
+        if readable:
             data = os.read(process.stdout.fileno(), 65536)
             has_ended = not data
-            *lines, partial_line = (partial_line + (data or b"\n")).replace(b"\r", b"\n").split(b"\n")
+            # At the end of the output, add a newline to complete the last line.
+            buffered = partial_line + (b"\n" if has_ended else data)
+            *lines, partial_line = buffered.replace(b"\r", b"\n").split(b"\n")
             decoded_lines = [text for line in lines if (text := _decode(line).rstrip())]
-        if decoded_lines or time.monotonic() >= due_s:
+        if decoded_lines or time.monotonic() >= next_yield_s:
             yield from decoded_lines or [""]
-            due_s = time.monotonic() + silence_s
+            next_yield_s = time.monotonic() + silence_s
 
 
 def read_main_pid(unit: str, timeout_s: float) -> int:
@@ -225,13 +233,16 @@ def _wait_with_timeout(
     process: "subprocess.Popen[bytes]", argv: Argv, timeout_s: float, stdin_data: bytes | None, scale_timeout: bool
 ) -> Result:
     """Wait for a command and return its result. With ``scale_timeout``, an expired timeout may be extended."""
-    program, started_s, waited_s, limit_s = Path(argv[0]).name, time.monotonic(), 0.0, timeout_s
+    program, started_s = Path(argv[0]).name, time.monotonic()
+    waited_s, limit_s = 0.0, timeout_s
     while waited_s < limit_s:
         try:
             stdout, stderr = process.communicate(stdin_data, limit_s - waited_s if math.isfinite(limit_s) else None)
         except subprocess.TimeoutExpired:
-            stdin_data, waited_s = None, time.monotonic() - started_s
-            limit_s = max(limit_s, timeout_s * measure_slowness()) if scale_timeout else limit_s
+            stdin_data = None  # `communicate` accepts input only in its first call.
+            waited_s = time.monotonic() - started_s
+            if scale_timeout:
+                limit_s = max(limit_s, timeout_s * measure_slowness())
         else:
             return Result(program, process.returncode, _decode(stdout), _decode(stderr))
     _kill(process)

@@ -9,7 +9,7 @@ import re
 from holdfast.host.ledger import text_digest
 
 # The header of the files that Holdfast writes. The group captures the comment marker of the file's format.
-_HEADER = re.compile(r"(?:#!.*\n|<\?php\n)?(#|--|//|;) Written by Holdfast\.")
+_HEADER = re.compile(r"(?:#!.*\n|<\?php\n)?(?P<marker>#|--|//|;) Written by Holdfast\.")
 # A line break, unless a backslash continues the line.
 _LINE_END = re.compile(r"(?<!\\)\n")
 # A line in which every opening quote is closed. The apostrophe in a word such as "host's" is not a quote.
@@ -27,16 +27,18 @@ def strip_comment_lines(text: str) -> str:
     """Remove blank lines and comment lines, up to the first line that may begin a value of several lines.
 
     From that line on, everything is kept, because what looks like a comment may be part of the value. A file without
-    Holdfast's header is returned unchanged. A line counts as a comment only if the comment marker is a word of its
-    own, because lines such as ``#!`` and ``#include`` have a meaning.
+    Holdfast's header is returned unchanged. A line counts as a comment only if a space or the end of the line follows
+    the comment marker, because lines such as ``#!/bin/sh`` and ``#include`` are not comments.
     """
     header = _HEADER.match(text)
     if not header:
         return text
-    comment_marker = header[1]
-    lines, kept_lines = _LINE_END.split(text), list[str]()
+    comment_marker = header["marker"]
+    lines = _LINE_END.split(text)
+    kept_lines: list[str] = []
     for index, line in enumerate(lines):
-        is_comment = line.strip().partition(" ")[0] == comment_marker and "\n" not in line
+        is_continued = "\n" in line
+        is_comment = line.strip().partition(" ")[0] == comment_marker and not is_continued
         if is_comment or not line.strip():
             continue
         if _TEXT_BLOCK_START.search(line) or not _BALANCED_QUOTES.fullmatch(line):

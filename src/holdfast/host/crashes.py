@@ -1,4 +1,4 @@
-"""Detect whether an engine has exited with an error. A program needs this evidence before it repairs any data.
+"""Detect whether an engine, such as a database, has exited with an error. Automatic data repairs require this proof.
 
 A log line alone proves nothing, because engines also log text that their clients send. An exit status cannot be
 forged: systemd records it, and journald learns from the kernel that the record came from systemd (``_PID=1``). The
@@ -30,11 +30,14 @@ def read_fatal_output(unit: str, since_s: float = 0.0) -> list[str]:
     unit_records = [
         record for record in unit_records if record.get("INVOCATION_ID") not in (None, current_invocation_id)
     ]
+    if not unit_records:
+        return []
+    previous_invocation_id = unit_records[-1]["INVOCATION_ID"]
     for record in unit_records:
-        if record["INVOCATION_ID"] == unit_records[-1]["INVOCATION_ID"] and _is_error_exit(record):
+        if record["INVOCATION_ID"] == previous_invocation_id and _is_error_exit(record):
             exited_s = int(record["__REALTIME_TIMESTAMP"]) / 1e6
             output_records = _read_journal(
-                exited_s - LAST_OUTPUT_S, f"_SYSTEMD_INVOCATION_ID={record['INVOCATION_ID']}"
+                exited_s - LAST_OUTPUT_S, f"_SYSTEMD_INVOCATION_ID={previous_invocation_id}"
             )
             return [str(output_record.get("MESSAGE")) for output_record in output_records]
     return []

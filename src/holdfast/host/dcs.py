@@ -1,4 +1,4 @@
-"""A client for the JSON gateway of the dcs (the distributed configuration store).
+"""A client for the JSON gateway of the dcs (the distributed configuration store, etcd).
 
 Each program that uses this client chooses its own timeout and number of attempts. The renewal of a lease, for
 example, must give up quickly, whereas a restore can afford to wait.

@@ -21,14 +21,15 @@ from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, UPLOADS_REFUSED_P
 MIB = 2**20
 # With less free space than this, a database will soon be unable to write.
 FULL_MIB = 16
-# The free space that a stopped database needs to start again. It must exceed the 61 MiB that a dcs member releases
-# when it crashes on a full disk. Otherwise such a crash would look as if someone had freed enough space.
+# The free space that a stopped database needs to start again. It must exceed the 61 MiB that the configuration
+# store (dcs) releases when it crashes on a full disk. Otherwise that crash would look as if someone had freed space.
 START_FREE_MIB = 128
+# With fewer free inodes than this, a disk counts as full.
 FULL_INODES = 100
 # A small write is flushed every WRITE_EVERY_S, and counts as quick if it takes less than QUICK_WRITE_S.
 WRITE_EVERY_S, QUICK_WRITE_S = 2.0, 1.0
 # A disk counts as suspect after SUSPECT_AFTER_S without a quick write, and as stalled after STALLED_AFTER_S. A
-# healthy rotating disk can pause for 3 s under the load of a drill.
+# healthy rotating disk can pause for 3 s under heavy load.
 SUSPECT_AFTER_S, STALLED_AFTER_S = 4.0, 7.0
 # The most that one `DiskMonitor.tick` adds to the time without a quick write. The limit keeps a pause of the whole
 # machine from being mistaken for a slow disk.
@@ -72,7 +73,8 @@ def find_copy_obstacle(folder: Path, size_bytes: int = 0) -> str:
     """
     stats = os.statvfs(_find_existing_ancestor(folder))
     used_blocks = stats.f_blocks - stats.f_bfree
-    available_bytes = ((used_blocks + stats.f_bavail) * UPLOADS_REFUSED_PERCENT // 100 - used_blocks) * stats.f_frsize
+    allowed_blocks = (used_blocks + stats.f_bavail) * UPLOADS_REFUSED_PERCENT // 100
+    available_bytes = (allowed_blocks - used_blocks) * stats.f_frsize
     if size_bytes < available_bytes:
         return ""
     shortfall = f"{(size_bytes - available_bytes) // MIB + 1:,} MB"
@@ -103,6 +105,7 @@ def run_backup(
     if not reason:
         result = commands.run(argv, timeout_s, on_start=lambda pid: run_in_background(watch, pid), **options)
         backup_ended.set()
+        # `watch` has set ``reason`` if it stopped the command.
         if result.ok or not reason:
             return result
     raise BackupSpaceError(reason)
@@ -121,7 +124,7 @@ class DiskMonitor:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._last_tick_s = math.inf
+        self._last_tick_s = math.inf  # This makes the first tick add no time.
         self.slow_for_s = 0.0
 
     def start(self) -> None:
@@ -143,7 +146,7 @@ class DiskMonitor:
             return f"its disk fails: {error.strerror}"
 
     def _write_forever(self) -> None:
-        # A full disk has no space for the file, and a failed disk rejects writes. In both cases, recreate the file.
+        # Creating or writing the test file fails on a full or broken disk. Keep trying, each time with a new file.
         for _ in polls(FOREVER, WRITE_EVERY_S):
             try:
                 with tempfile.TemporaryFile(dir=_find_existing_ancestor(self._folder), buffering=0) as file:

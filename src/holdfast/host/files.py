@@ -55,7 +55,8 @@ def open_path(path: Path, create_folders: bool = False) -> Iterator[int]:
     """
     if not path.is_absolute() or ".." in path.parts:
         raise UnsafePathError(f"{path} is a relative path, or contains '..': nothing was changed")
-    remaining_names, link_count, is_trusted = [*reversed(path.parts[1:])], 0, True
+    remaining_names = list(reversed(path.parts[1:]))  # A stack, with the next name on top.
+    link_count, is_trusted = 0, True
     current_fd = os.open("/", _PATH_FLAGS)
     try:
         while remaining_names:
@@ -99,11 +100,11 @@ def _open_child(folder_fd: int, name: str, create_folders: bool) -> int:
 def _is_trusted_folder(folder_fd: int) -> bool:
     """Return whether root or the caller owns a folder, and nobody else can write to it."""
     metadata = os.fstat(folder_fd)
-    return metadata.st_uid in (0, os.geteuid()) and not metadata.st_mode & 0o022
+    return metadata.st_uid in (0, os.geteuid()) and not metadata.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
 
 
 def _describe_path(descriptor: int) -> str:
-    # If /proc is not mounted, its FileNotFoundError must not replace the UnsafePathError that is being prepared.
+    # The path is needed only for an error message, so a placeholder will do if /proc is not mounted.
     with suppress(FileNotFoundError):
         return str(Path(f"/proc/self/fd/{descriptor}").readlink()).rstrip("/")
     return "…"
@@ -169,7 +170,7 @@ def digest_of(path: Path) -> str:
 
 
 def link_mark(target: str) -> str:
-    """Return the text that takes the place of a link's digest in the server's ledger (`host/ledger.py`)."""
+    """Return the text that is recorded for a symbolic link where a file would have a digest; see `host/ledger.py`."""
     return f"link to {target}"
 
 
@@ -283,7 +284,8 @@ def flush(*folders: Path) -> None:
 
     Call this after another program has written data, and before recording that the data is complete.
     """
-    for folder in {path.stat().st_dev: path for path in folders if path.is_dir()}.values():
+    folder_by_device = {path.stat().st_dev: path for path in folders if path.is_dir()}
+    for folder in folder_by_device.values():
         descriptor = os.open(folder, _PATH_FLAGS | os.O_DIRECTORY)
         try:
             _flush_file_system(descriptor)
@@ -366,5 +368,5 @@ def _flush_file_system(folder_fd: int) -> None:
     with _open_readable(folder_fd) as readable_fd:
         if syncfs is None:
             os.sync()
-        elif syncfs(readable_fd):
+        elif syncfs(readable_fd) != 0:
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

@@ -1,4 +1,6 @@
-"""Determine the health of this host's members, for the metrics and for the patcher (the service that updates hosts).
+"""Determine the health of this host's members, for the metrics and for the service that installs system updates.
+
+A *member* is one component on one host. Its health checks are called *probes*, and their parsed results *readings*.
 
 This module can also be run on a server, as ``holdfast-node host health``.
 """

@@ -2,12 +2,17 @@
 
 import re
 
+# Any word of at least 12 characters in a key file counts as a secret.
+_SECRET = re.compile(r"[\w+/.-]{12,}")
+MAX_LINE_LENGTH = 300
+
 
 def masked_last_line(output: str, key: str) -> str:
     """Return the last line of a command's output, with secrets masked.
 
-    ``key`` is the content of the key file that the command received. Each of its long words counts as a secret.
+    ``key`` is the content of the key file that the command received.
     """
-    for secret in re.findall(r"[\w+/.-]{12,}", key):
+    for secret in _SECRET.findall(key):
         output = output.replace(secret, "***")
-    return output.strip().rpartition("\n")[2][:300]
+    last_line = output.strip().split("\n")[-1]
+    return last_line[:MAX_LINE_LENGTH]

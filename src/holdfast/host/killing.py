@@ -62,7 +62,7 @@ def has_working_directory(pid: int, folder: Path) -> bool:
 def _suspend(pid: int, pidfd: int) -> None:
     """Suspend a process, so that it cannot fork while its children are listed."""
     _send_signal(pidfd, signal.SIGSTOP)
-    # The states mean stopped, stopped by a debugger, zombie, and gone.
+    # Wait until the process is stopped (T), stopped by a debugger (t), a zombie (Z), or gone ("").
     holds_within(
         lambda: _read_status_field(pid, "State:")[:1] in ("T", "t", "Z", ""), SUSPEND_TIMEOUT_S, interval_s=0.002
     )
@@ -73,13 +73,14 @@ def _open_children(pid: int) -> dict[int, int]:
     children = {}
     for folder in Path("/proc").iterdir():
         if folder.name.isdigit() and read_parent_pid(int(folder.name)) == pid:
+            child_pid = int(folder.name)
             try:
-                pidfd = os.pidfd_open(int(folder.name))
+                pidfd = os.pidfd_open(child_pid)
             except OSError:
                 continue
             # Check again: the pid may have been reused before the pidfd was opened.
-            if read_parent_pid(int(folder.name)) == pid:
-                children[int(folder.name)] = pidfd
+            if read_parent_pid(child_pid) == pid:
+                children[child_pid] = pidfd
             else:
                 os.close(pidfd)
     return children

@@ -8,8 +8,8 @@ from typing import Any, NotRequired, TypedDict, cast
 from holdfast.host.files import digest_of, hard_link, replace
 
 LEDGER = Path("/var/lib/holdfast/ledger.json")
-# Every process that changes this server holds this lock. An operator's command also records the operator and the
-# command in the lock file.
+# Every process that changes this server holds this lock. If an operator started the process, the lock file names that
+# operator and the command.
 APPLY_LOCK = Path("/run/holdfast-apply.lock")
 # The file beside the ledger that holds its previous version.
 PREVIOUS_LEDGER_NAME = "ledger-before.json"
@@ -20,8 +20,9 @@ UNITS_FILE_NAME = "units"
 class LedgerEntry(TypedDict):
     """A file or link as Holdfast wrote it.
 
-    ``part`` is the file's definition in the design. It is stored only for a file that contains a certificate, so that
-    the server can rewrite the file when it renews the certificate.
+    ``member`` names the component that the file belongs to. ``part`` is the definition from which the file was
+    written. It is stored only for a file that contains a certificate, so that the server can rewrite the file when it
+    renews the certificate.
     """
 
     member: str
@@ -42,9 +43,9 @@ class Ledger(TypedDict):
     masked: list[str]
     # The packages that are being installed. After a power cut, they are installed again.
     installing: list[str]
-    # The ID of the cluster's vault.
+    # The ID of the cluster's vault, which is the file that holds its passwords and keys.
     vault: str
-    # The design that was applied last, and the version of Holdfast that applied it.
+    # The hash of the design (the desired state) that was applied last, and the version of Holdfast that applied it.
     design: str
     version: str
     # The version of this server's copy of the cluster's state; see `Stamp` in `runner/sealing.py`.
@@ -54,7 +55,7 @@ class Ledger(TypedDict):
 def read_ledger() -> Ledger:
     """Return the ledger, which is empty on a server that Holdfast has never changed.
 
-    A damaged ledger is replaced by its previous version; changes made since then show as drift.
+    A damaged ledger is replaced by its previous version; files changed since then are reported as drift.
     """
     try:
         stored_ledger = json.loads(LEDGER.read_text())

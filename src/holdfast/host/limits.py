@@ -1,4 +1,8 @@
-"""Track how fast limited resources are used up, without the metrics layer. `model/limits.py` reads the facts."""
+"""Track how fast limited resources are used up. This works even in a cluster that collects no metrics.
+
+A resource is a disk, or the range of an auto-incremented database column, called a *key* here. Its *share* is the
+fraction that is used, from 0 to 1. The results are *facts*: named text values that `model/limits.py` interprets.
+"""
 
 import json
 import re
@@ -13,18 +17,23 @@ from holdfast.host.collectors import read_json
 DAY_S = 86400.0
 # The history covers a week if the resources are measured regularly, and more if they are measured seldom.
 SAMPLE_INTERVAL_S, MAX_SAMPLES = DAY_S / 4, 28
+# No estimate is given for a resource that will last longer than this.
 HORIZON_DAYS = 3650
-# The more tables a database has, the less often its keys are scanned.
+# The pause after a scan of a database's keys is PAUSE_FACTOR times as long as the scan took, within these bounds.
 PAUSE_FACTOR, MIN_PAUSE_S, MAX_PAUSE_S = 500, 60.0, 3600.0
+# Only the MAX_KEYS fullest keys are tracked, and only if their share is at least MIN_KEY_SHARE.
 MAX_KEYS, MIN_KEY_SHARE = 3, 0.01
+MAX_KEY_NAME_LENGTH = 120
 
 
 def track_shares(history_file: Path, shares: Mapping[str, float]) -> dict[str, str]:
     """Return the facts ``share of NAME`` and ``days left for NAME``, given the used share of each resource.
 
-    Earlier shares are kept in ``history_file``. If it cannot be read or written, there is merely no trend.
+    Earlier shares are kept in ``history_file``. If that file cannot be read or written, the days left are omitted.
     """
-    now, history, facts = time.time(), list[tuple[float, Mapping[str, float]]](), {}
+    now, facts = time.time(), {}
+    # Each sample is a Unix time and the shares at that time.
+    history: list[tuple[float, Mapping[str, float]]] = []
     with suppress(OSError, ValueError):
         history = [(at, old_shares) for at, old_shares in read_json(str(history_file)) if at < now]
     for name, share in shares.items():
@@ -39,7 +48,7 @@ def track_shares(history_file: Path, shares: Mapping[str, float]) -> dict[str, s
 
 
 def schedule_next_scan(started_s: float) -> float:
-    """Return when to scan a database's keys again, given the start of the scan that has just ended (monotonic)."""
+    """Return when to scan a database's keys again, given when the last scan started. Both times are monotonic."""
     now_s = time.monotonic()
     return now_s + min(max(MIN_PAUSE_S, PAUSE_FACTOR * (now_s - started_s)), MAX_PAUSE_S)
 
@@ -47,20 +56,32 @@ def schedule_next_scan(started_s: float) -> float:
 def estimate_days_left(points: Sequence[tuple[float, float]]) -> int | None:
     """Return the days until a share reaches 1, from points (Unix time, share); None if there is no trend.
 
-    The slower half of the history sets the pace, so that a single jump, such as an import, is no trend.
+    The growth rate is computed for each half of the history, and the lower rate is used. A single jump, such as a
+    data import, is therefore not mistaken for a trend.
     """
     if len(points) < 3 or points[-1][0] - points[0][0] < DAY_S:
         return None
-    (first_at, first), (middle_at, middle), (last_at, last) = points[0], points[len(points) // 2], points[-1]
-    daily_growth = DAY_S * min((middle - first) / (middle_at - first_at), (last - middle) / (last_at - middle_at))
-    if daily_growth <= 0 or 1 - last > daily_growth * HORIZON_DAYS:
+    first_at, first_share = points[0]
+    middle_at, middle_share = points[len(points) // 2]
+    last_at, last_share = points[-1]
+    earlier_rate = (middle_share - first_share) / (middle_at - first_at)
+    later_rate = (last_share - middle_share) / (last_at - middle_at)
+    daily_growth, free_share = DAY_S * min(earlier_rate, later_rate), 1 - last_share
+    if daily_growth <= 0 or free_share > daily_growth * HORIZON_DAYS:
         return None
-    return max(0, int((1 - last) / daily_growth))
+    return max(0, int(free_share / daily_growth))
 
 
 def parse_key_shares(rows: Iterable[str]) -> dict[str, float]:
-    """Return the used share of the fullest keys, given the `key` rows of `components/database_inspection.py`."""
+    """Return the used share of each of the fullest keys, by display name.
+
+    Each row is the JSON text ``["key", {"name": …, "share": …}]``; see `components/database_inspection.py`.
+    """
     keys = sorted((json.loads(row)[1] for row in rows), key=lambda key: -key["share"])[:MAX_KEYS]
     keys = [key for key in keys if key["share"] >= MIN_KEY_SHARE]
-    # Applications choose these names.
-    return {"ids of " + re.sub(r"[^\w.]", "?", key["name"])[:120]: float(key["share"]) for key in keys}
+    return {f"ids of {_sanitize_name(key['name'])}": float(key["share"]) for key in keys}
+
+
+def _sanitize_name(column_name: str) -> str:
+    """Make a column name safe to display. Applications choose these names, so they may contain anything."""
+    return re.sub(r"[^\w.]", "?", column_name)[:MAX_KEY_NAME_LENGTH]

@@ -1,6 +1,7 @@
-"""List a folder's contents, and compute their checksums. The old server of a live import runs this too.
+"""List a folder's contents, and compute their checksums.
 
-That server may have Python 3.8, so this module uses nothing newer, and imports nothing of ours.
+While an application is imported into the cluster, this module also runs on the application's old server. That server
+may have Python 3.8, so the module uses no newer features, and imports nothing from Holdfast.
 """
 
 from __future__ import annotations
@@ -14,12 +15,12 @@ from typing import NamedTuple
 
 # The size that a listing gives for a directory.
 DIRECTORY = -1
-# At the top of a folder, names with these prefixes belong to Holdfast.
+# Top-level entries with these prefixes are Holdfast's own files, and are not listed.
 OWN_PREFIXES = (".import-", ".released")
 
 
 class Entry(NamedTuple):
-    """A file or a directory. Both times are 0 for a directory, whose own times are not copied."""
+    """The size, mtime and ctime of a file or directory. A directory's times are 0, because imports ignore them."""
 
     size_bytes: int
     modified_s: int
@@ -28,7 +29,9 @@ class Entry(NamedTuple):
 
 def list_folder(root: str) -> dict[str, Entry]:
     """Return the regular files and directories below ``root``, by relative path. Raises OSError."""
-    entries, prefixes = {}, [""]
+    entries = {}
+    # The directories that remain to be listed, as relative paths that end in "/". "" stands for ``root``.
+    prefixes = [""]
     while prefixes:
         prefix = prefixes.pop()
         for name, status in _list_directory(root, prefix):
@@ -41,20 +44,20 @@ def list_folder(root: str) -> dict[str, Entry]:
 
 
 def _list_directory(root: str, prefix: str) -> list[tuple[str, os.stat_result]]:
-    """Return the paths and the status of a directory's entries, without those that vanish meanwhile."""
+    """Return the relative path and stat result of each entry in a directory. Skip entries deleted meanwhile."""
+    is_root = not prefix
     try:
         children = list(os.scandir(f"{root}/{prefix}"))
     except (FileNotFoundError, NotADirectoryError):
-        if not prefix:
+        if is_root:
             raise
         return []
     statuses = []
     for child in children:
-        try:
-            if prefix or not child.name.startswith(OWN_PREFIXES):
-                statuses.append((prefix + child.name, child.stat(follow_symlinks=False)))
-        except FileNotFoundError:
+        if is_root and child.name.startswith(OWN_PREFIXES):
             continue
+        with suppress(FileNotFoundError):
+            statuses.append((prefix + child.name, child.stat(follow_symlinks=False)))
     return statuses
 
 

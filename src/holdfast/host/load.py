@@ -9,8 +9,11 @@ from typing import Any, NamedTuple
 
 from holdfast.host.collectors import read_stdout
 
-# The time between two samples. It is long enough for the scheduler's ticks, and for a passing state to pass.
+# The time between two samples. It is long enough to measure CPU time, which the kernel counts in clock ticks, and to
+# tell a lasting process state from a momentary one.
 SAMPLE_S = 0.6
+# A connection's round-trip time counts as current only if data was sent this recently.
+RECENT_SEND_MS = 3000
 _TICKS_PER_S, _PAGE_BYTES = os.sysconf("SC_CLK_TCK"), os.sysconf("SC_PAGE_SIZE")
 
 
@@ -29,9 +32,9 @@ class Connection(NamedTuple):
     """A socket, as ss(8) lists it.
 
     - ``queued``: the unread bytes; for a listening socket, the connections that have not been accepted.
-    - ``unanswered_s``: for how long the peer has sent nothing in reply to this side's last data; else 0.
-    - ``unserved_s``: for how long the peer has waited for this side's very first data; else 0.
-    - ``round_trip_ms``: the smoothed round-trip time, if data was sent within the last seconds; else None.
+    - ``unanswered_s``: how long this host has been waiting for the peer to reply; 0 if it is not waiting.
+    - ``unserved_s``: how long the peer has been waiting for this host's first response; 0 if it is not waiting.
+    - ``round_trip_ms``: the smoothed round-trip time; None unless data was sent within `RECENT_SEND_MS`.
     """
 
     protocol: str
@@ -51,24 +54,33 @@ def read_processes() -> dict[int, Process]:
     for folder in Path("/proc").glob("[0-9]*"):
         # The process may have just exited.
         with suppress(OSError, IndexError):
-            head, _, tail = (folder / "stat").read_text(errors="replace").rpartition(")")
-            fields, disk_bytes = tail.split(), 0
-            with suppress(OSError):
-                disk_bytes = sum(
-                    map(int, re.findall(r"(?m)^(?:read|write)_bytes: (\d+)", (folder / "io").read_text()))
-                )
-            cpu_s, memory_bytes = (int(fields[11]) + int(fields[12])) / _TICKS_PER_S, int(fields[21]) * _PAGE_BYTES
-            unit = find_unit((folder / "cgroup").read_text())
-            processes[int(folder.name)] = Process(
-                head.partition("(")[2], unit, fields[0], cpu_s, memory_bytes, disk_bytes
-            )
+            processes[int(folder.name)] = _read_process(folder)
     return processes
 
 
-def sample_processes() -> dict[int, dict[str, Any]]:
-    """Watch the processes for `SAMPLE_S`, and return those that lived throughout.
+def _read_process(folder: Path) -> Process:
+    # The format is "PID (NAME) STATE …", and the name may contain spaces and parentheses.
+    pid_and_name, _, after_name = (folder / "stat").read_text(errors="replace").rpartition(")")
+    fields = after_name.split()
+    state, user_ticks, system_ticks, resident_pages = fields[0], int(fields[11]), int(fields[12]), int(fields[21])
+    try:
+        byte_counts = re.findall(r"(?m)^(?:read|write)_bytes: (\d+)", (folder / "io").read_text())
+    except OSError:
+        byte_counts = []
+    return Process(
+        name=pid_and_name.partition("(")[2],
+        unit=find_unit((folder / "cgroup").read_text()),
+        state=state,
+        cpu_s=(user_ticks + system_ticks) / _TICKS_PER_S,
+        memory_bytes=resident_pages * _PAGE_BYTES,
+        disk_bytes=sum(map(int, byte_counts)),
+    )
 
-    ``cpu`` is the number of processors in use. ``state`` is "" if it was not the same at both ends.
+
+def sample_processes() -> dict[int, dict[str, Any]]:
+    """Sample all processes twice, `SAMPLE_S` apart, and return the resource usage of those found in both samples.
+
+    ``cpu`` is the average number of processors that a process used. ``state`` is "" if the two samples differ in it.
     """
     before, start_s = read_processes(), time.monotonic()
     time.sleep(SAMPLE_S)
@@ -89,7 +101,7 @@ def sample_processes() -> dict[int, dict[str, Any]]:
 
 
 def find_unit(text: str) -> str:
-    """Return the systemd unit in a text that has the path of a control group; "" if there is none."""
+    """Return the systemd unit named in the cgroup path that ``text`` contains; "" if there is none."""
     match = re.search(r"/([^/\s]+\.(?:service|scope))", text)
     return match[1] if match else ""
 
@@ -101,11 +113,14 @@ def read_connections(*arguments: str) -> list[Connection]:
         protocol, state, queued, _, local, peer = line.split()[:6]
         # ss omits a value that is 0.
         values = dict(re.findall(r"\b(lastsnd|lastrcv|bytes_sent|bytes_received|rtt):(\d+)", line))
-        sent_ms, received_ms = int(values.get("lastsnd", 0)), int(values.get("lastrcv", 0))
-        is_waiting = state == "ESTAB" and (sent_ms < received_ms or "bytes_received" not in values)
+        since_send_ms, since_receive_ms = int(values.get("lastsnd", 0)), int(values.get("lastrcv", 0))
+        is_unanswered = state == "ESTAB" and (since_send_ms < since_receive_ms or "bytes_received" not in values)
         is_unserved = state == "ESTAB" and "bytes_received" in values and "bytes_sent" not in values
-        waits_s = sent_ms / 1000 * is_waiting, received_ms / 1000 * is_unserved
-        round_trip_ms = int(values["rtt"]) if "rtt" in values and sent_ms < 3000 else None
+        unanswered_s = since_send_ms / 1000 if is_unanswered else 0.0
+        unserved_s = since_receive_ms / 1000 if is_unserved else 0.0
+        round_trip_ms = int(values["rtt"]) if "rtt" in values and since_send_ms < RECENT_SEND_MS else None
         unit = find_unit(line)
-        connections.append(Connection(protocol, state, int(queued), local, peer, unit, *waits_s, round_trip_ms))
+        connections.append(
+            Connection(protocol, state, int(queued), local, peer, unit, unanswered_s, unserved_s, round_trip_ms)
+        )
     return connections

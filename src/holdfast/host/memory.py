@@ -1,4 +1,4 @@
-"""Determine this host's memory, and each layer's share of it.
+"""Determine this host's memory, and the share of it that each layer (a database, cache or application) gets.
 
 This module can also be run on a server, as ``holdfast-node host memory LAYER``.
 """
@@ -19,14 +19,15 @@ LIMIT_FILES = {
     Path("/sys/fs/cgroup/memory/memory.limit_in_bytes"): 1,
     Path(LIMIT_FILE): 2**20,
 }
-# The share of a layer that `CLAIMS_FILE` does not list. Hosts set up by Holdfast 1.0.0 have no such file, and that
-# version gave this much to every engine.
+# `CLAIMS_FILE` lists the memory that each layer asks for. A layer that it does not list gets FALLBACK_MB. Hosts set
+# up by Holdfast 1.0.0 have no such file, and that version gave this much to every layer.
 FALLBACK_MB = 256
 
 
 def read_total_mb() -> int:
     """Return the memory that this host may use, in MiB. Raises OSError."""
-    sizes_bytes = [int(re.findall(r"MemTotal:\s*(\d+)", MEMINFO.read_text())[0]) * 1024]
+    physical_kib = int(re.findall(r"MemTotal:\s*(\d+)", MEMINFO.read_text())[0])
+    sizes_bytes = [physical_kib * 1024]
     for path, unit_bytes in LIMIT_FILES.items():
         # The file may be missing, or contain "max" for no limit.
         with suppress(OSError, ValueError):
@@ -36,7 +37,8 @@ def read_total_mb() -> int:
 
 def read_shares_mb() -> dict[str, int]:
     """Return the share of each layer on this host, in MiB. Raises OSError."""
-    return divide_memory(read_total_mb(), records.read_or(dict[str, Claim], Path(CLAIMS_FILE), {}))
+    claims_by_layer = records.read_or(dict[str, Claim], Path(CLAIMS_FILE), default={})
+    return divide_memory(read_total_mb(), claims_by_layer)
 
 
 def read_share_mb(layer: str) -> int:

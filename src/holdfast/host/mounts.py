@@ -13,6 +13,7 @@ def parse_file_systems(mounts_text: str) -> dict[str, str]:
     """
     sources: dict[Path, str] = {}
     types = {}
+    # Sort by mount point, so that each mount comes after the mount that contains it.
     entries = sorted((line.split()[:3] for line in mounts_text.splitlines()), key=lambda fields: fields[1])
     for source, mount_point, fs_type in entries:
         parent_source = next((sources[parent] for parent in Path(mount_point).parents if parent in sources), "")
@@ -24,11 +25,13 @@ def parse_file_systems(mounts_text: str) -> dict[str, str]:
 def parse_mount_points(mounts_text: str) -> dict[str, str]:
     """Return the file system type of each mount point, including bind mounts.
 
-    A mount is omitted only if `parse_file_systems` omits it and it has the option ``nosymfollow``.
+    Bind mounts with the option ``nosymfollow`` are the exception. Holdfast creates them only to keep links from being
+    followed, so they are omitted as in `parse_file_systems`.
     """
-    file_systems, lines = parse_file_systems(mounts_text), (line.split() for line in mounts_text.splitlines())
+    file_systems = parse_file_systems(mounts_text)
+    entries = (line.split() for line in mounts_text.splitlines())
     return {
         mount_point: fs_type
-        for _, mount_point, fs_type, options, *_ in lines
+        for _, mount_point, fs_type, options, *_ in entries
         if mount_point in file_systems or "nosymfollow" not in options
     }

@@ -25,7 +25,8 @@ FORMER_NAMES = {"handover": "switchover"}
 
 def main(argv: list[str]) -> None:
     """Run the subcommand named at the start of ``argv``. If it does not exist, exit with a list of subcommands."""
-    component, module_name = [*argv, "", ""][:2]
+    component = argv[0] if argv else ""
+    module_name = argv[1] if len(argv) > 1 else ""
     if module := find_module(component, FORMER_NAMES.get(module_name, module_name)):
         sys.argv[1:] = argv[2:]
     elif module := find_module(component, "__main__"):
@@ -54,7 +55,8 @@ def find_module(component: str, module_name: str) -> str:
         source = (ROOT / folder / f"{module_name}.py").read_bytes()
     except OSError:
         return ""
-    return f"{folder.replace('/', '.')}.{module_name}" if b'\nif __name__ == "__main__":' in source else ""
+    is_script = b'\nif __name__ == "__main__":' in source
+    return f"{folder.replace('/', '.')}.{module_name}" if is_script else ""
 
 
 def format_subcommands() -> str:
@@ -76,7 +78,7 @@ def _service_folder(component: str) -> str:
 
 
 def mark_version_in_use() -> None:
-    """Hold a shared lock on this version's folder until the process ends, so that `apply` keeps the folder."""
+    """Keep `holdfast apply` from deleting this version's code, by holding a shared lock on `ROOT` until exit."""
     # Any user could hold an exclusive lock on the folder. That must neither delay nor prevent the start of a job, so
     # the lock is tried only once, and a failure is ignored.
     with suppress(OSError):

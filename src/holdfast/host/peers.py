@@ -134,7 +134,7 @@ class TlsServer:
         self._mtimes, self._context = self._load_certificates()
 
     def listen(self, address: Address) -> None:
-        """Serve in the background, with one thread per client so that a slow one blocks no other. Raises OSError."""
+        """Serve in the background. Each client gets a thread, so that it cannot block the others. Raises OSError."""
         run_in_background(self._accept_forever, socket.create_server(address))
 
     def serve_connection(self, tcp_socket: socket.socket) -> None:
@@ -160,7 +160,8 @@ class TlsServer:
         return [path.stat().st_mtime_ns for path in self._files]
 
     def _load_certificates(self) -> tuple[list[int], ssl.SSLContext]:
-        mtimes, (ca_file, certificate, key) = self._read_mtimes(), self._files
+        mtimes = self._read_mtimes()
+        ca_file, certificate, key = self._files
         context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=ca_file if self._mutual else None)
         context.load_cert_chain(certificate, key)
         context.verify_mode = ssl.CERT_REQUIRED if self._mutual else ssl.CERT_NONE

@@ -1,6 +1,6 @@
 """Run the collectors of probes, each in a process of its own and under its timeout.
 
-A probe is a health check of a member. Its *collector* gathers data on the server, and its *reader* interprets it.
+A probe is a health check. Its *collector* gathers data on the server, and its *reader* interprets that data.
 
 A probe is given as JSON data with the keys ``key``, ``collect`` (a `Call` of `model/probes.py`) and ``timeout_s``.
 Its answer is the collector's result, or one of these:
@@ -9,8 +9,8 @@ Its answer is the collector's result, or one of these:
 - ``{"exception": TEXT}`` if the collector failed in any other way.
 - `TIMED_OUT` if the collector did not end in time.
 
-This module imports no reader, to keep the operator's requests fast: a request carries every module that it imports,
-and the server has to compile them all.
+This module imports no reader, to keep the operator's commands fast. They send this module to the server together with
+everything that it imports, and the server has to compile all of that code.
 """
 
 import gc
@@ -88,7 +88,8 @@ def _reap_abandoned_children() -> None:
     """
     for pid in tuple(_abandoned_pids):
         with suppress(ChildProcessError):
-            if not os.waitpid(pid, os.WNOHANG)[0]:
+            reaped_pid, _ = os.waitpid(pid, os.WNOHANG)
+            if not reaped_pid:
                 continue
         _abandoned_pids.remove(pid)
 
@@ -139,7 +140,8 @@ def run_probes(
         with suppress(Exception):
             load_function(probe["collect"])
     answers: dict[str, Data] = {}
-    waiting, running = list(probes), list[_RunningProbe]()
+    waiting = list(probes)
+    running: list[_RunningProbe] = []
     while waiting or running:
         while waiting and len(running) < max_parallel:
             running.append(_RunningProbe(waiting.pop(0)))

@@ -19,6 +19,7 @@ MAX_DISK_PERCENT = 10
 MAX_ENTRIES = 20
 # An entry's name is a sequence number and a time. Entries are sorted by the number, because a clock can go back.
 _ENTRY_NAME = re.compile(r"\d{6}-\d{8}T\d{6}Z")
+# The unit of `st_blocks`.
 _BLOCK_BYTES = 512
 
 
@@ -27,7 +28,7 @@ class NoSpaceError(HostError):
 
 
 def default_path(data_path: Path) -> Path:
-    """Return the usual quarantine of a data directory."""
+    """Return the default path of a data directory's quarantine."""
     return data_path.with_name(f"{data_path.name}.damaged")
 
 

@@ -60,7 +60,7 @@ def read_or(kind: type[T], path: Path, default: T) -> T:
 
 def dump(value: object) -> Any:
     """Return a value as JSON data; the inverse of `load`."""
-    if dataclasses.is_dataclass(value) or hasattr(value, "_fields"):
+    if _is_record(value):
         return {key: dump(getattr(value, name)) for name, key, _ in _fields(cast(type, type(value)))}
     if isinstance(value, Mapping):
         return {key: dump(item) for key, item in value.items()}
@@ -81,6 +81,11 @@ def write(path: Path, value: object, mode: int = 0o644, owner: int = -1, group: 
     files.replace(path, to_json(value), mode, owner, group)
 
 
+def _is_record(value_or_type: object) -> bool:
+    """Return whether the argument is a dataclass, a named tuple, or an instance of either."""
+    return dataclasses.is_dataclass(value_or_type) or hasattr(value_or_type, "_fields")
+
+
 @cache
 def _fields(kind: type) -> list[tuple[str, str, Any]]:
     """Return the name, the JSON key and the type of each field of a record."""
@@ -90,12 +95,13 @@ def _fields(kind: type) -> list[tuple[str, str, Any]]:
 
 
 def _load(kind: Any, data: Any, location: str) -> Any:
+    """Convert ``data`` to the type ``kind``. ``location`` is the path of the field, for error messages."""
     origin, type_args = get_origin(kind) or kind, get_args(kind)
     if kind in (Any, object) or (origin is Literal and data in type_args):
         return data
     if origin in (Union, UnionType):
         return _load_union(type_args, data, location)
-    if dataclasses.is_dataclass(kind) or hasattr(kind, "_fields"):
+    if _is_record(kind):
         return _load_record(kind, data, location)
     if origin in (dict, Mapping) and isinstance(data, dict):
         return {
@@ -103,7 +109,9 @@ def _load(kind: Any, data: Any, location: str) -> Any:
             for key, item in data.items()
         }
     if origin in (list, tuple, frozenset, Sequence) and isinstance(data, list | tuple):
-        kinds = type_args if origin is tuple and ... not in type_args else type_args[:1] * len(data)
+        # A tuple of fixed length has a type for each item. Other containers have one type for all items.
+        has_fixed_length = origin is tuple and Ellipsis not in type_args
+        kinds = type_args if has_fixed_length else type_args[:1] * len(data)
         if len(kinds) == len(data):
             items = (_load(item_kind, item, f"{location}[]") for item_kind, item in zip(kinds, data, strict=True))
             return tuple(items) if origin is Sequence else origin(items)
@@ -119,7 +127,8 @@ def _load_scalar(kind: Any, data: Any, location: str) -> Any:
     if type(data) is kind and kind in (str, int, float, bool, NoneType):
         return data
     is_enum = isinstance(kind, type) and issubclass(kind, Enum)
-    if is_enum or (kind, type(data)) in ((float, int), (Path, str)):
+    is_convertible = (kind is float and type(data) is int) or (kind is Path and type(data) is str)
+    if is_enum or is_convertible:
         try:
             return kind(data)
         except (ValueError, OverflowError):

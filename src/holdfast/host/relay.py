@@ -18,7 +18,8 @@ from holdfast.host.errors import HostError
 from holdfast.host.notify import notify
 
 LOOPBACK = "127.0.0.1"
-# This exceeds the longest time that the router lets a session wait, first for a leader and then in its queue.
+# The relay connects to the *router*, the local proxy that forwards sessions to the database's leader. This timeout
+# exceeds the longest time that the router lets a session wait, first for a leader and then in its queue.
 HANDSHAKE_TIMEOUT_S = 60.0
 CHUNK_BYTES = 256 * 1024
 BACKLOG = 1024
@@ -117,7 +118,7 @@ async def relay_session(
                 f"cannot open a session to port {port}: {str(error) or 'it timed out'}", file=sys.stderr, flush=True
             )
             return
-        tasks = [asyncio.create_task(_forward(*ends)) for ends in ((client, server), (server, client))]
+        tasks = [asyncio.create_task(_forward(client, server)), asyncio.create_task(_forward(server, client))]
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         for task in tasks:
             task.cancel()

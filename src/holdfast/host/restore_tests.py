@@ -1,4 +1,7 @@
-"""Engine-independent restore tests: their order, their records, and the output of `holdfast backup prove`."""
+"""Code that the restore tests of all engines share: choose a repository, record the result, and print it.
+
+A restore test restores a backup beside production and verifies it. It runs weekly, and on `holdfast backup prove`.
+"""
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -15,7 +18,7 @@ from holdfast.model.stored_keys import stored_keys
 NO_REPOSITORY = "0"
 ON_LEADER_MESSAGE = "this host is the leader, so the backups are tested on a replica instead"
 NO_BACKUP_YET = "there is no backup to test yet"
-# A fault of a backup. The text completes the sentence "backup LABEL …".
+# A value for the ``fault`` argument of `repository_fault`. The text completes the sentence "backup LABEL …".
 FAILED_TEST = "failed its restore test"
 
 
@@ -78,7 +81,8 @@ def repository_fault(label: str, fault: str, tests: Sequence[bool] = ()) -> str:
     """
     if fault:
         return f"backup {label} {fault}"
-    return "its last restore test failed: run holdfast backup prove" if tests and not tests[-1] else ""
+    has_last_test_failed = bool(tests) and not tests[-1]
+    return "its last restore test failed: run holdfast backup prove" if has_last_test_failed else ""
 
 
 def run_next_test(
@@ -87,23 +91,24 @@ def run_next_test(
     """Test the least recently tested of ``repositories``; return the last test of every repository.
 
     ``repositories`` are those that may have a backup. If there are none, a failure is recorded, unless no repository
-    has ever been tested. In that case the first backup may still be running, and the false alarm would last
-    until the next weekly test.
+    has ever been tested. In that case the first backup may still be running, and a recorded failure would be a false
+    alarm that lasts until the next weekly test.
     """
-    if not repositories and last_tests.keys() <= {NO_REPOSITORY}:
+    previous_tests = {name: record for name, record in last_tests.items() if name != NO_REPOSITORY}
+    if not repositories and not previous_tests:
         print(NO_BACKUP_YET)
         return {}
     if not repositories:
         return {**last_tests, NO_REPOSITORY: RestoreTest(time.time(), "no repository has a backup")}
     repository = least_recently_tested(repositories, last_tests)
     result = record_attempt(lambda: test(repository), last_tests.get(repository, RestoreTest()))
-    return {name: record for name, record in last_tests.items() if name != NO_REPOSITORY} | {repository: result}
+    return previous_tests | {repository: result}
 
 
 def print_results(results: Iterable[tuple[str, RestoreTest]], since_s: float) -> bool:
     """Print the result of each test started at or after ``since_s``; return whether none failed.
 
-    Each entry of ``results`` is a pair: the subject of a test, and its record.
+    Each entry of ``results`` is a pair: a description of what was tested, and the test's record.
     """
     new_results = [(subject, result) for subject, result in results if result.started_at >= since_s]
     for subject, result in new_results:

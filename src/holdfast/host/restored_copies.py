@@ -33,7 +33,8 @@ def run(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
     # The command may switch to a user who has no access to the current working directory.
     result = commands.run(argv, timeout_s, cwd="/")
     if not result.ok:
-        raise HostError(" / ".join((result.stderr or result.stdout).strip().splitlines()[-3:]) or result.failure)
+        last_lines = (result.stderr or result.stdout).strip().splitlines()[-3:]
+        raise HostError(" / ".join(last_lines) or result.failure)
     return result.stdout.strip()
 
 
@@ -122,7 +123,7 @@ class OutdatedError(HostError):
 def refuse_outdated(local_end_s: float, other_end_s: float, folder: str, storage_errors: Iterable[str]) -> None:
     """Raise OutdatedError if the other site has a newer backup than this site.
 
-    A newer backup means that the other site was in charge more recently, so this site's backups lack data.
+    A newer backup means that the other site accepted writes more recently, so this site's backups lack data.
 
     ``local_end_s`` and ``other_end_s`` are the Unix times at which each site's newest backup ended. ``folder`` holds
     the other site's backups. OutdatedError is also raised if there are ``storage_errors``, because an unreadable

@@ -1,4 +1,4 @@
-"""Run the commands of a live import on this host."""
+"""Run commands on this host for a live import, which copies a running application's data from its old server."""
 
 import pwd
 
@@ -24,5 +24,5 @@ class LocalShell:
 
 
 def as_user(command: Command) -> tuple[str, ...]:
-    """Return the command line by which root on another server runs a command as ``command.user``."""
+    """Return the command line that runs ``command.argv`` as its user on another server. Root must run it."""
     return command.argv if command.user == "root" else ("runuser", "-u", command.user, "--", *command.argv)

@@ -1,4 +1,8 @@
-"""Find out which site is in charge, and report the state of this host's data to the other site."""
+"""Exchange state with the service holdfast-site, which coordinates the two sites of a cluster.
+
+The service writes a *view* that says which site is in charge, that is, accepts writes. Each layer on this host, such
+as a database, writes a *report* on the state of its data, which the service passes on to the other site.
+"""
 
 import time
 from pathlib import Path
