@@ -195,7 +195,7 @@ def test_a_slow_cable_whose_process_is_killed_is_taken_out(site: Site) -> None:
             assert len(found) == 2
             os.kill(which(found), signal.SIGKILL)
             assert await eventually(lambda: gone(name))
-            assert slow_link.master_of(link_name(name, "b"))
+            assert slow_link.read_bridge_of(link_name(name, "b"))
             assert await arrives(injector, "a", "b")
             await injector.heal(injection, "test-slow_link")
 

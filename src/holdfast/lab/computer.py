@@ -47,17 +47,18 @@ fi
 """
 CGROUPS = Path("/sys/fs/cgroup")
 INTERFACES_DIR = Path("/sys/class/net")
-# The least common feature that the firewall needs. Some kernels of WSL lack it.
+# A table that tests for nft's `fib` expression. The machines' firewall needs it, and some kernels of WSL lack it.
 FIREWALL_PROBE = """table inet holdfast_probe {
   chain prerouting { type filter hook prerouting priority raw; fib saddr . iif oif missing drop; }
 }
 """
 APPARMOR_PROFILES = Path("/sys/kernel/security/apparmor/profiles")
-# Debian or Ubuntu ship profiles for these. The profiles do not allow the paths that Holdfast configures.
+# Debian or Ubuntu ships AppArmor profiles for these programs. The profiles deny the paths that Holdfast configures.
 ENGINES_WITH_PROFILES = ("mariadbd", "php-fpm")
 NEEDS_LINUX = "a lab needs Linux: run it in a virtual machine with Debian 13"
 START_TIMEOUT_S, POLL_S = 20.0, 0.02
 
+# A function that shows a progress message to the user.
 Say = Callable[[str], None]
 
 
@@ -180,7 +181,7 @@ def require_firewall_features() -> None:
 
 
 def confined_engines() -> list[str]:
-    """Return the engines for which this computer enforces an AppArmor profile. It applies in the machines too."""
+    """Return the engines that an AppArmor profile confines on this computer, and therefore in the machines too."""
     try:
         profiles = APPARMOR_PROFILES.read_text().splitlines()
     except OSError:

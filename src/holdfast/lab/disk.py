@@ -1,8 +1,10 @@
 """A machine's disk: a file system in an image file, so that filling it never fills this computer's disk.
 
 The disk is mounted in the machine's private mount namespace. When that namespace ends, the kernel releases the loop
-device. If this computer does not support disk images, the machine uses a plain directory instead. A drill then cannot
-fill the machine's disk, and a power cut loses no data.
+device. If this computer does not support disk images, the machine uses a plain directory instead. Fault tests then
+cannot fill the machine's disk, and a simulated power cut loses no data.
+
+A machine's root is an overlay file system. Its *upper* directory, which receives all writes, is on this disk.
 """
 
 import fcntl
@@ -17,13 +19,14 @@ from holdfast.lab.computer import LABS, find_program, run, run_unchecked, script
 from holdfast.lab.plan import LabError
 
 DEFAULT_SIZE_GB = 8
+# The names of the disk image, its snapshot and its mount point in a machine's directory.
 IMAGE = "disk.img"
 SNAPSHOT = "snapshot.img"
 MOUNT = "disk"
 RELEASE_TIMEOUT_S = 10.0
 POLL_S = 0.02
 # From linux/ext4.h: EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH, which writes neither data nor the journal.
-SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, struct.pack("I", 2)
+SHUTDOWN_IOCTL, NO_LOG_FLUSH = 0x8004587D, struct.pack("I", 2)
 
 # Runs in the machine's mount namespace, before its root is mounted. Arguments: the machine's directory, then the
 # command to exec. The image must not be attached twice, so wait up to 10 s for the previous boot to release it.
@@ -100,7 +103,8 @@ def plain_dir(machine_dir: Path) -> Path:
 
     Some engines cannot keep their data on an overlay file system.
     """
-    return overlay_dirs(machine_dir)[0].parent
+    upper_dir, _ = overlay_dirs(machine_dir)
+    return upper_dir.parent
 
 
 def mount_prefix(machine_dir: Path) -> tuple[str, ...]:
@@ -135,7 +139,7 @@ def shut_down(descriptor: int, machine_dir: Path) -> None:
     """
     if not _is_on_machine_disk(descriptor, machine_dir):
         raise LabError(f"refused to shut down a file system that is not on {machine_dir / IMAGE}")
-    fcntl.ioctl(descriptor, SHUTDOWN, NO_LOG_FLUSH)
+    fcntl.ioctl(descriptor, SHUTDOWN_IOCTL, NO_LOG_FLUSH)
 
 
 def _is_on_machine_disk(descriptor: int, machine_dir: Path) -> bool:

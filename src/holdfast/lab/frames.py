@@ -15,7 +15,7 @@ SOL_PACKET = 263
 PACKET_VNET_HDR = 15
 PACKET_IGNORE_OUTGOING = 23
 ETH_P_ALL = 3
-# The largest single read: a batch of segments that the kernel has not split, plus its header.
+# The size of the largest frame. With segmentation offloading, the kernel passes up to 64 KiB plus headers at once.
 FRAME_BYTES = 70_000
 BUFFER_BYTES = 8 * 2**20
 # Frames beyond this queue length are dropped, as on a real link.

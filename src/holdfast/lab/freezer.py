@@ -11,9 +11,9 @@ from holdfast.lab.processes import find_running_machines, machine_directory
 
 # Arguments: the cgroup, then 1 to freeze, 0 to thaw or "" to query. Waits up to 1 s for the change, then prints the
 # state. Prints nothing if the cgroup is gone.
-# cgroup.events may never confirm a freeze: a process that waits for a frozen FUSE server stays in the kernel. It
-# cannot return to its own code either, so the machine counts as frozen.
-FREEZE = f"""{MOUNT_CGROUPS}
+# The state is read from cgroup.freeze, because cgroup.events never confirms the freeze while a process is blocked on
+# a frozen FUSE server. Such a process cannot run either, so the machine is frozen in effect.
+FREEZE_SCRIPT = f"""{MOUNT_CGROUPS}
 cd "/sys/fs/cgroup/$1" 2>/dev/null || exit 0
 if [ -n "$2" ]; then
   echo "$2" >cgroup.freeze
@@ -42,7 +42,7 @@ def unsupported_reason() -> str:
 def run_freezer(verb: str, lab: str, host: str) -> str:
     """Freeze, thaw or query a machine. Returns its freezer state, or "" if it is off. Raises LabError."""
     cgroup = machine_cgroup(lab, host)
-    return run(isolated_argv(FREEZE, cgroup, FREEZE_VALUES[verb])) if cgroup else ""
+    return run(isolated_argv(FREEZE_SCRIPT, cgroup, FREEZE_VALUES[verb])) if cgroup else ""
 
 
 def thaw_all(lab: str, hosts: Sequence[str]) -> list[str]:
@@ -67,8 +67,8 @@ def machine_cgroup(lab: str, host: str) -> str:
 
 def parse_machine_cgroup(text: str) -> str:
     """Return a machine's top-level cgroup, given the contents of /proc/PID/cgroup of its nspawn process."""
-    lines = [line.removeprefix("0::/") for line in text.splitlines() if line.startswith("0::/")]
-    cgroup = Path(lines[0]) if lines else Path()
+    v2_paths = [line.removeprefix("0::/") for line in text.splitlines() if line.startswith("0::/")]
+    cgroup = Path(v2_paths[0]) if v2_paths else Path()
     return str(cgroup.parent if cgroup.name in NSPAWN_SUBGROUPS else cgroup)
 
 

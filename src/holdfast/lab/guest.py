@@ -1,4 +1,4 @@
-"""The files that a provider's image adds to a machine: network configuration and cloud-init. Pure."""
+"""Render the files that a hosting provider's image adds to a machine: network configuration and cloud-init."""
 
 import json
 
@@ -69,15 +69,13 @@ def render_stanza(interface: NetworkInterface) -> str:
 
 def render_netplan(interfaces: tuple[NetworkInterface, ...]) -> str:
     """Render the netplan configuration of the interfaces as JSON, which is valid YAML."""
-    ethernets = {
-        interface.name: {
+    ethernets = {}
+    for interface in interfaces:
+        route = {"to": interface.destination, "via": interface.gateway, "on-link": True}
+        ethernets[interface.name] = {
             "addresses": interface.addresses,
             "mtu": interface.mtu,
             "link-local": [],
-            "routes": [{"to": interface.destination, "via": interface.gateway, "on-link": True}]
-            if interface.gateway
-            else [],
+            "routes": [route] if interface.gateway else [],
         }
-        for interface in interfaces
-    }
     return json.dumps({"network": {"version": 2, "ethernets": ethernets}}, indent=2) + "\n"

@@ -15,7 +15,8 @@ from holdfast.model.probes import Output
 class LabHypervisor:
     """The `holdfast.model.fault.Hypervisor` of one lab. It builds commands for this computer; the caller runs them.
 
-    Each `Injection` has the commands that inject a fault, and those that undo it (the *healing*).
+    Each `Injection` has the commands that inject a fault, and those that undo it (the *healing*). Its `Evidence` is a
+    check that the fault has taken effect.
     Methods raise LabError for a machine that is not in the lab.
     """
 
@@ -33,8 +34,8 @@ class LabHypervisor:
 
     def power_off(self, *hosts: str) -> Injection:
         """Cut the power of machines simultaneously. Healing starts them and waits until they answer SSH."""
-        subject = f"{', '.join(hosts)} {'have' if len(hosts) > 1 else 'has'}"
-        read_evidence = _expect_stdout("off", f"{subject} no process and no network link")
+        verb = "have" if len(hosts) > 1 else "has"
+        read_evidence = _expect_stdout("off", f"{', '.join(hosts)} {verb} no process and no network link")
         evidence = Evidence(self._argv("power", "show", *hosts), read_evidence)
         heal = module_argv("power_on", serialize_plan(self.plan), *hosts)
         return _make_injection(self._argv("power", "off", *hosts), heal, evidence)
@@ -109,6 +110,7 @@ def _make_drop_injection(table: DropTable) -> Injection:
 
 
 def _expect_stdout(expected_stdout: str, sentence: str) -> Callable[[Output], str]:
+    """Return an `Evidence` reader that gives ``sentence`` if the check printed ``expected_stdout``, else ""."""
     return lambda output: sentence if output.exit_code == 0 and output.stdout.strip() == expected_stdout else ""
 
 
@@ -118,14 +120,18 @@ def _describe_delay(output: Output) -> str:
 
 
 def _describe_slow_disk(output: Output, host: str) -> str:
-    limit, took_s = output.stdout.split() if output.exit_code == 0 and output.stdout else ("0", "0")
+    if output.exit_code != 0 or not output.stdout:
+        return ""
+    limit, took_s = output.stdout.split()
     if limit == "0":
         return ""
     return f"{limit} writes a second reach the disk of {host}, and a test write took {float(took_s):.2f} s"
 
 
 def _describe_oom(output: Output, host: str) -> str:
-    hits, kills = map(int, output.stdout.split()) if output.exit_code == 0 and output.stdout else (0, 0)
+    if output.exit_code != 0 or not output.stdout:
+        return ""
+    hits, kills = map(int, output.stdout.split())
     return f"{host} ran out of memory {hits:,} times, and the OOM killer killed {kills} processes" if kills else ""
 
 

@@ -36,6 +36,7 @@ BASE_PACKAGES = (
 # decides what runs. An application's package may start a service on a port that another service needs. Some timers
 # would hold apt's lock during an apply.
 ENABLED_UNITS = "ssh*|systemd-*|getty@*|remote-fs.target|dpkg-db-backup.timer|logrotate.timer|lab-writeback.timer"
+# How often the progress message is repeated while a build prints nothing.
 HEARTBEAT_S = 5.0
 METADATA_FILE = "image.json"
 # The line that a build prints at the start of each phase, and the progress message for it.
@@ -50,7 +51,8 @@ PHASES = {
     "I: cleaning package lists and apt cache...": "cleaning up",
 }
 
-# Debian creates a PostgreSQL cluster on installation unless this is set beforehand.
+# The hooks below are shell scripts that run during a build, with the image's root directory as $1.
+# This hook keeps Debian from creating a PostgreSQL cluster when the package is installed.
 ESSENTIAL_HOOK = """\
 mkdir -p "$1/etc/postgresql-common"
 echo "create_main_cluster = false" >"$1/etc/postgresql-common/createcluster.conf"
@@ -145,7 +147,7 @@ def bootstrap_argv(debian: Debian) -> tuple[str, ...]:
         "--variant=minbase",
         f"--include={','.join(BASE_PACKAGES)}",
         "--dpkgopt=path-exclude=/usr/share/man/*",
-        # The package lists of "testing" expire after a week, which would rule out a snapshot as the mirror.
+        # The package lists of Debian "testing" expire after a week, so apt would reject a mirror that is a snapshot.
         *(('--aptopt=Acquire::Check-Valid-Until "false"',) if debian.is_preview else ()),
         f"--essential-hook={ESSENTIAL_HOOK}",
         *(f"--customize-hook={hook}" for hook in (CUSTOMIZE_HOOK, WRITEBACK_HOOK, DISABLE_HOOK)),
@@ -168,7 +170,7 @@ class ImageContents:
 
     @property
     def name(self) -> str:
-        """The digest of everything the image is made from, so that it is rebuilt when the scripts change."""
+        """A digest of the contents and the build scripts, so that a change to either causes a rebuild."""
         recipe = json.dumps([bootstrap_argv(self.debian), _layer_script(self.debian)])
         text = json.dumps([hashlib.sha256(recipe.encode()).hexdigest(), sorted(self.packages), sorted(self.commands)])
         return hashlib.sha256(text.encode()).hexdigest()[:IMAGE_NAME_LENGTH]
@@ -192,7 +194,7 @@ def required_contents(plan: LabPlan) -> ImageContents:
 def choose_parent(target: ImageContents, built: Iterable[ImageContents]) -> ImageContents:
     """Return the largest built image whose contents are a subset of ``target``.
 
-    An image with more packages will not do: it would hide a component's undeclared dependency.
+    An image with additional packages is never used, because it could hide a component's undeclared dependency.
     """
     candidates = [target.base, *filter(target.includes, built)]
     return max(candidates, key=lambda image: (len(image.commands), len(image.packages), image.name))
@@ -292,7 +294,8 @@ def _build(target: ImageContents, parent: str, argv: Sequence[str], say: Say) ->
 def extract_errors(log_text: str) -> str:
     """Return the error lines of a build log, or its last lines if there are none."""
     lines = [line[:200] for line in log_text.splitlines()]
-    return "\n".join([f"  {line}" for line in lines if line.startswith(("E: ", "dpkg: error"))] or lines[-10:])
+    error_lines = [f"  {line}" for line in lines if line.startswith(("E: ", "dpkg: error"))]
+    return "\n".join(error_lines or lines[-10:])
 
 
 def _run_build(argv: Sequence[str], log: Path, say: Say) -> int:

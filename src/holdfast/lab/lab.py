@@ -172,7 +172,7 @@ class Lab:
         return [*namespaces.network_prefix(namespaces.outside_namespace(self.plan.name)), *command]
 
     def outside(self) -> AbstractContextManager[None]:
-        """Move this thread into the outside network (see `outside_argv`) with `namespaces.enter_namespace`."""
+        """Return a context manager that moves this thread into the outside network; see `outside_argv`."""
         if not self.plan.simulates_provider:
             return nullcontext()
         return namespaces.enter_namespace(namespaces.outside_namespace(self.plan.name))

@@ -26,7 +26,7 @@ from holdfast.model.memory_budget import LIMIT_FILE
 
 HOST_KEY = "etc/ssh/ssh_host_ed25519_key"
 
-# The directories below a machine's /var/lib that are outside the overlay.
+# A machine's root is an overlay file system on top of its image. These directories in /var/lib bypass the overlay.
 PLAIN_DIRS = ("containers", "files")
 
 # Every machine sees all of this computer's memory, but must share it with the other machines. Engines are therefore
@@ -97,7 +97,7 @@ KeepConfiguration=static
 # By default, a build in a container requests more open files and processes than this computer may allow. This
 # configuration file makes it request this computer's hard limits instead.
 CONTAINERS_CONF_TEMPLATE = """[containers]
-default_ulimits = ["nofile={0}:{0}", "nproc={1}:{1}"]
+default_ulimits = ["nofile={max_files}:{max_files}", "nproc={max_processes}:{max_processes}"]
 """
 
 
@@ -121,7 +121,7 @@ def create(plan: LabPlan, machine: MachinePlan, image_name: str, disk_gb: int) -
     _write(upper / "etc/machine-id", secrets.token_hex(16) + "\n")
     _write(upper / "etc/hostname", host + "\n")
     _write(upper / "root/.ssh/authorized_keys", plan.authorized_key.strip() + "\n", 0o600)
-    _write(upper / "etc/containers/containers.conf.d/lab.conf", CONTAINERS_CONF_TEMPLATE.format(*_hard_limits()))
+    _write(upper / "etc/containers/containers.conf.d/lab.conf", _render_containers_conf())
     private_key, public_key = _generate_host_key()
     _write(upper / f"{HOST_KEY}.pub", f"{public_key} root@{host}\n")
     _write(upper / HOST_KEY, private_key, 0o600)
@@ -139,8 +139,10 @@ def _write_provider_files(upper: Path, plan: LabPlan, machine: MachinePlan) -> N
         (upper / path).symlink_to(target)
 
 
-def _hard_limits() -> list[int]:
-    return [resource.getrlimit(limit)[1] for limit in (resource.RLIMIT_NOFILE, resource.RLIMIT_NPROC)]
+def _render_containers_conf() -> str:
+    _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    _, max_processes = resource.getrlimit(resource.RLIMIT_NPROC)
+    return CONTAINERS_CONF_TEMPLATE.format(max_files=max_files, max_processes=max_processes)
 
 
 def _make_directory(path: Path, mode: int = 0o755) -> None:
@@ -182,7 +184,7 @@ def start(plan: LabPlan, machine: MachinePlan) -> None:
         nspawn = nspawn_argv(plan.name, machine.name)
     _write(machine_dir / "upper/etc/resolv.conf", network.resolv_conf())
     _write(machine_dir / f"upper{LIMIT_FILE}", f"{ASSUMED_MEMORY_MB}\n")
-    # Containers need this device. On a real server, udev opens it to all users.
+    # Containers need this device. On a real server, udev makes it accessible to all users.
     _write(machine_dir / "upper/etc/tmpfiles.d/lab.conf", "z /dev/net/tun 0666\n")
     command = [*_launch_prefix(plan.name, machine.name, image_name), *nspawn]
     if is_systemd_host():
@@ -244,12 +246,13 @@ def nspawn_argv(lab: str, host: str, has_interfaces: bool = False) -> list[str]:
         # stack, and shared folders use extended attributes that an overlay reserves for itself.
         *(f"--bind={disk.plain_dir(machine_directory(lab, host))}/{name}:/var/lib/{name}" for name in PLAIN_DIRS),
         *(("--bind=/dev/fuse",) if Path("/dev/fuse").exists() else ()),
-        # Containers need a keyring and device rules.
+        # Containers need these system calls for the kernel's keyring, and for cgroup rules on device access.
         "--system-call-filter=add_key keyctl bpf",
         "--resolv-conf=off",
         "--timezone=off",
         "--link-journal=no",
         "--console=pipe",
+        # This signal asks systemd for an orderly shutdown.
         "--kill-signal=SIGRTMIN+3",
     ]
 

@@ -18,8 +18,9 @@ from holdfast.lab.processes import machine_directory
 # Two files in a machine's directory. CGROUP_FILE has the path of its memory cgroup, if this computer uses cgroup v1
 # for memory. BASELINE_FILE exists while a limit is set, and has the counters from before the limit was set.
 CGROUP_FILE, BASELINE_FILE = "memory-cgroup", "memory-limited"
-# The limit is set this far above the machine's current use. The margin is too small for a new Python process.
+# The limit is set this far above the machine's current use. The margin is deliberately too small to start Python.
 SPARE_BYTES = 4 * 2**20
+MAX_LIMIT_ATTEMPTS = 63
 REMOVAL_TIMEOUT_S = 10.0
 JOIN_CGROUP_SCRIPT = 'echo $$ >"$1/cgroup.procs" && shift && exec "$@"'
 
@@ -49,7 +50,7 @@ def remove_cgroup(lab: str, host: str) -> None:
         # The machine's last process may still be exiting. If that takes too long, the next start reuses the cgroup.
         with suppress(OSError):
             if (cgroup := Path(cgroup_file.read_text())).exists():
-                retry_call(cgroup.rmdir, (OSError,), REMOVAL_TIMEOUT_S, 0.05)
+                retry_call(cgroup.rmdir, (OSError,), REMOVAL_TIMEOUT_S, interval_s=0.05)
         cgroup_file.unlink()
 
 
@@ -106,10 +107,11 @@ def set_limit(lab: str, host: str) -> None:
     if not (limit_file := _find_limit_file(lab, host)):
         raise LabError(unsupported_reason(lab, host))
     # Write the baseline first: `lift_limit` only lifts a limit if this file exists.
-    (machine_directory(lab, host) / BASELINE_FILE).write_text("{} {}".format(*_read_counters(limit_file)))
+    hits, kills = _read_counters(limit_file)
+    (machine_directory(lab, host) / BASELINE_FILE).write_text(f"{hits} {kills}")
     _set_swapping(limit_file, allowed=False)
     # cgroup v1 rejects a limit that it cannot meet by reclaiming memory at once, so retry with higher limits.
-    for attempt in range(1, 64):
+    for attempt in range(1, MAX_LIMIT_ATTEMPTS + 1):
         with suppress(OSError):
             limit_file.write_text(str(_unreclaimable_bytes(limit_file) + attempt * SPARE_BYTES))
             return
@@ -137,10 +139,9 @@ def format_counters(lab: str, host: str) -> str:
     baseline_file, limit_file = machine_directory(lab, host) / BASELINE_FILE, _find_limit_file(lab, host)
     if not (limit_file and baseline_file.exists()):
         return ""
-    return " ".join(
-        str(current - int(baseline))
-        for current, baseline in zip(_read_counters(limit_file), baseline_file.read_text().split(), strict=True)
-    )
+    hits, kills = _read_counters(limit_file)
+    baseline_hits, baseline_kills = map(int, baseline_file.read_text().split())
+    return f"{hits - baseline_hits} {kills - baseline_kills}"
 
 
 def main(arguments: Sequence[str]) -> str:

@@ -1,4 +1,4 @@
-"""The two network namespaces of a lab that simulates a provider.
+"""The two network namespaces of a lab that simulates a hosting provider.
 
 One holds the provider's network. The other, called the *outside*, is where the operator and the customers are.
 """

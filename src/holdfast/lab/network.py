@@ -25,7 +25,7 @@ from holdfast.lab.plan import (
 
 IP_FORWARD = Path("/proc/sys/net/ipv4/ip_forward")
 # This file saves the original value of ip_forward, which is restored when the last lab is removed.
-IP_FORWARD_BEFORE = STATE / "ip_forward.before"
+SAVED_IP_FORWARD = STATE / "ip_forward.before"
 DEFAULT_MTU = 1500
 RESOLV_CONF_FILES = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
 
@@ -47,7 +47,8 @@ def remove(lab: str, say: Say) -> None:
         remove_link(bridge_name(lab))
         run_unchecked(["nft", "delete", "table", "ip", table_name(lab)])
         _remove_iptables_rules(bridge_name(lab))
-        if all(path.name == lab for path in LABS.glob("*")):
+        is_last_lab = all(path.name == lab for path in LABS.glob("*"))
+        if is_last_lab:
             _restore_ip_forward()
 
 
@@ -130,8 +131,8 @@ def uplink_mtu() -> int:
 
 
 def _ensure_outbound_nat(plan: LabPlan) -> None:
-    if not IP_FORWARD_BEFORE.exists():
-        IP_FORWARD_BEFORE.write_text(IP_FORWARD.read_text())
+    if not SAVED_IP_FORWARD.exists():
+        SAVED_IP_FORWARD.write_text(IP_FORWARD.read_text())
     IP_FORWARD.write_text("1\n")
     run(["nft", "-f", "-"], stdin=nft_rules(plan))
     _add_iptables_rules(bridge_name(plan.name))
@@ -170,9 +171,10 @@ table ip {table} {{
 
 
 def _add_iptables_rules(bridge: str) -> None:
-    """Make iptables accept forwarded traffic on the lab's bridge, if its policy is or may become to drop it.
+    """Make iptables accept forwarded traffic on the lab's bridge, where that is necessary.
 
-    Docker and ufw set that policy whenever they start, and it would drop even the packets between machines.
+    It is necessary if the FORWARD policy is DROP, which drops even the packets between machines. It is also necessary
+    if Docker or ufw is installed, because they set that policy whenever they start.
     """
     if not find_program("iptables"):
         return
@@ -196,9 +198,9 @@ def _iptables_rules(bridge: str) -> tuple[list[str], list[str]]:
 
 
 def _restore_ip_forward() -> None:
-    if IP_FORWARD_BEFORE.exists():
-        IP_FORWARD.write_text(IP_FORWARD_BEFORE.read_text())
-        IP_FORWARD_BEFORE.unlink()
+    if SAVED_IP_FORWARD.exists():
+        IP_FORWARD.write_text(SAVED_IP_FORWARD.read_text())
+        SAVED_IP_FORWARD.unlink()
 
 
 def resolv_conf() -> str:

@@ -20,7 +20,7 @@ def lab_name(cluster: str, folder: Path, authorized_key: str) -> str:
     try:
         names = [lab_dir.name for lab_dir in sorted(LABS.glob("*")) if _belongs_to(lab_dir, folder, authorized_key)]
     except PermissionError:
-        # Only root can list labs, and only root can own any.
+        # Only root can list or create labs, so this user has none.
         names = []
     return names[0] if names else f"{cluster}-{short_hash(str(folder))}"
 

@@ -113,6 +113,7 @@ def remove_all(lab: str) -> list[str]:
 def parse_fault_tables(lab: str, listing: str) -> list[str]:
     """Return the names of a lab's fault tables in the output of `nft list tables bridge`."""
     rows = [line.split() for line in listing.splitlines()]
+    # Each line reads "table bridge NAME".
     return [fields[2] for fields in rows if len(fields) == 3 and fields[2].startswith(fault_prefix(lab))]
 
 
@@ -182,7 +183,10 @@ def _provider_drop_rules(plan: LabPlan, sender: MachinePlan, receiver: MachinePl
 
 
 def _outbound_drop_rules(plan: LabPlan, *machines: MachinePlan, match: str = "") -> Rules:
-    """Drop the frames that ``machines`` send to any machine or to this computer, except for the operator's SSH."""
+    """Drop the frames that ``machines`` send to any machine or to this computer, except for the operator's SSH.
+
+    ``match`` is a further nft condition that a frame must meet to be dropped. It must end with a space.
+    """
     drop = f"{_match_from(plan, *machines)} {match}counter drop"
     ssh_rules = (rule for machine in machines for rule in _ssh_input_rules(plan, machine))
     return Rules(forward=(drop,), input=(*ssh_rules, drop))
@@ -225,8 +229,8 @@ def _ssh_input_rules(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
 
     The rules match only the machine's own addresses, not a floating one.
     """
-    addresses, (operator, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
-    link = _match_from(plan, machine)
+    operator, router = _operator_and_router(plan, machine)
+    addresses, link = _addresses(plan, machine), _match_from(plan, machine)
     return (
         f"{link} ip saddr {addresses} ip daddr {operator} tcp sport 22 accept",
         f"{link} arp saddr ip {addresses} arp daddr ip {router} accept",
@@ -234,8 +238,8 @@ def _ssh_input_rules(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
 
 
 def _ssh_output_rules(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
-    addresses, (operator, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
-    link = _match_to(plan, machine)
+    operator, router = _operator_and_router(plan, machine)
+    addresses, link = _addresses(plan, machine), _match_to(plan, machine)
     return (
         f"{link} ip saddr {operator} ip daddr {addresses} tcp dport 22 accept",
         f"{link} arp saddr ip {router} arp daddr ip {addresses} accept",
@@ -243,7 +247,10 @@ def _ssh_output_rules(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
 
 
 def _addresses(plan: LabPlan, machine: MachinePlan) -> str:
-    return f"{{ {', '.join(topology.addresses_of(plan, machine))} }}" if plan.simulates_provider else machine.address
+    """Return a machine's own addresses in nft syntax."""
+    if plan.simulates_provider:
+        return "{ " + ", ".join(topology.addresses_of(plan, machine)) + " }"
+    return machine.address
 
 
 def _operator_and_router(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:

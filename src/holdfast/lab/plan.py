@@ -39,7 +39,7 @@ class Topology(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class MachinePlan:
-    """One machine's host name and IPv4 addresses, as in the spec. ``public`` is empty with `Topology.PLAIN`."""
+    """A machine's host name and IPv4 addresses, from the cluster file. ``public`` is empty with `Topology.PLAIN`."""
 
     name: str
     address: str
@@ -202,7 +202,7 @@ def layout(plan: LabPlan) -> dict[str, str]:
         f"machine {machine.name}": " and ".join(filter(None, (machine.address, machine.public)))
         for machine in plan.machines
     }
-    other_networks = {f"network {number}": network for number, network in enumerate(plan.other_networks, 2)}
+    other_networks = {f"network {number}": network for number, network in enumerate(plan.other_networks, start=2)}
     return {
         TOPOLOGY_KEY: plan.topology,
         "network": plan.network,

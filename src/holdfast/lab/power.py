@@ -1,4 +1,4 @@
-"""Cut the power of machines during a drill: `python -m holdfast.lab.power VERB LAB HOST...`.
+"""Cut the power of lab machines as a test fault: `python -m holdfast.lab.power VERB LAB HOST...`.
 
 The verb "off" cuts the power. "snapshot" cuts it and saves the disks. "revert" cuts it and resets the disks to that
 snapshot. "show" changes nothing. Each verb prints "off" if all the machines are off, and otherwise "on".
@@ -75,7 +75,8 @@ def main(arguments: Sequence[str]) -> str:
             disk.snapshot(machine_directory(lab, host))
         elif verb == "revert":
             disk.revert(machine_directory(lab, host))
-    return "on" if find_running_machines(lab).keys() & hosts else "off"
+    running_machines = find_running_machines(lab)
+    return "on" if any(host in running_machines for host in hosts) else "off"
 
 
 if __name__ == "__main__":

@@ -1,8 +1,7 @@
-"""Power machines on again during a drill: `python -m holdfast.lab.power_on PLAN HOST...`.
+"""Power machines on again during a drill (a fault test): `python -m holdfast.lab.power_on PLAN HOST...`.
 
-PLAN is the output of `serialize_plan`, so the command needs no cluster file. It can therefore also be run by the
-timer that undoes a fault after a drill was killed. Machines that have been removed in the meantime are
-skipped.
+PLAN is the output of `serialize_plan`, so the command needs no cluster file. This matters if the drill is killed,
+because a timer then runs the command to undo the fault. Machines that have been removed in the meantime are skipped.
 """
 
 from collections.abc import Sequence
@@ -19,7 +18,7 @@ def main(arguments: Sequence[str]) -> None:
     plan_json, *hosts = arguments
     plan = records.parse(LabPlan, plan_json)
     if existing_hosts := [host for host in hosts if host in machine.machine_names(plan.name)]:
-        Lab(plan, lambda message: None).power_on(*existing_hosts)
+        Lab(plan, say=lambda message: None).power_on(*existing_hosts)
 
 
 if __name__ == "__main__":

@@ -73,7 +73,7 @@ def read_cmdline(pid: int) -> list[bytes]:
 
 
 def host_from_argv(argv: Sequence[bytes], lab: str) -> str | None:
-    """Return the host name of the machine whose supervisor has this command line, or None if `lab` has none."""
+    """Return the host name of the machine that this command line runs, or None if it runs no machine of `lab`."""
     for argument in argv:
         root = Path(argument.removeprefix(ROOT_OPTION).decode(errors="replace"))
         if argument.startswith(ROOT_OPTION) and root == machine_directory(lab, root.parent.name) / "root":
@@ -115,4 +115,9 @@ def parse_status(text: str) -> ProcessStatus | None:
         return None
     namespace_pids = fields["NSpid"].split()
     inner_pid = int(namespace_pids[-1]) if len(namespace_pids) > 1 else 0
-    return ProcessStatus(int(fields["PPid"]), fields["State"].startswith("Z"), inner_pid, "VmSize" in fields)
+    return ProcessStatus(
+        parent_pid=int(fields["PPid"]),
+        is_zombie=fields["State"].startswith("Z"),
+        inner_pid=inner_pid,
+        has_program="VmSize" in fields,
+    )

@@ -103,7 +103,10 @@ def _ensure_api(plan: LabPlan) -> None:
 
 
 def _run_ip_batch_unchecked(namespace: str, lines: Iterable[str]) -> None:
-    """Run `ip` commands, ignoring errors, since the objects may exist. A real failure shows in the next step."""
+    """Run `ip` commands that create devices or routes. Errors are ignored, because those may exist already.
+
+    If a command has failed for another reason, the next step of the setup fails too.
+    """
     run_unchecked(["ip", "-netns", namespace, "-force", "-batch", "-"], "\n".join([*lines, ""]))
 
 

@@ -74,12 +74,13 @@ def outside_route_commands() -> list[str]:
 
 def site_route_commands(plan: LabPlan) -> list[str]:
     """Return `ip` commands that route packets between two sites through `lab/router.py`."""
-    return [
+    rule_commands = [
         f"rule add from {source.public} to {target.public} "
         f"iif {bridge_name(plan.name)} table {INTER_SITE_TABLE} priority 1"
         for source, target in permutations(plan.machines, 2)
         if find_network(plan, source) != find_network(plan, target)
-    ] + [f"route replace default dev {router_name(plan.name)} table {INTER_SITE_TABLE}"]
+    ]
+    return [*rule_commands, f"route replace default dev {router_name(plan.name)} table {INTER_SITE_TABLE}"]
 
 
 def render_firewall(plan: LabPlan) -> str:
@@ -112,9 +113,8 @@ def render_firewall(plan: LabPlan) -> str:
             f'oifname "{UPLINK}" ip saddr != {plan_uplink(plan).machines[0].address} drop',
         ],
     }
-    private_by_public = {
-        machine.public: machine.address for machine in plan.machines if plan.topology is Topology.NAT
-    }
+    translated_machines = plan.machines if plan.topology is Topology.NAT else ()
+    private_by_public = {machine.public: machine.address for machine in translated_machines}
     return (
         _render_table("ip provider", chains)
         + _render_table("bridge provider", {"filter hook prerouting priority filter": _anti_spoofing_rules(plan)})
@@ -132,7 +132,8 @@ def _anti_spoofing_rules(plan: LabPlan) -> Iterator[str]:
     for machine in plan.machines:
         for interface in machine_interfaces(plan, machine):
             is_public = machine.public in interface.ip_addresses
-            floating_addresses = plan.reserved if is_public and not anchor_address(plan, machine) else ()
+            is_floating_translated = bool(anchor_address(plan, machine))
+            floating_addresses = plan.reserved if is_public and not is_floating_translated else ()
             allowed_set = _render_set((*interface.ip_addresses, *floating_addresses))
             yield f'iifname "{interface.link}" ip saddr != {allowed_set} drop'
             yield f'iifname "{interface.link}" arp saddr ip != {allowed_set} drop'

@@ -1,9 +1,9 @@
 """Simulate the latency between the networks of a lab with several sites.
 
 This computer is the gateway of each network. It routes packets between sites into a TUN device, and a process
-(`python -m holdfast.lab.router LAB`) writes them back after half the round-trip time. It exits when the device is
-removed. This computer's own packets are not delayed, as if customers were near every site. The kernel's netem is not
-used for the delay, because many kernels lack it.
+(`python -m holdfast.lab.router LAB`) writes them back after half the round-trip time. The process exits when the
+device is removed. Packets that this computer sends itself are not delayed, as if the clients were near every site.
+The kernel's netem is not used for the delay, because many kernels lack it.
 """
 
 import fcntl
@@ -63,7 +63,9 @@ def _has_carrier(device: str) -> bool:
 
 def _open_tun(device: str) -> int:
     descriptor = os.open("/dev/net/tun", os.O_RDWR)
-    fcntl.ioctl(descriptor, TUNSETIFF, struct.pack("16sH22x", device.encode(), IFF_TUN | IFF_NO_PI | IFF_VNET_HDR))
+    # A struct ifreq: the interface name, the flags, and padding.
+    request = struct.pack("16sH22x", device.encode(), IFF_TUN | IFF_NO_PI | IFF_VNET_HDR)
+    fcntl.ioctl(descriptor, TUNSETIFF, request)
     # With offloading the kernel passes TCP segments in large batches, which makes copying a database cheap.
     fcntl.ioctl(descriptor, TUNSETOFFLOAD, TUN_F_CSUM | TUN_F_TSO4)
     return descriptor
@@ -71,6 +73,7 @@ def _open_tun(device: str) -> int:
 
 def delay_packets(descriptor: int, delay_s: float) -> None:
     """Write every packet back ``delay_s`` after it was read. Raises OSError when the device is gone."""
+    # Each entry is a packet's due time, and the packet.
     queue: deque[tuple[float, bytes]] = deque(maxlen=MAX_QUEUED_FRAMES)
     while True:
         wait_s = max(0.0, queue[0][0] - time.monotonic()) if queue else None
@@ -81,4 +84,5 @@ def delay_packets(descriptor: int, delay_s: float) -> None:
 
 
 if __name__ == "__main__":
-    delay_packets(_open_tun(router_name(sys.argv[1])), float(os.environ.get(ROUND_TRIP_VARIABLE, ROUND_TRIP_S)) / 2)
+    round_trip_s = float(os.environ.get(ROUND_TRIP_VARIABLE, ROUND_TRIP_S))
+    delay_packets(_open_tun(router_name(sys.argv[1])), delay_s=round_trip_s / 2)

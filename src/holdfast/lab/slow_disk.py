@@ -6,9 +6,9 @@
 - "hangs" prints "yes" if all writes are blocked, and otherwise "no".
 - "free" removes any limit.
 
-With cgroup v1, the limit is set in the root cgroup, so it applies to all writers of the loop device. cgroup v2 has no
-limits in its root. There, the limit is set on the machine's cgroup: it applies to the machine's data, but not to the
-file system's journal, which a kernel thread writes. A sync then counts as one write instead of about three.
+With cgroup v1, the limit is set in the root cgroup, so it applies to all writers of the loop device. With cgroup v2,
+the root allows no limits, so the limit is set on the machine's cgroup. It applies to the machine's data, but not to
+the file system's journal, which a kernel thread writes. A sync then counts as one write instead of about three.
 """
 
 import re
@@ -50,7 +50,7 @@ rm --force /var/lib/holdfast-drill.slow
 # A file in the machine's directory that lists the throttled device numbers. They must be remembered, because a
 # restart may give the machine another loop device.
 STATE_FILE = "slow"
-# The lowest limit that the kernel accepts. One block then takes half an hour.
+# The lowest limit that the kernel accepts. Writing one block then takes half an hour, so the disk seems to hang.
 HANGING_BYTES_PER_S = 2
 
 
@@ -75,7 +75,7 @@ def _find_io_max(lab: str, host: str) -> Path | None:
 
 
 def throttle_disk(lab: str, host: str, writes_per_s: int) -> None:
-    """Throttle the disk of a running machine; 0 writes per second makes it hang. Raises LabError."""
+    """Throttle the disk of a running machine. If ``writes_per_s`` is 0, all writes hang. Raises LabError."""
     device = disk.loop_device_number(machine_directory(lab, host))
     if not device:
         raise LabError(f"the disk of {host} is not in use")
@@ -146,6 +146,7 @@ def main(arguments: Sequence[str]) -> str:
     if verb == "show":
         return measure_disk(lab, host)
     if verb == "hangs":
+        # Only a hanging disk has a limit in bytes per second.
         return "yes" if _read_limit(lab, host, "bps") else "no"
     if verb == "free":
         unthrottle_disk(lab, host)

@@ -1,8 +1,8 @@
 """Simulate a slow network link by passing a machine's frames through a delay queue.
 
 A veth pair is inserted between the machine's link and the bridge, and a process relays the frames (`lab/frames.py`).
-This works on every kernel, unlike netem. The relay runs as two processes: if either dies, the other
-reconnects the machine to the bridge.
+This works on every kernel, unlike netem. The relay runs as two processes: if either dies, the other reconnects the
+machine to the bridge.
 
 The command is `python -m holdfast.lab.slow_link VERB LAB HOST`. The verb "start" takes two more arguments, the delay
 and the jitter in milliseconds. "stop" removes the delay. "show" prints the number of frames relayed.
@@ -46,7 +46,7 @@ def start_delay(lab: str, host: str, delay_ms: int, jitter_ms: int) -> None:
         raise LabError(f"cannot delay by {delay_ms} ms with a jitter of {jitter_ms} ms: the jitter exceeds the delay")
     detach(module_argv("slow_link", RELAY_VERB, lab, host, str(delay_ms), str(jitter_ms)))
     for _ in polls(TIMEOUT_S, POLL_S):
-        if not master_of(link_name(lab, host)) and master_of(delayed_link_name(lab, host)):
+        if not read_bridge_of(link_name(lab, host)) and read_bridge_of(delayed_link_name(lab, host)):
             return
     stop_delay(lab, host)
     raise LabError(f"the slow link of {host} did not start within {TIMEOUT_S:g} s")
@@ -124,7 +124,7 @@ def create_veth_pair(lab: str, host: str) -> None:
 def restore_link(lab: str, host: str) -> None:
     """Reconnect the machine's link to the bridge and remove the veth pair. Safe to call at any time."""
     remove_link(delayed_link_name(lab, host))
-    if link_exists(link_name(lab, host)) and not master_of(link_name(lab, host)):
+    if link_exists(link_name(lab, host)) and not read_bridge_of(link_name(lab, host)):
         run_unchecked(["ip", "link", "set", link_name(lab, host), "master", bridge_name(lab), "arp", "on"])
 
 
@@ -133,7 +133,7 @@ def link_exists(name: str) -> bool:
     return (INTERFACES_DIR / name).exists()
 
 
-def master_of(name: str) -> str:
+def read_bridge_of(name: str) -> str:
     """Return the bridge that an interface belongs to, or "" if there is none."""
     with suppress(OSError):
         return (INTERFACES_DIR / name / "master").readlink().name
@@ -143,9 +143,10 @@ def master_of(name: str) -> str:
 def relay_pids(lab: str, host: str) -> list[int]:
     """Return the PIDs of the processes that relay a machine's frames."""
     expected_argv = [argument.encode() for argument in module_argv("slow_link", RELAY_VERB, lab, host)]
-    # The path of the interpreter and its options may differ, so compare only the module and its arguments.
+    # Skip "python -I -m", because the interpreter's path may differ. Also ignore the delay and the jitter at the end.
+    compared_part = slice(3, len(expected_argv))
     other_pids = (pid for pid in read_process_table() if pid != os.getpid())
-    return [pid for pid in other_pids if read_cmdline(pid)[3:7] == expected_argv[3:]]
+    return [pid for pid in other_pids if read_cmdline(pid)[compared_part] == expected_argv[compared_part]]
 
 
 def main(arguments: Sequence[str]) -> None:

@@ -31,6 +31,7 @@ ENDPOINT = f"http://{METADATA_ADDRESS}"
 # The operator and the customers are in a network namespace called the *outside* (`lab/namespaces.py`). These are its
 # address and its gateway, both from the benchmarking range (RFC 2544).
 OUTSIDE_ADDRESS, OUTSIDE_GATEWAY = "198.18.0.2", "198.18.0.1"
+# The gateway of the public interfaces with `Topology.ROUTED`.
 ROUTED_GATEWAY = "172.31.1.1"
 ANCHOR_NETWORK = IPv4Network("10.19.0.0/16")
 PUBLIC_BRIDGE = "public"
@@ -119,8 +120,8 @@ def anchor_address(plan: LabPlan, machine: MachinePlan) -> str:
     if plan.topology is Topology.ANCHOR:
         return _to_anchor_network(machine.address)
     if plan.topology is Topology.NAT:
-        # Use a secondary address in the other half of the /24. The primary address is taken: the machine's own public
-        # address is translated to it.
+        # The machine's own public address is already translated to its primary address, so a secondary address is
+        # needed. Flipping the top bit of the last byte gives one in the other half of the /24.
         return str(IPv4Address(int(IPv4Address(machine.address)) ^ 0x80))
     return ""
 
@@ -133,7 +134,9 @@ def addresses_of(plan: LabPlan, machine: MachinePlan) -> tuple[str, ...]:
 
 def private_networks(plan: LabPlan) -> tuple[str, ...]:
     """Return the networks that are unreachable from the outside."""
-    return (*networks(plan), *((str(ANCHOR_NETWORK),) if plan.topology is Topology.ANCHOR else ()))
+    if plan.topology is Topology.ANCHOR:
+        return (*networks(plan), str(ANCHOR_NETWORK))
+    return networks(plan)
 
 
 def simulated_addresses(plan: LabPlan) -> tuple[str, ...]:
@@ -186,6 +189,7 @@ def check_topology(plan: LabPlan) -> None:
 
 
 def _to_anchor_network(address: str) -> str:
+    """Return the address in `ANCHOR_NETWORK` that has the same last two bytes as ``address``."""
     return str(ANCHOR_NETWORK[int(IPv4Address(address)) % ANCHOR_NETWORK.num_addresses])
 
 

@@ -13,8 +13,8 @@ from holdfast.lab.topology import addresses_of
 # These values are assumptions; they were not measured at any provider.
 LATENCY_S = 0.2
 MOVE_DURATION_S = 3.0
-# Every Nth attempt to move an address is refused.
-REFUSE_EVERY = 3
+# One in REFUSE_EVERY attempts to move an address is refused, beginning with attempt number FIRST_REFUSED_ATTEMPT.
+REFUSE_EVERY, FIRST_REFUSED_ATTEMPT = 3, 2
 # The number of requests that a client may send in a burst. It is far below a real hourly quota, as if other programs
 # had used the rest. The quota refills by one request every second, as at Hetzner.
 REQUEST_QUOTA = 60
@@ -95,7 +95,7 @@ class Cloud:
         return int(self._quota_left)
 
     def admit(self, request: Request) -> Refusal | None:
-        """Count a request against the quota, and return a `Refusal` or None. Any non-empty token is valid."""
+        """Count a request against the quota; return why it is refused, or None. Any non-empty token is valid."""
         if not request.token:
             return Refusal.UNAUTHORIZED
         now_s = self.clock()
@@ -113,7 +113,7 @@ class Cloud:
         if self.is_locked(address):
             return Refusal.LOCKED
         self._move_attempts += 1
-        if self._move_attempts % REFUSE_EVERY == 2:
+        if self._move_attempts % REFUSE_EVERY == FIRST_REFUSED_ATTEMPT:
             return Refusal.UNAVAILABLE
         move = Move(len(self._moves) + 1, address, machine, self.clock())
         self._moves.append(move)

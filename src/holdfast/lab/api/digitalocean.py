@@ -8,6 +8,7 @@ from holdfast.lab.topology import anchor_address
 
 REQUESTS_PER_HOUR = 5000
 REGION = {"name": "Frankfurt 1", "slug": "fra1", "available": True}
+# The HTTP status, error code and message for each kind of refusal.
 ERRORS = {
     Refusal.UNAUTHORIZED: (401, "unauthorized", "Unable to authenticate you."),
     Refusal.NOT_FOUND: (404, "not_found", "The resource you requested could not be found."),
@@ -22,7 +23,8 @@ def handle_request(cloud: Cloud, request: Request) -> Response:
     """Answer a request to the API or to the metadata service."""
     if request.route[:3] == ("GET", "metadata", "v1"):
         return _handle_metadata(cloud, request)
-    response = cloud.admit(request) or _handle_api(cloud, request)
+    refusal = cloud.admit(request)
+    response = refusal or _handle_api(cloud, request)
     if isinstance(response, Refusal):
         status, code, message = ERRORS[response]
         response = Response(status, {"id": code, "message": message})

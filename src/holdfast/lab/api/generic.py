@@ -18,7 +18,8 @@ STATUS = {
 
 def handle_request(cloud: Cloud, request: Request) -> Response:
     """Answer a request to the API."""
-    response = cloud.admit(request) or _handle_api(cloud, request)
+    refusal = cloud.admit(request)
+    response = refusal or _handle_api(cloud, request)
     return Response(STATUS[response], response.name.lower()) if isinstance(response, Refusal) else response
 
 
@@ -30,6 +31,7 @@ def _handle_api(cloud: Cloud, request: Request) -> Response | Refusal:
         case ("PUT", "addresses", address, host) if address in cloud.plan.reserved:
             machine = next((candidate for candidate in cloud.plan.machines if candidate.name == host), None)
             if machine and cloud.holder(address) == machine and not cloud.is_locked(address):
+                # The host holds the address already, so there is nothing to move.
                 return Response(200, "there")
             result = cloud.start_move(address, machine)
             return result if isinstance(result, Refusal) else Response(202, "accepted")

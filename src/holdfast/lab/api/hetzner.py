@@ -6,6 +6,7 @@ from holdfast.lab.api.cloud import Cloud, Move, Refusal, Request, Response, form
 
 REQUESTS_PER_HOUR = 3600
 LOCATION = {"id": 1, "name": "fsn1", "network_zone": "eu-central"}
+# The HTTP status, error code and message for each kind of refusal.
 ERRORS = {
     Refusal.UNAUTHORIZED: (401, "unauthorized", "unable to authenticate"),
     Refusal.NOT_FOUND: (404, "not_found", "resource not found"),
@@ -20,7 +21,8 @@ def handle_request(cloud: Cloud, request: Request) -> Response:
     """Answer a request to the API or to the metadata service."""
     if request.route[:4] == ("GET", "hetzner", "v1", "metadata"):
         return _handle_metadata(cloud, request)
-    response = cloud.admit(request) or _handle_api(cloud, request)
+    refusal = cloud.admit(request)
+    response = refusal or _handle_api(cloud, request)
     if isinstance(response, Refusal):
         status, code, message = ERRORS[response]
         response = Response(status, {"error": {"code": code, "message": message, "details": None}})

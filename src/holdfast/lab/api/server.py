@@ -25,6 +25,7 @@ from holdfast.lab.topology import METADATA_ADDRESS
 from holdfast.model.probes import parse_json_object
 
 PLAN_FILE, LOG_FILE = "plan.json", "api.log"
+# The outcome that is logged for a completed move.
 MOVED = "moved"
 POLL_S = 0.05
 API_HANDLERS: dict[Topology, Callable[[Cloud, Request], Response]] = {
@@ -97,7 +98,8 @@ class ApiServer(ThreadingMixIn, TCPServer):
         return records.parse(LabPlan, (self._lab_dir / PLAN_FILE).read_text())
 
     def _reroute(self, move: Move) -> None:
-        run(*provider_rules.floating_move_command(self._cloud.plan, move.address, move.machine))
+        argv, stdin = provider_rules.floating_move_command(self._cloud.plan, move.address, move.machine)
+        run(argv, stdin)
         self._log_event(Event(time.monotonic(), move.machine.name, move.address, MOVED))
 
     def _log_event(self, event: Event) -> None:
