@@ -1,4 +1,4 @@
-"""The activity of an engine's sessions, sampled repeatedly for a few seconds."""
+"""The activity of a database's sessions, sampled repeatedly for a few seconds."""
 
 import re
 from collections.abc import Callable
@@ -25,7 +25,7 @@ class Activity:
 class ActivityProbe:
     """A command that samples an engine's sessions for a few seconds.
 
-    ``argv`` runs as root on the member's host, and ``read`` parses its output.
+    ``argv`` runs as root on the engine's host, and ``read`` parses its output.
     """
 
     argv: tuple[str, ...]
@@ -35,9 +35,10 @@ class ActivityProbe:
 def redact_statement(statement: str, value_pattern: re.Pattern[str]) -> str:
     """Return the statement on one line, truncated, and with one ? in place of each list of values.
 
-    Values and comments may hold secrets or personal data; ``value_pattern`` matches them. A match of its group
-    ``name`` is a quoted identifier, which is kept.
+    ``value_pattern`` matches the values and comments, which may hold secrets or personal data. Its group ``name``
+    matches quoted identifiers, which are kept.
     """
     without_values = value_pattern.sub(lambda match: match["name"] or "?", statement)
-    redacted = " ".join(re.sub(r"\?(?:\s*,\s*\?|\?)+", "?", without_values).split())
+    without_lists = re.sub(r"\?(?:\s*,\s*\?|\?)+", "?", without_values)
+    redacted = " ".join(without_lists.split())
     return redacted if len(redacted) <= _MAX_STATEMENT_LENGTH else f"{redacted[:_MAX_STATEMENT_LENGTH]}…"

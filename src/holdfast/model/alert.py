@@ -16,7 +16,7 @@ class Alert:
     """An alerting rule.
 
     - ``name``: a single word.
-    - ``expression``: a PromQL expression that has one result for each thing that is wrong.
+    - ``expression``: a PromQL expression that returns one series for each instance of the problem.
     - ``message``: the text for the recipient. It may use ``{{ $labels.host }}`` and ``{{ $value }}``.
     - ``remedy``: what the recipient should do.
     - ``for_s``: how long the expression must have a result before the alert fires.
@@ -55,7 +55,7 @@ STANDBY_NOT_READY = Alert(
 
 
 def alerts_for_two_sites(alerts: tuple[Alert, ...]) -> tuple[Alert, ...]:
-    """Return a database's alerts, restricted to the site in charge, and add `STANDBY_NOT_READY` to them."""
+    """Return a database's alerts, changed so that they never fire at the standby site, plus `STANDBY_NOT_READY`."""
     standby = 'holdfast_member_role{role="standby host"}'
     return (
         *(replace(alert, expression=f"{alert.expression} unless on () {standby}") for alert in alerts),

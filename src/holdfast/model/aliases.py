@@ -1,13 +1,14 @@
 """Alternative spellings of commands: those of version 1.0, and names that users of other tools try first.
 
-The command line accepts them without listing them. In locks, tasks and the history, commands keep the spelling of
-1.0, so that all versions can compare them. `respell_command` translates such a command for display.
+The command line accepts them without listing them. Commands that are stored in locks, tasks and the history keep the
+spelling of 1.0, so that all versions can compare them. `respell_command` translates a stored command for display.
 """
 
 from collections.abc import Sequence
 
-# `expand_alias` skips the aliases that end in NAME or -f, because the CLI handles them itself. NAME stands for a
-# positional argument that is now an option. -f is listed where it does not mean --file.
+# The current spelling for each alias. Two kinds of alias are expanded by `cli/dispatch.py` instead of `expand_alias`:
+# - An alias that ends in NAME has a positional argument that is now an option.
+# - An alias that ends in -f uses that flag for something other than its usual meaning, --file.
 ALIASES = {
     "audit": "check security",
     "console": "show console",
@@ -47,10 +48,10 @@ ALIASES = {
 
 def expand_alias(args: Sequence[str]) -> list[str]:
     """Replace an alias at the start of ``args`` with the current name. Options and arguments are left unchanged."""
-    for length in (1, 2):
-        alias = " ".join(args[:length])
+    for word_count in (1, 2):
+        alias = " ".join(args[:word_count])
         if alias in ALIASES and not alias.endswith((" NAME", " -f")):
-            return [*ALIASES[alias].split(), *args[length:]]
+            return [*ALIASES[alias].split(), *args[word_count:]]
     return list(args)
 
 

@@ -1,4 +1,7 @@
-"""The edge's option ``announce``: how a provider or a name server is told which host should get the traffic."""
+"""The option ``announce`` of the edge, which is the layer that accepts visitors' connections.
+
+The option defines how a hosting provider or a name server is told which edge host should get the traffic.
+"""
 
 from typing import Annotated, Literal, Self
 
@@ -57,7 +60,8 @@ class Announce(Section):
 
     @model_validator(mode="after")
     def _check_complete(self) -> Self:
-        if sum(map(bool, (self.provider, self.command, self.dns))) != 1:
+        chosen_methods = [method for method in (self.provider, self.command, self.dns) if method]
+        if len(chosen_methods) != 1:
             raise FieldError("must have exactly one of `provider`, `command` and `dns`")
         if self.provider and not self.key:
             raise FieldError(

@@ -10,8 +10,8 @@ from holdfast.model.task import Task
 
 # The folder in which every server keeps an encrypted copy of the cluster's state.
 STATE_FOLDER = "/var/lib/holdfast/state"
-# The reason why a rotation does not replace the backup encryption key, and what to do if that key has leaked. The
-# text is printed after the name of the key.
+# `holdfast secret rotate` prints this after the name of the backup encryption key, to explain why it did not replace
+# that key. A leaked key does no harm without access to the backups, so the text advises revoking that access.
 KEY_NOT_ROTATED_REASON = (
     "all backups are encrypted with it. It is useless without access to them: replace the credentials of any storage "
     "outside the cluster"
@@ -55,7 +55,7 @@ class BackupListing:
     - ``tested_at``: when a restore test last passed.
     - ``problem``: why this listing is missing or unreliable; "" if it is sound.
     - ``ends_at_gap``: whether missing WAL or binlog prevents a restore to any time after ``restorable_until``.
-    - ``repository_number``: set for engines whose servers know a repository by its number only.
+    - ``repository_number``: the repository's number, for backup tools that identify repositories by number.
     - ``newest_backup_problem``: why the newest backup is unreliable. An older backup may still restore all data.
     """
 
@@ -140,7 +140,7 @@ class InspectableCopy:
     open_argv: tuple[str, ...]
 
 
-# The folder that holds the ``files`` and the ``target`` of a `StateCopy`, on a server that is not yet in the cluster.
+# The working folder in which a new server fetches a `StateCopy`. It holds the copy's ``files`` and its ``target``.
 STATE_FETCH_FOLDER = "/run/holdfast-storage"
 
 
@@ -186,6 +186,7 @@ def merge_inventories(inventories: tuple[tuple[BackupListing, ...], ...]) -> tup
 
 
 def _merge_rank(listing: BackupListing) -> tuple[bool, bool, float]:
+    """Return a sort key that puts the winning listing first, by the three rules of `merge_inventories`."""
     return (
         not listing.backups,
         not listing.problem,
