@@ -2,7 +2,7 @@
 
 A dump is untrusted code. A trial import, which only tests the dump, loads it through a temporary account that cannot
 reach the application's data. Depending on the engine, a real import uses either such an account or the application's
-own account. In the latter case, the dump runs inside a transaction that it cannot end.
+own account. With the application's account, the dump runs inside a transaction that it cannot commit or roll back.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ from holdfast.wire.drivers import OPENERS
 from holdfast.wire.sql import BulkSession, SqlAddress
 
 T = TypeVar("T")
-LOGIN_TIMEOUT_S, CLEAN_TIMEOUT_S, ACCOUNT_TIMEOUT_S = 20.0, 20.0, 600.0
+LOGIN_TIMEOUT_S, CLEANUP_TIMEOUT_S, ACCOUNT_TIMEOUT_S = 20.0, 20.0, 600.0
 # An estimate: the tables, their indexes and the database's log (with its archive) each take as much as the dump.
 SPACE_PER_DUMP_BYTE = 3
 NOTHING_CHANGED = "No data was changed: run the same command again"
@@ -51,6 +51,8 @@ class Database:
     - ``hosts``: the application's hosts.
     - ``port``: the local port that leads to the database on each of those hosts.
     - ``name``: the name of the database, and of the user that owns it.
+    - ``terms``: the engine's SQL dialect and its command for temporary accounts.
+    - ``dumps``: the engine's functions for reading and loading dumps.
     - ``folders``: maps each host of the database to its data directory.
     - ``servers``: maps the address of each database server to (host name, port).
     """
@@ -122,7 +124,8 @@ async def require_free_space(fleet: Fleet, database: Database, dump_bytes: int) 
             # A member that is being rebuilt has no such folder.
             continue
         used, available = map(int, result.stdout.split()[-2:])
-        if (free_bytes := (used + available) * DISK_NEARLY_FULL_PERCENT // 100 - used) < needed_bytes:
+        free_bytes = (used + available) * DISK_NEARLY_FULL_PERCENT // 100 - used
+        if free_bytes < needed_bytes:
             need = f"the import needs about {needed_bytes / 1e6:,.0f} MB, including indexes and the database's log"
             problem = f"{need}, but {host} has room for {max(free_bytes, 0) / 1e6:,.0f} MB"
             raise DumpError(f"{problem}; nothing was changed. Make room on that disk, or get a larger one")
@@ -180,9 +183,8 @@ class DatabaseAccess:
                 reason = result.stderr.strip().rpartition("\n")[2]
                 raise DumpError(f"{host} cannot create the account {name}: {reason}. {advice}")
             # Connect directly instead of through a router, because the account may exist on this member only.
-            async with _closing_session(
-                await self._log_in(await wire.forward(port, address), name, password)
-            ) as session:
+            local_port = await wire.forward(port, address)
+            async with _closing_session(await self._log_in(local_port, name, password)) as session:
                 yield session
         except NotSentError as error:
             raise WireError(f"{name} cannot log in on {host}: {error}. {advice}") from error
@@ -215,6 +217,8 @@ def _query_server_address(dumps: Dumps) -> SqlScript[str]:
 
 async def run_script(session: BulkSession, script: SqlScript[T], advice_if_lost: str = NOTHING_CHANGED) -> T:
     """Run a script's queries and return its result. Raises DumpError if the database refuses a required query.
+
+    A script is a generator that yields each query and is sent the answer.
 
     Raises WireError if the session is lost; its message ends with ``advice_if_lost``.
     """
@@ -266,8 +270,10 @@ async def load(
             _, rows = await load_and_count(session, name + TRIAL_SUFFIX)
         return LoadResult(rows)
     if not dumps.load_target:
+        # This engine needs no temporary database: the transaction hides the data until the switch.
         async with access.as_application() as session:
-            return await _put_in_place(session, *await load_and_count(session, name))
+            switch_script, rows = await load_and_count(session, name)
+            return await _put_in_place(session, switch_script, rows)
     try:
         async with access.as_temporary_account(dumps.load_target(name)) as session:
             switch_script, rows = await load_and_count(session, dumps.load_target(name))
@@ -282,7 +288,7 @@ async def _clean_up(access: DatabaseAccess) -> None:
     if clean := access.database.dumps.clean:
         # If the database is unreachable, the leftovers only take up space until the next import.
         with suppress(WireError, DumpError, TimeoutError):
-            async with asyncio.timeout(CLEAN_TIMEOUT_S), access.as_application() as session:
+            async with asyncio.timeout(CLEANUP_TIMEOUT_S), access.as_application() as session:
                 await run_script(session, clean(access.database.name))
 
 

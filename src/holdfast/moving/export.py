@@ -28,16 +28,19 @@ def pack_command(folders: Sequence[UploadFolder]) -> tuple[str, ...]:
 
     The files of a volume have the path and the owners that they have in the container.
     """
+    # Only a container's volume has a `directory` on the host. The archive stores it under its path in the container.
     arguments = [f"--add-file={folder.folder}/." for folder in folders if not folder.directory]
     for volume in (folder for folder in folders if folder.directory):
-        rename = f"--transform=s,^{volume.directory[1:]}/,{volume.folder[1:]}/,S"
-        arguments += ("--numeric-owner", "--directory=/", rename, f"{volume.directory[1:]}/.")
+        host_path, container_path = volume.directory.removeprefix("/"), volume.folder.removeprefix("/")
+        rename = f"--transform=s,^{host_path}/,{container_path}/,S"
+        arguments += ("--numeric-owner", "--directory=/", rename, f"{host_path}/.")
     return folders[0].wrap_command(("sh", "-c", _PACK_SCRIPT, "export", *arguments))
 
 
 def make_portable(dumps: Dumps, path: Path) -> DumpContents:
-    """Rewrite a downloaded dump in place so that it has no client commands, and return a summary of its contents.
+    """Rewrite a downloaded dump in place so that it is plain SQL, and return a summary of its contents.
 
+    Commands that only the engine's command-line client understands are removed.
     Raises DumpError if the dump is unsafe or truncated.
     """
     if rewritten := dumps.make_portable(InputFile(path).pieces()):

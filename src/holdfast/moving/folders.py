@@ -13,7 +13,10 @@ from holdfast.moving.uploads import BulkLoad, LocalCopy, UploadFolder
 
 
 def find_upload_folders(design: Design, application: str, folder: str) -> tuple[UploadFolder, ...]:
-    """Return ``folder`` on each host; "" selects the only shared folder. Raises UsageError if that is ambiguous."""
+    """Return the location of an application's ``folder`` on each of its hosts.
+
+    If ``folder`` is "", the application's only shared folder is used. Raises UsageError if no single folder matches.
+    """
     options = ApplicationOptions.of(design.spec.layers[application])
     all_folders = options.kept_folders
     if not all_folders:
@@ -38,6 +41,7 @@ def _locate_folder(design: Design, member: Member, name: str) -> UploadFolder:
     terms = context.bindings_of(SharedFolderTerms)[0].offer.terms
     copy_path = terms.local_copy + (folder.directory or path).removeprefix(terms.mount_point)
     local_copy = LocalCopy(copy_path, terms.check_copy_argv) if terms.local_copy else None
-    # A bulk load reaches only the top of a shared folder, and a volume's files are further down.
+    # A bulk load, the fast way to import many files, can write only to the top level of a shared folder. A volume
+    # keeps its files in a subfolder, so it cannot use one.
     bulk_load = None if is_volume(name) else BulkLoad(terms.bulk_load, path)
     return replace(folder, is_shared=True, bulk_load=bulk_load, local_copy=local_copy)

@@ -9,10 +9,11 @@ from typing import NamedTuple
 from holdfast.moving.uploads import FileTree, Size, UploadFolder
 from holdfast.wire.base import Wire, WireError, single_chunk
 
-# At the top of the folder, these names belong to Holdfast.
-_OWN_NAMES = ("(", "-path", "./.import-*", "-o", "-path", "./.released*", ")")
-_FIND = (
-    *("find", ".", "-mindepth", "1", "-ignore_readdir_race", *_OWN_NAMES, "-prune"),
+# An expression for find that matches Holdfast's own entries at the top of the folder.
+_FIND_OWN_NAMES = ("(", "-path", "./.import-*", "-o", "-path", "./.released*", ")")
+# Prints the type, size, modification time and relative path of every other entry.
+_FIND_ARGV = (
+    *("find", ".", "-mindepth", "1", "-ignore_readdir_race", *_FIND_OWN_NAMES, "-prune"),
     *("-o", "-printf", r"%y %s %Ts %P\0"),
 )
 FRESHNESS_TIMEOUT_S = 60.0
@@ -35,11 +36,11 @@ async def read_inventory(wire: Wire, folder: UploadFolder) -> Inventory:
 
     A shared folder is read from its copy on the host's own disk, which is faster, provided that the copy is current.
     """
-    argv = folder.command_inside(_FIND)
+    argv = folder.command_inside(_FIND_ARGV)
     if local_copy := folder.local_copy:
         freshness = await wire.run(local_copy.freshness_check, timeout_s=FRESHNESS_TIMEOUT_S)
         if freshness.exit_code == 0:
-            argv = ("env", f"--chdir={local_copy.path}", *_FIND)
+            argv = ("env", f"--chdir={local_copy.path}", *_FIND_ARGV)
     inventory, partial_record = {}, b""
     try:
         async for chunk in wire.pipe(argv, single_chunk(b"")):

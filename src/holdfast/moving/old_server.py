@@ -1,4 +1,8 @@
-"""The operator's connection to the old server of a live import."""
+"""The operator's connection to the old server of a live import.
+
+A *live import* copies a running site from its old server into the cluster, until a *cutover* switches over. The old
+server stores the state of the import (the *record*), and runs a *guard* that reopens the site if a cutover fails.
+"""
 
 import asyncio
 import json
@@ -24,7 +28,7 @@ from holdfast.wire.ssh import connect
 
 T = TypeVar("T")
 PROGRAM = "holdfast.moving.service.old_server"
-REQUEST_TIMEOUT_S, CLEAN_TIMEOUT_S = 60.0, 900.0
+REQUEST_TIMEOUT_S, LONG_TIMEOUT_S = 60.0, 900.0
 _DESTINATION = re.compile(r"(?:([a-z_][\w.-]*)@)?([A-Za-z0-9][\w.-]*)(?::(\d{1,5}))?", re.ASCII)
 _LAUNCHER = f"""import pathlib, sys
 folder = pathlib.Path(__file__).resolve().parent
@@ -32,8 +36,9 @@ sys.path.insert(0, str(folder))
 from {PROGRAM} import main
 main(folder, sys.argv[1:])
 """
-# Writes the files in standard input, by their paths. The launcher comes last, so it proves that all are there.
-_UNPACK = """import json, os, pathlib, sys
+# Reads a JSON object of paths and texts from stdin, and writes those files. The launcher is written last, so its
+# presence proves that the installation is complete.
+_UNPACK_SCRIPT = """import json, os, pathlib, sys
 os.umask(0o077)
 for name, text in json.load(sys.stdin).items():
     path = pathlib.Path(sys.argv[1], name)
@@ -47,7 +52,7 @@ for name, text in json.load(sys.stdin).items():
 
 
 class WireShell:
-    """A `Shell` over an SSH connection, for a thread beside the connection's event loop."""
+    """A blocking `Shell` over an SSH connection. Use it from another thread than that of the event loop."""
 
     def __init__(self, wire: Wire) -> None:
         self._wire, self._loop = wire, asyncio.get_running_loop()
@@ -72,14 +77,16 @@ class OldServer:
     def __init__(self, wire: Wire, live_import: LiveImport) -> None:
         self.wire, self._live_import = wire, live_import
 
-    async def call(self, kind: type[T], method: str, wait_s: float = REQUEST_TIMEOUT_S, **arguments: object) -> T:
+    async def call(
+        self, result_type: type[T], method: str, wait_s: float = REQUEST_TIMEOUT_S, **arguments: object
+    ) -> T:
         """Call a method of the program's `Session`, and return its result. Raises RunError, WireError."""
         request = records.to_json({"method": method, **arguments}).encode() + b"\n"
         output = await self.wire.run((*self._live_import.old_program, "serve"), request, wait_s)
         try:
             response = records.parse(dict[str, object], output.stdout)
             if "error" not in response:
-                return records.load(kind, response.get("result"))
+                return records.load(result_type, response.get("result"))
             problem = response["error"]
         except records.MalformedError as error:
             problem = output.stderr.strip().rpartition("\n")[2] or error
@@ -87,15 +94,17 @@ class OldServer:
 
     async def read_record(self) -> Record | None:
         """Return the record; None if the program is not installed. Raises RunError, WireError."""
-        is_missing = (await self.wire.run(("test", "-e", self._live_import.old_program[-1]))).exit_code == 1
+        launcher_path = self._live_import.old_program[-1]
+        is_missing = (await self.wire.run(("test", "-e", launcher_path))).exit_code == 1
         return None if is_missing else await self.call(Record, "watch")
 
     async def install(self, public_key: str) -> None:
-        """Install the program and its guard, and let in the holders of a key. Raises RunError, WireError."""
+        """Install the program and its guard, and authorize an SSH key for the cluster. Raises RunError, WireError."""
         live_import = self._live_import
-        argv = ("python3", "-I", "-c", _UNPACK, live_import.old_folder)
+        argv = ("python3", "-I", "-c", _UNPACK_SCRIPT, live_import.old_folder)
         if (output := await self.wire.run(argv, json.dumps(list_program_files()).encode())).exit_code:
-            raise RunError(f"old server {live_import.address}: {output.stderr.strip().rpartition(chr(10))[2]}")
+            last_line = output.stderr.strip().rpartition("\n")[2]
+            raise RunError(f"old server {live_import.address}: {last_line}")
         tunnel = f',port-forwarding,permitopen="{live_import.database_endpoint}"' if live_import.database else ""
         key = f"restrict{tunnel} {public_key} holdfast-cutover-{live_import.token}"
         sources = tuple(live_import.folders.values())
@@ -105,15 +114,15 @@ class OldServer:
         await self.call(type(None), "install", user=live_import.ssh_user, key=key, site=site)
 
     async def make_change(self, change: SourceChange) -> None:
-        """Make a change that can be undone without the operator or the cluster. Raises RunError, WireError."""
+        """Make a change on the old server, and store there the commands that undo it. Raises RunError, WireError."""
         wait_s = REQUEST_TIMEOUT_S + sum(command.timeout_s for command in change.apply)
         arguments = {"description": change.description, "apply": change.apply, "undo": change.undo}
         await self.call(type(None), "change", wait_s, **arguments)
 
     async def remove(self) -> None:
-        """Undo all changes, except the fence of a committed import. Raises RunError, WireError."""
+        """Undo all changes. If the cutover was committed, the old site stays closed. Raises RunError, WireError."""
         if await self.read_record():
-            await self.call(Record, "remove", CLEAN_TIMEOUT_S)
+            await self.call(Record, "remove", LONG_TIMEOUT_S)
         else:
             # An installation or a removal may have been interrupted.
             await self.wire.run(("sh", "-c", 'rm -rf "$0"; rmdir "${0%/*}"', self._live_import.old_folder))
@@ -126,26 +135,35 @@ def list_program_files() -> dict[str, str]:
     return {f"{package}/__init__.py": "" for package in sorted(packages)} | sources | {"run": _LAUNCHER}
 
 
-def parse_destination(destination: str, template: Address) -> Address:
+def parse_destination(destination: str, cluster_address: Address) -> Address:
     """Return the address of ``[USER@]HOST[:PORT]``. Raises UsageError.
 
-    ``template`` is the address of one of the cluster's hosts. In a lab, only the lab's key is offered, so that a lab
-    can never fence a real server.
+    ``cluster_address`` is the address of one of the cluster's hosts, whose SSH settings are reused. If that host is
+    in a lab (a local test cluster), only the lab's key is offered, so that a test can never close a real site.
     """
     if not (match := _DESTINATION.fullmatch(destination)):
         raise UsageError(f"--from {destination}: expected [USER@]HOST[:PORT], as in root@old.example.org")
     user, name, port = match.groups(default="")
-    key_file = template.key_file if template.in_lab else None
+    key_file = cluster_address.key_file if cluster_address.in_lab else None
     return Address(
-        "old server", name, int(port or 22), user, key_file, template.known_keys_file, in_lab=template.in_lab
+        "old server",
+        name,
+        int(port or 22),
+        user,
+        key_file,
+        cluster_address.known_keys_file,
+        in_lab=cluster_address.in_lab,
     )
 
 
-def address_of_import(live_import: LiveImport, template: Address) -> Address:
-    """Return the address of an import's old server, with the host key that was seen first."""
-    address = parse_destination(f"{live_import.ssh_user}@{live_import.address}:{live_import.ssh_port}", template)
+def address_of_import(live_import: LiveImport, cluster_address: Address) -> Address:
+    """Return the address of an import's old server, and trust the host key that the import recorded."""
+    address = parse_destination(
+        f"{live_import.ssh_user}@{live_import.address}:{live_import.ssh_port}", cluster_address
+    )
     KnownKeys(address.known_keys_file).store(address.address, live_import.host_key)
-    # The name selects a section of ~/.ssh/config. But it may be the site's domain, which now leads to the cluster.
+    # Prefer the name that the operator gave, because it may select a section of ~/.ssh/config. Check first that it
+    # still resolves to the old server: it may be the site's domain, which points to the cluster after the cutover.
     named_address = replace(address, ssh_name=live_import.ssh_name)
     with suppress(WireError):
         if resolve(named_address).address == live_import.address:

@@ -1,4 +1,8 @@
-"""The read-only check of an old server, apart from its database: its system, its folders, and the way to it."""
+"""Check whether an old server's system, folders and network allow a live import. Nothing is changed.
+
+A *live import* copies a running site into the cluster. It ends with the *cutover*, which pauses requests and closes
+the old site to writes. Each problem found is a `Trap`: a description and a remedy. The database is checked elsewhere.
+"""
 
 import asyncio
 import json
@@ -14,7 +18,7 @@ from holdfast.runner.fleet import Fleet
 from holdfast.wire.base import Wire
 
 SURVEY_TIMEOUT_S = 900.0
-# Listing the folders is the only part of the pause that grows with the data.
+# Warn if listing a folder takes longer than this, because the cutover lists the folders while requests are paused.
 SLOW_LISTING_S = 2.0
 
 
@@ -22,7 +26,7 @@ SLOW_LISTING_S = 2.0
 class FolderFacts:
     """A folder on the old server.
 
-    - ``path``: its path without links; "" if it is not a folder.
+    - ``path``: its path with symlinks resolved; "" if it is not a folder.
     - ``special_count``: the number of links and special files.
     - ``is_written_by_root``: whether root owns the newest file.
     - ``listing_s``: how long it takes to list the folder.
@@ -39,7 +43,12 @@ class FolderFacts:
 
 @dataclass(frozen=True, slots=True)
 class ServerFacts:
-    """What `service/survey.py` reports. ``sshd`` has the effective settings of the SSH server."""
+    """The facts that `service/survey.py` reports about an old server.
+
+    - ``closed_sites``: the database and folders that each earlier cutover has closed, by that cutover's state folder.
+    - ``sshd``: the effective settings of the SSH server.
+    - ``folders``: the folders to import, by their names in the new application.
+    """
 
     python_version: tuple[int, int]
     has_systemd: bool
@@ -51,7 +60,7 @@ class ServerFacts:
 
 
 async def survey_server(wire: Wire, live_import: LiveImport) -> ServerFacts:
-    """Return the facts about an old server, with its folders by the application's names. Raises RunError."""
+    """Return the facts about an old server. Raises RunError."""
     argv = ("python3", "-I", "-c", program_source("holdfast.moving", "survey"), json.dumps(live_import.folders))
     output = await wire.run(argv, timeout_s=SURVEY_TIMEOUT_S)
     try:
@@ -75,8 +84,9 @@ def find_refusals(facts: ServerFacts, live_import: LiveImport) -> Iterator[Trap]
         yield Trap("its sshd forbids port forwarding", "set `AllowTcpForwarding local` there, and reload sshd")
     if ".ssh/authorized_keys" not in facts.sshd.get("authorizedkeysfile", ".ssh/authorized_keys"):
         yield Trap("its sshd ignores ~/.ssh/authorized_keys", "add that file to `AuthorizedKeysFile` there")
-    for record_folder, names in facts.closed_sites.items():
-        if ({live_import.database, *(folder.path for folder in facts.folders.values())} - {""}) & set(names):
+    imported_names = {live_import.database, *(folder.path for folder in facts.folders.values())} - {""}
+    for record_folder, closed_names in facts.closed_sites.items():
+        if imported_names.intersection(closed_names):
             problem = "an earlier cutover has closed this site, so its data is older than that of its new cluster"
             yield Trap(problem, f"to go back to it, run on the old server: python3 {record_folder}/run reopen")
     for name, folder in facts.folders.items():
@@ -109,6 +119,8 @@ def find_warnings(facts: ServerFacts) -> Iterator[Trap]:
 
 async def find_cut_off_hosts(fleet: Fleet, hosts: Iterable[str], address: str, port: int) -> list[str]:
     """Return those of the cluster's ``hosts`` that cannot connect to a port. Raises WireError."""
-    argv, names = ("bash", "-c", ': <> "/dev/tcp/$0/$1"', address, str(port)), sorted(hosts)
+    # Opening this path makes bash connect to the port.
+    argv = ("bash", "-c", ': <> "/dev/tcp/$0/$1"', address, str(port))
+    names = sorted(hosts)
     outputs = await asyncio.gather(*(fleet.wires[host].run(argv, timeout_s=10) for host in names))
     return [host for host, output in zip(names, outputs, strict=True) if output.exit_code]

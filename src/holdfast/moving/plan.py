@@ -11,7 +11,7 @@ LINK_BYTES_PER_S = 5e6
 FILES_PER_S = 300.0
 # The assumed time to export the data on the old server and download them, as a fraction of the time to import them.
 # An export is faster, because it builds no indexes and waits for no replica.
-FETCH_SHARE = 0.5
+FETCH_TIME_FRACTION = 0.5
 # Time to check the new site, and to wait for DNS records with a TTL of five minutes.
 SWITCH_S = 900.0
 
@@ -38,7 +38,8 @@ class Transfer:
     def import_s(self) -> float:
         """The estimated duration of the import; 0 without a size or a rehearsal."""
         if self.rehearsal:
-            return self.rehearsal.took_s * max(1.0, self.size_bytes / max(self.rehearsal.size_bytes, 1))
+            size_ratio = self.size_bytes / max(self.rehearsal.size_bytes, 1)
+            return self.rehearsal.took_s * max(1.0, size_ratio)
         return self.size_bytes / self.bytes_per_s + self.file_count / FILES_PER_S
 
 
@@ -52,4 +53,4 @@ class Move:
 
 def estimate_outage_s(*transfers: Transfer) -> float:
     """Return how long the site is closed if these transfers run during the outage."""
-    return SWITCH_S + (1 + FETCH_SHARE) * sum(transfer.import_s for transfer in transfers)
+    return SWITCH_S + (1 + FETCH_TIME_FRACTION) * sum(transfer.import_s for transfer in transfers)

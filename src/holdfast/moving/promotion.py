@@ -1,7 +1,7 @@
 """Promotion: bring code back from a staging copy into the user's source folder.
 
-The code is untrusted: anything that ran on the copy could choose every name, size and byte. Only regular files are
-accepted, never hidden ones (.git/hooks or .envrc would run on the operator's computer), and no link is followed.
+The code is untrusted: any program on the staging copy could have altered its names and contents. Only regular files
+are accepted, never hidden ones (.git/hooks or .envrc would run on the operator's computer). No link is followed.
 """
 
 import base64
@@ -19,7 +19,7 @@ from holdfast.host import files, records
 from holdfast.model.stored_keys import stored_keys
 from holdfast.runner.errors import RunError
 
-FILE_BYTES_MAX, ALL_BYTES_MAX = 2**28, 2**30
+MAX_FILE_BYTES, MAX_TOTAL_BYTES = 2**28, 2**30
 VENV_MARKER = "pyvenv.cfg"
 DIGEST = re.compile("[0-9a-f]{64}")
 # Files that a site leaves behind while it runs or updates itself.
@@ -57,7 +57,9 @@ class Change:
     @property
     def kind(self) -> str:
         """The kind of change: "new", "changed" or "removed"."""
-        return "removed" if not self.new_digest else "changed" if self.old_digest else "new"
+        if not self.new_digest:
+            return "removed"
+        return "changed" if self.old_digest else "new"
 
 
 def read_listing(text: str) -> Listing:
@@ -86,7 +88,7 @@ def list_changes(listing: Listing, paths: Sequence[str] = ()) -> tuple[Change, .
 
 def _find_exclusion_reason(name: str, digests: Iterable[str], size_bytes: int) -> str:
     parts = name.split("/")
-    # On some file systems \ and : separate paths, and GIT~1 is .git.
+    # On Windows file systems, "\" and ":" are separators, and a short name such as GIT~1 is an alias for .git.
     if not name.isprintable() or re.search(r"[\\:]|~\d", name) or not all(parts):
         return "its name is unsafe"
     if any(part.startswith(".") for part in parts[:-1]) or (parts[-1].startswith(".") and parts[-1] != ".htaccess"):
@@ -97,8 +99,8 @@ def _find_exclusion_reason(name: str, digests: Iterable[str], size_bytes: int) -
         return "editors would take its folder for a Python environment, and run what is in it"
     if IGNORED_NAMES.intersection(parts):
         return "it is in a folder that releases leave out, such as node_modules"
-    if not 0 <= size_bytes <= FILE_BYTES_MAX:
-        return f"it is larger than {FILE_BYTES_MAX >> 20} MB"
+    if not 0 <= size_bytes <= MAX_FILE_BYTES:
+        return f"it is larger than {MAX_FILE_BYTES >> 20} MB"
     return "" if all(DIGEST.fullmatch(digest) for digest in digests if digest) else "it is not a regular file"
 
 
@@ -135,14 +137,14 @@ def _is_link_or_file(path: Path) -> bool:
 
 
 def _local_digest(path: Path) -> str:
-    """Return the SHA-256 of one of the user's files; "" only if there is none. Raises OSError."""
+    """Return the SHA-256 of one of the user's files; "" if the file does not exist. Raises OSError."""
     return sha256(path.read_bytes()).hexdigest() if path.is_file() else ""
 
 
 def require_free_space(source: Path, changes: Sequence[Change]) -> None:
     """Raise RunError if the changes are too large to be code, or would take over half of the free disk space."""
     size_bytes = sum(change.size_bytes for change in changes)
-    if size_bytes > min(ALL_BYTES_MAX, shutil.disk_usage(source).free // 2):
+    if size_bytes > min(MAX_TOTAL_BYTES, shutil.disk_usage(source).free // 2):
         raise RunError(f"the changes are too large ({size_bytes >> 20:,} MB): name only the folders to promote")
 
 

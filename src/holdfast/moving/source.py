@@ -60,7 +60,7 @@ def open_zip(file: IO[bytes]) -> Iterator[zipfile.ZipFile]:
         members = archive.infolist()
         # zipfile looks for the index at the end of the file. In a truncated archive it may find the index of a nested
         # archive instead. None of the members then starts at offset 0.
-        if all(member.header_offset for member in members):
+        if all(member.header_offset != 0 for member in members):
             raise zipfile.BadZipFile("it ends with the index of another archive, which is one of its files")
         # With other compression methods, Python does not limit the decompressed size of one piece.
         if any(member.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for member in members):

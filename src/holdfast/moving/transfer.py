@@ -1,4 +1,4 @@
-"""Copying an old site's files into a folder of the application, with rsync.
+"""Copy an old site's files into a folder of the application, with rsync.
 
 Only files whose size or time differs are sent. They are staged in the hidden subfolder `INCOMING`, so that an
 interrupted import can resume. Once all have arrived, `service/publish.py` puts them in place.
@@ -33,13 +33,15 @@ from holdfast.wire.base import Wire, WireError, single_chunk
 # The number of streams stays below sshd's limit of ten sessions per connection.
 MAX_STREAMS, FILES_PER_STREAM = 6, 50
 STALL_TIMEOUT_S = 300
+# How long to wait for the server's error message after the local rsync has failed.
+SERVER_ERROR_TIMEOUT_S = 5
 SLOW_COPY_NOTICE = "the files are copied one by one, which is slower"
 # The script that rsync runs in place of ssh. It writes the command line of rsync's server side to an inherited
 # socket, and then relays rsync's data through that socket. `_run_server` has the other end.
 _REMOTE_SHELL = 'link=$0; shift; printf "%s\\n" "$*" >&"$link"; cat <&0 >&"$link" & exec cat <&"$link"'
 # The line that --itemize-changes prints for a file. The group is the file's name.
 _ITEMIZED_FILE = re.compile(rb"[<.]f.{7,9} \| (.*)\n")
-_ESCAPE = re.compile(rb"\\#([0-7]{3})")
+_OCTAL_ESCAPE = re.compile(rb"\\#([0-7]{3})")
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +72,7 @@ async def require_space(fleet: Fleet, imports: Sequence[tuple[UploadFolder, File
         needed_bytes = sum(tree.size.size_bytes for _, tree in host_imports)
         available_bytes = min([await free_bytes(wire, folder) for folder, _ in host_imports], default=0)
         if needed_bytes > available_bytes:
+            # Not all files fit, so count only the changed ones. That is slower, because the folders must be listed.
             changes = [select_changed(tree, await read_inventory(wire, folder)) for folder, tree in host_imports]
             needed_bytes = sum(changed_tree.size.size_bytes for changed_tree in changes)
         if needed_bytes > available_bytes:
@@ -86,17 +89,17 @@ async def replace_files(wire: Wire, folder: UploadFolder, tree: FileTree, report
     # application writes during the transfer is in no backup yet.
     inventory = await read_inventory(wire, folder)
     changed_tree = replace(select_changed(tree, inventory), attributes=tree.attributes)
-    # A final slash keeps a directory, but not its contents.
+    # With a trailing slash, `list_unwanted` keeps the directory itself, even if none of its contents are wanted.
     entries = (f"{name}/" if stat.S_ISDIR(mode) else name for name, (mode, _) in tree.attributes.items())
     unwanted = list_unwanted(inventory, {*tree.sizes, *entries, *folder.mount_points})
     counts = f"{len(changed_tree.sizes):,} of {len(tree.sizes):,}"
     reporter.notice(f"{counts} files are new or changed in {folder.folder} on {folder.member.host}")
     await deliver(wire, folder, changed_tree, reporter)
     size = await publish(wire, folder, changed_tree, unwanted)
-    # The file under a mounted settings file stays, and is not a part of the import.
-    covered = [inventory[name] for name in folder.mount_points if name in inventory]
-    covered_sizes = [entry.size_bytes for entry in covered if entry.is_file]
-    return Size(size.file_count - len(covered_sizes), size.size_bytes - sum(covered_sizes))
+    # A file that serves as a mount point is not part of the import, so it is left out of the size.
+    mount_entries = [inventory[name] for name in folder.mount_points if name in inventory]
+    mount_file_sizes = [entry.size_bytes for entry in mount_entries if entry.is_file]
+    return Size(size.file_count - len(mount_file_sizes), size.size_bytes - sum(mount_file_sizes))
 
 
 async def deliver(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Reporter) -> None:
@@ -210,11 +213,11 @@ async def _rsync(wire: Wire, folder: UploadFolder, tree: FileTree, names: Sequen
             assert process.stdout
             async for line in process.stdout:
                 if item := _ITEMIZED_FILE.fullmatch(line):
-                    yield os.fsdecode(_ESCAPE.sub(lambda escape: bytes([int(escape[1], 8)]), item[1]))
+                    yield os.fsdecode(_OCTAL_ESCAPE.sub(lambda escape: bytes([int(escape[1], 8)]), item[1]))
             exit_code, server_error = await process.wait(), ""
             if exit_code:
                 with suppress(TimeoutError):
-                    server_error = await asyncio.wait_for(server, 5)
+                    server_error = await asyncio.wait_for(server, SERVER_ERROR_TIMEOUT_S)
                 stderr.seek(0)
                 reason = server_error or stderr.readline().decode(errors="replace").strip()
                 raise WireError(f"files for {folder.folder} on {folder.member.host} were not copied: {reason}")

@@ -32,6 +32,7 @@ OnSkip = Callable[[str], None]
 Listing = list[tuple[list[str], int]]
 # For each path in a volume: its mode with the file type, and its target if it is a symlink.
 Attributes = Mapping[str, tuple[int, str]]
+# The largest extended tar header, such as a long file name, that is read into memory.
 _HEADER_BYTES_MAX = 2**24
 # The start of 1981. An earlier file time counts as unknown, since 1980 is the earliest year of a zip archive.
 _MIN_PLAUSIBLE_TIME_S = 347155200
@@ -131,7 +132,7 @@ class UploadFolder:
     """An application's folder on one host. ``wrap_command`` makes a command run as the application.
 
     A container's volume has its files in ``directory`` on the host. Other volumes and settings files are mounted at
-    ``mount_points``, which are relative to it.
+    ``mount_points``, which are relative to that volume.
     """
 
     member: Member
@@ -174,7 +175,8 @@ def assign_to_folders(path: Path, folders: Sequence[str]) -> dict[str, OldUpload
 
 
 def _is_below(parts: Sequence[str], prefix: tuple[str, ...]) -> bool:
-    return tuple(parts[:-1][: len(prefix)]) == prefix
+    folder_parts = parts[:-1]
+    return tuple(folder_parts[: len(prefix)]) == prefix
 
 
 def examine_uploads(path: Path, folder: str) -> OldUploads:
@@ -183,6 +185,7 @@ def examine_uploads(path: Path, folder: str) -> OldUploads:
     Raises OSError, and DumpError if the archive cannot be read, or has no file (an import would empty the folder).
     """
     listing, skipped = _list_files(path)
+    # An archive's paths may include the folder itself, as in wp-content/uploads/a.jpg. That part is stripped.
     common_parts, folder_name = _find_common_prefix(listing), Path(folder).name
     has_prefix = folder_name in common_parts and not path.is_dir()
     prefix = common_parts[: common_parts.index(folder_name) + 1] if has_prefix else ()

@@ -24,7 +24,8 @@ from holdfast.moving import wp_config
 from holdfast.moving.addresses import Relocation
 from holdfast.moving.source import InputFile
 
-# Two comments in the generated cluster file. The first marks it as generated, the second as a rehearsal.
+# Two comments in the generated cluster file. The first marks it as generated. The second marks it as a rehearsal: a
+# trial move, with WordPress's cron switched off because the old site still runs.
 HEADING = "# Written by `holdfast app move`."
 REHEARSAL = "# A rehearsal: WordPress's cron rests."
 # The layer's name, its source folder beside the cluster file, and the path of its live release on servers.
@@ -38,7 +39,7 @@ _SETTINGS_FILE = re.compile(r"(wp-content/)?[^/]+\.php|(.*/)?(\.htaccess|\.user\
 # Two more names are left out: a file HEAD can make git treat its folder as a repository, and pyvenv.cfg can make
 # editors treat its folder as a Python environment.
 _ALLOWED_HIDDEN = r"(ht[\w.-]*|user\.ini|well-known|vite|gitignore|gitkeep)(/|$)"
-_TOOL_FILE = re.compile(rf"(?is)(.*?/)??(\.(?!{_ALLOWED_HIDDEN})[^/]+|HEAD$|pyvenv\.cfg$)")
+_DEVELOPMENT_TOOL_FILE = re.compile(rf"(?is)(.*?/)??(\.(?!{_ALLOWED_HIDDEN})[^/]+|HEAD$|pyvenv\.cfg$)")
 # Matches a redirect rule with its conditions and any comments. cPanel escapes most punctuation with a backslash.
 _REDIRECT = re.compile(
     r"(?im)(?:^[ \t]*RewriteCond\b.*\n(?:[ \t\r]*(?:#.*)?\n)*+)++"
@@ -88,7 +89,9 @@ class OldSite:
         """The files that belong in a release. The object cache is omitted: it would use the old cache server."""
         data_prefixes = tuple(f"{folder}/" for folder in self.data_folders)
         candidates = (name for name in self.names if not name.startswith(data_prefixes) and name != OBJECT_CACHE)
-        return tuple(name for name in candidates if not _TOOL_FILE.match(name) and not is_site_backup(name))
+        return tuple(
+            name for name in candidates if not _DEVELOPMENT_TOOL_FILE.match(name) and not is_site_backup(name)
+        )
 
     @property
     def backups(self) -> tuple[str, ...]:
@@ -99,7 +102,7 @@ class OldSite:
     @property
     def tool_files(self) -> tuple[str, ...]:
         """The repositories and settings of development tools, which are not part of the site's code."""
-        return tuple(sorted({match[0] for match in map(_TOOL_FILE.match, self.names) if match}))
+        return tuple(sorted({match[0] for match in map(_DEVELOPMENT_TOOL_FILE.match, self.names) if match}))
 
     def has_files_to_import(self, folder: str) -> bool:
         """Return whether a folder has files to import.
@@ -125,7 +128,7 @@ class Origin:
 class MoveOptions:
     """The destination of a site.
 
-    - ``servers``: the real servers, or None for a lab.
+    - ``servers``: the real servers, or None for a lab (a test cluster on this computer).
     - ``host``: the site's new address.
     - ``acme``: the mail address for ordering a public certificate.
     - ``mail``: the options of the site's mail service.
@@ -259,7 +262,9 @@ def is_copy(folder: Path) -> bool:
 
 def find_mentions(folder: Path, names: Iterable[str], host: str) -> Iterator[str]:
     """Yield FILE:LINE for each settings or theme file that mentions ``host``."""
-    pattern = re.compile(r"(?im)^(?!# ).*?" + re.escape(host.removeprefix("www.")).replace(r"\.", r"\\?\."))
+    # In a rewrite rule, the dots of a host name may be escaped. Lines that are commented out are skipped.
+    host_pattern = re.escape(host.removeprefix("www.")).replace(r"\.", r"\\?\.")
+    pattern = re.compile(r"(?im)^(?!# ).*?" + host_pattern)
     for name in names:
         if (_SETTINGS_FILE.fullmatch(name) or _THEME.fullmatch(name)) and (folder / name).is_file():
             text = _read_latin1(folder / name)
@@ -294,8 +299,10 @@ class DumpRewriter:
 def render_cluster_file(name: str, site: OldSite, options: MoveOptions) -> str:
     """Return the text of the cluster file for a site."""
     servers, host = options.servers or lab_servers(MIN_SERVERS), options.host or LAB_VIP
-    edge = (f"{key}: {_quote(text)}" for key, text in (("vip", servers.vip), ("acme", options.acme)) if text)
-    server_names = sorted(servers.hosts)
+    edge_options = (f"{key}: {_quote(text)}" for key, text in (("vip", servers.vip), ("acme", options.acme)) if text)
+    # The data is kept on three servers, because four copies tolerate no more failures than three.
+    data_hosts = ", ".join(sorted(servers.hosts)[:MIN_SERVERS])
+    hosts_option = f", hosts: [{data_hosts}]" if len(servers.hosts) > MIN_SERVERS else ""
     return render(
         __package__,
         "cluster.yaml.j2",
@@ -303,15 +310,14 @@ def render_cluster_file(name: str, site: OldSite, options: MoveOptions) -> str:
         name=name,
         servers=servers,
         mail={key: _quote(text) for key, text in options.mail.items() if text},
-        edge=f"{{{', '.join(edge)}}}",
+        edge=f"{{{', '.join(edge_options)}}}",
         source=SOURCE,
         rehearsal=REHEARSAL if options.is_rehearsal or not options.servers else "",
         address=host,
         domains=_list_domains(host),
         folders=map(_quote, site.data_folders),
         engine=MYSQL.engine,
-        # The data is kept on three servers, because four copies tolerate no more failures than three.
-        on_three=f", hosts: [{', '.join(server_names[:MIN_SERVERS])}]" if len(server_names) > MIN_SERVERS else "",
+        on_three=hosts_option,
     )
 
 
@@ -325,6 +331,7 @@ def _list_domains(host: str) -> tuple[str, ...]:
 
 
 def _quote(text: str) -> str:
+    """Return a text as a YAML scalar. Only addresses and paths are left unquoted."""
     return text if re.fullmatch(r"\w[\w.@-]*[./@][\w./@-]*\w", text) else json.dumps(text)
 
 

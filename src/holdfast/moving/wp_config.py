@@ -44,13 +44,14 @@ def rewrite_config(text: str) -> str:
     Keys, salts and the other settings are kept.
     """
     code = _mask_non_code(text)
+    # Edit from the end of the file, so that the offsets of earlier definitions stay valid.
     for name, start, _, end in reversed(list(_find_definitions(text))):
         if _OBSOLETE_CONSTANT.fullmatch(name):
             statement_end = _STATEMENT_END.match(text, end)
             if statement_end and code[:start].rstrip().endswith((";", "{", "}", "<?php")):
                 text = text[:start].rstrip(" \t") + text[statement_end.end() :]
             else:
-                # After an `if` or `||`, PHP still needs an expression.
+                # The call is part of a larger statement, as after `if (...)` or `||`. PHP needs an expression there.
                 text = f"{text[:start]}null{text[end:]}"
     opening = _OPENING_TAG.search(_mask_non_code(text))
     insert_at = opening.start() + len(opening[0].rstrip()) if opening else 0
@@ -67,8 +68,11 @@ def relocate_paths(text: str, folders: Iterable[str], depth: int) -> str:
     path_start = re.compile(rf"""(['"])(?:{old_roots})(?=[/'"])""")
 
     def replace_root(match: re.Match[str]) -> str:
-        path = path_start.match(match[0]) if match["string"] else None
-        return f"{site_root} . {path[1]}{match[0][path.end() :]}" if path else match[0]
+        prefix = path_start.match(match[0]) if match["string"] else None
+        if not prefix:
+            return match[0]
+        opening_quote, remainder = prefix[1], match[0][prefix.end() :]
+        return f"{site_root} . {opening_quote}{remainder}"
 
     return _STRING_OR_COMMENT.sub(replace_root, text) if old_roots else text
 
@@ -77,8 +81,11 @@ def _mask_non_code(text: str) -> str:
     """Return a text of the same length, with comments blanked out and string contents replaced by underscores."""
 
     def blank(match: re.Match[str]) -> str:
-        size = len(match[0])
-        return f"{match[0][0]}{'_' * (size - 2)}{match[0][0]}" if match["string"] else " " * size
+        length = len(match[0])
+        if not match["string"]:
+            return " " * length
+        quote = match[0][0]
+        return quote + "_" * (length - 2) + quote
 
     return _STRING_OR_COMMENT.sub(blank, text)
 

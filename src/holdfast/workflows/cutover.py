@@ -17,7 +17,7 @@ from holdfast.model.member import Member
 from holdfast.model.probes import State
 from holdfast.model.spec import Layer
 from holdfast.moving.database import find_database
-from holdfast.moving.old_server import CLEAN_TIMEOUT_S, OldServer
+from holdfast.moving.old_server import LONG_TIMEOUT_S, OldServer
 from holdfast.runner import state
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError, UnreachableError
@@ -220,7 +220,7 @@ async def _await_end_of_pause(old_server: OldServer, record: Record) -> Record:
 async def _request_abort(importing: Importing) -> None:
     try:
         async with open_old_server(importing.cluster, importing.live_import) as old_server:
-            record = await old_server.read_record() and await old_server.call(Record, "abort", CLEAN_TIMEOUT_S)
+            record = await old_server.read_record() and await old_server.call(Record, "abort", LONG_TIMEOUT_S)
     except WireError as error:
         raise WireError(f"{error}\nIf it is lost for good, add --without {importing.live_import.address}") from error
     if record and record.state == cutover.COMMITTED:
@@ -251,7 +251,7 @@ async def _clean_up(importing: Importing, *, is_committed: bool) -> None:
             async with open_old_server(cluster, importing.live_import) as old_server:
                 await old_server.remove()
                 if is_committed and (
-                    late_files := await old_server.call(list[str], "list_late_files", CLEAN_TIMEOUT_S)
+                    late_files := await old_server.call(list[str], "list_late_files", LONG_TIMEOUT_S)
                 ):
                     count = counted(len(late_files), "file")
                     say(f"{count} on the old server came too late to be copied: {format_list(late_files)}")

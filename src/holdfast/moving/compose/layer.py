@@ -1,4 +1,4 @@
-"""Translate the keys of an application's services into the options of its layer."""
+"""Translate an application's Compose services into the options of its layer in the cluster file."""
 
 import os
 import re
@@ -13,13 +13,14 @@ from holdfast.model.fields import FieldError, check_command
 from holdfast.moving.compose.report import Report
 from holdfast.moving.compose.roles import Application, health_url, runs_once
 from holdfast.moving.compose.services import Mount, Service
-from holdfast.moving.compose.variables import MARK, Variables
+from holdfast.moving.compose.variables import SECRET_MARK, Variables
 
 Options = dict[str, Any]
 # The folder beside the cluster file for the files that a translation writes.
 SETTINGS_FOLDER = "settings"
 # A read-only folder with more files than this is probably code, not configuration.
 _MAX_SETTINGS_FILES = 20
+_MAX_WORKER_NAME_LENGTH = 31
 _HOST_PATH = re.compile(r"/((dev|proc|sys|run|var/run|lib/modules|var/lib/docker)(/.*)?|etc/(localtime|timezone))?")
 _SIZE_UNITS = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30}
 
@@ -27,7 +28,7 @@ _TRANSLATED_KEYS = re.compile(
     "image|build|command|entrypoint|environment|env_file|volumes|tmpfs|secrets|configs|ports|expose|healthcheck"
     r"|profiles|mem_limit|deploy\.(resources\.limits\.memory|replicas)|x-.*"
 )
-_REASONS = {
+_REASONS_BY_IGNORED_KEY = {
     "restart|deploy.restart_policy.*|depends_on|init|pull_policy|container_name|logging|stdin_open|tty": (
         "not needed: Holdfast names, starts, restarts and logs containers itself"
     ),
@@ -42,7 +43,7 @@ _REASONS = {
 
 @dataclass(slots=True)
 class Project:
-    """What all layers of a translation share.
+    """The Compose project that is being translated, and the output collected so far.
 
     - ``folder`` and ``cluster_folder``: where the Compose file is, and where the cluster file goes.
     - ``files``: the texts of the files to write, by their paths relative to ``cluster_folder``.
@@ -56,7 +57,7 @@ class Project:
     files: dict[str, str] = field(default_factory=dict)
 
     def relative_path(self, path: Path) -> str:
-        """Return a path as the cluster file must name it."""
+        """Return a path relative to the folder of the cluster file."""
         return os.path.relpath(path.resolve(), self.cluster_folder.resolve())
 
     def add_file(self, app: Application, target: str, text: str) -> str:
@@ -69,12 +70,16 @@ class Project:
 def layer_options(app: Application, settings: dict[str, str], project: Project) -> Options:
     """Return the options of an application that do not depend on other layers. Some of them may be empty.
 
-    The files in ``settings`` take the place of the mounts at their paths.
+    ``settings`` maps paths in the container to generated files. A Compose mount at one of these paths is ignored.
     """
     main, report = app.main, project.report
     options: Options = {"kind": "app", **_image_options(main, project), "command": ""}
     options |= {"domains": [app.domain] if app.domain else [], "clients": [], "port": app.port or 80}
-    options |= {"health": _health(app, report), "single": _is_single(main), "memory_limit": _memory_limit(main)}
+    options |= {
+        "health": _choose_health_check(app, report),
+        "single": _is_single(main),
+        "memory_limit": _memory_limit(main),
+    }
     options |= {"volumes": {}, "settings": dict(settings), "before_release": "", "workers": {}}
     if not app.port:
         report.add(
@@ -90,7 +95,7 @@ def layer_options(app: Application, settings: dict[str, str], project: Project) 
         )
     if "fpm" in main.image.rpartition("/")[2]:
         report.add(f"{main.name}.image", "it speaks FastCGI: choose an image that serves HTTP", is_obstacle=True)
-    options["command"] = _command(app, main, options, project)
+    options["command"] = _translate_command(app, main, options, project)
     for service in app.services:
         for mount in service.mounts:
             if mount.target not in settings:
@@ -121,15 +126,16 @@ def _image_options(service: Service, project: Project) -> Options:
     registry, separator, _ = image.partition("/")
     if separator and re.search("[.:]|^localhost$", registry):
         return {"image": image.rstrip(":")}
-    # Debian's Podman knows no default registry. With this prefix it resolves names as Docker does, but refuses a
-    # tag beside a digest.
+    # Debian's Podman has no default registry. With the prefix docker://, it resolves names as Docker does. It then
+    # refuses a name that has both a tag and a digest, so the tag is removed from such a name.
     return {"image": f"docker://{re.sub(':[^:/]*@', '@', image).rstrip(':')}"}
 
 
-def _health(app: Application, report: Report) -> str:
+def _choose_health_check(app: Application, report: Report) -> str:
+    """Return the option ``health``: the path to request, or "tcp" to check only that the port is open."""
     url = health_url(app.main)
-    if url and url[0] == app.port:
-        return url[1]
+    if url and url.port == app.port:
+        return url.path
     if app.domain:
         reason = "no request to the application's port was found, so `health` is /. It must answer with 2xx or 3xx"
         report.add(f"{app.main.name}.healthcheck", reason)
@@ -139,20 +145,19 @@ def _health(app: Application, report: Report) -> str:
 
 
 def _is_single(service: Service) -> bool:
-    """Return whether Compose runs one instance. Nothing then shows that the program could run on every host."""
+    """Return whether Compose runs at most one instance, in which case running several may be unsafe."""
     return service.keys.get("deploy", {}).get("replicas", "1") in ("0", "1")
 
 
 def _memory_limit(service: Service) -> str:
     limits = service.keys.get("deploy", {}).get("resources", {}).get("limits", {})
-    match = re.fullmatch(
-        r"(\d+(?:\.\d+)?) *([kmg]?)i?b?", service.keys.get("mem_limit", limits.get("memory", "")).lower()
-    )
+    limit = service.keys.get("mem_limit", limits.get("memory", ""))
+    match = re.fullmatch(r"(\d+(?:\.\d+)?) *([kmg]?)i?b?", limit.lower())
     megabytes = round(float(match[1]) * _SIZE_UNITS[match[2]] / 2**20) if match else 0
     return f"{megabytes}m" if megabytes else ""
 
 
-def _command(app: Application, service: Service, options: Options, project: Project) -> str:
+def _translate_command(app: Application, service: Service, options: Options, project: Project) -> str:
     """Return a service's entrypoint and command as one line; "" if it has none, or it cannot be translated."""
     argv, place = [*service.entrypoint, *service.command], f"{service.name}.command"
     if service.entrypoint:
@@ -163,22 +168,26 @@ def _command(app: Application, service: Service, options: Options, project: Proj
     for other in (other for other in project.services if other is not service):
         if re.search(rf"[\s@]{other.host_pattern}[: ]\d+|(-h ?|host[= ]|//){other.host_pattern}\b", text):
             project.report.add(place, f"the host name {other.name} does not exist: use a variable", is_obstacle=True)
-    is_script = len(argv) > 2 and re.fullmatch("-[a-z]*c", argv[-2]) and argv[0].endswith("sh")
-    if is_script and re.search("\n|«", argv[-1].strip()) and not has_secret(text):
-        # A command has one line and no references, but a settings file may have both.
+    is_shell_script = len(argv) > 2 and re.fullmatch("-[a-z]*c", argv[-2]) and argv[0].endswith("sh")
+    if is_shell_script and re.search("\n|«", argv[-1].strip()) and not has_secret(text):
+        # The script has several lines, or a placeholder for a secret («NAME»). The option `command` allows neither,
+        # so the script goes into a settings file.
         target = f"/opt/compose/{service.name}.sh"
         options["settings"][target] = project.add_file(app, target, argv[-1])
         argv[-1] = f". {target}"
-    if any(map(MARK.search, argv)) or has_secret(text):
+    if any(map(SECRET_MARK.search, argv)) or has_secret(text):
         reason = "left out, because it contains a password: pass that in a variable"
         project.report.add(place, reason, is_obstacle=True)
         return ""
     if argv and re.match("[^/-].*/", argv[0]):
+        # The option `command` cannot begin with a relative path, so env starts the program.
         argv.insert(0, "env")
     command = shlex.join(word.strip() for word in argv)
     try:
-        # Only the main command may begin with an option of the image's entrypoint.
-        check_command(f"entrypoint {command}" if service is app.main and command.startswith("-") else command)
+        # The main command may begin with a flag, which is passed to the image's entrypoint. The check requires a
+        # program name, so a dummy one is put in front.
+        begins_with_flag = service is app.main and command.startswith("-")
+        check_command(f"entrypoint {command}" if begins_with_flag else command)
     except FieldError:
         project.report.add(place, "left out: it must be one line that begins with a program", is_obstacle=True)
         return ""
@@ -191,14 +200,14 @@ def _add_helper(app: Application, helper: Service, options: Options, project: Pr
     if not (helper.entrypoint or helper.command):
         report.add(helper.name, f"left out: it has the image of {main.name}, but a worker needs a command of its own")
         return
-    if not (command := _command(app, helper, options, project)):
+    if not (command := _translate_command(app, helper, options, project)):
         return
     if runs_once(helper, project.services):
         options["before_release"] = " && ".join(filter(None, (options["before_release"], command)))
         report.add(helper.name, "becomes `before_release`, which bypasses the image's entrypoint: check the command")
     else:
         name = re.sub("[^a-z0-9]+", "-", helper.name.lower()).removeprefix(f"{app.layer}-").lstrip("-0123456789")
-        options["workers"][name[:31]] = {"command": command, "single": _is_single(helper)}
+        options["workers"][name[:_MAX_WORKER_NAME_LENGTH]] = {"command": command, "single": _is_single(helper)}
         if main.depends_on(helper) and (health_url(helper) or "expose" in helper.keys):
             reason = f"becomes a worker, so {main.name} cannot connect to it: run both programs in one container"
             report.add(helper.name, reason, is_obstacle=True)
@@ -212,13 +221,15 @@ def _add_mount(app: Application, service: Service, mount: Mount, options: Option
     """Add a mount to the ``volumes`` or the ``settings`` in ``options``."""
     place, report = f"{service.name}.{mount.key} ({mount.target})", project.report
     path = project.folder / os.path.expanduser(mount.source)  # noqa: PTH111 (pathlib fails on an unknown user)
+    # If the source does not exist, guess from its name: app.conf and Caddyfile are files, but conf.d is a folder.
+    has_file_name = re.search(r"[^.]\.(?!d$)\w+$|file$", path.name)
     is_file = mount.key in ("secrets", "configs") or (
-        mount.is_bind and not path.is_dir() and (path.exists() or re.search(r"[^.]\.(?!d$)\w+$|file$", path.name))
+        mount.is_bind and not path.is_dir() and (path.exists() or has_file_name)
     )
     if mount.source.endswith(("docker.sock", "podman.sock")):
         reason = "left out: there is no Docker socket, so whatever starts or watches containers cannot work"
         report.add(place, reason, is_obstacle=service is app.main)
-    elif _HOST_PATH.fullmatch(mount.source or "none") or mount.target in ("/etc/localtime", "/etc/timezone"):
+    elif _HOST_PATH.fullmatch(mount.source) or mount.target in ("/etc/localtime", "/etc/timezone"):
         report.add(place, "left out: a container gets no files or devices of the server")
     elif mount.key == "tmpfs":
         options["volumes"][mount.target] = "temporary"
@@ -231,11 +242,8 @@ def _add_mount(app: Application, service: Service, mount: Mount, options: Option
             place, "left out: its file does not exist. Create it, and add it under `settings`", is_obstacle=True
         )
     else:
-        files = (
-            sorted(file for file in path.rglob("*") if file.is_file())
-            if mount.is_bind and (mount.is_read_only or mount.target.startswith("/etc/"))
-            else []
-        )
+        may_be_configuration = mount.is_bind and (mount.is_read_only or mount.target.startswith("/etc/"))
+        files = sorted(file for file in path.rglob("*") if file.is_file()) if may_be_configuration else []
         if 0 < len(files) <= _MAX_SETTINGS_FILES:
             options["settings"] |= {
                 f"{mount.target}/{file.relative_to(path)}": project.relative_path(file) for file in files
@@ -249,12 +257,15 @@ def _add_mount(app: Application, service: Service, mount: Mount, options: Option
 
 
 def _report_other_keys(service: Service, report: Report) -> None:
-    def key_paths(key: str, value: Any) -> list[str]:
+    """Report each key of a service that is not translated, with the reason."""
+
+    def list_key_paths(key: str, value: Any) -> list[str]:
+        """Expand the nested keys below ``deploy`` into dotted paths, such as deploy.resources.limits.cpus."""
         if key.startswith("deploy") and not key.endswith("labels") and isinstance(value, dict):
-            return [path for name, child in value.items() for path in key_paths(f"{key}.{name}", child)]
+            return [path for name, child in value.items() for path in list_key_paths(f"{key}.{name}", child)]
         return [key]
 
-    for key in (path for name, value in service.keys.items() for path in key_paths(name, value)):
+    for key in (path for name, value in service.keys.items() for path in list_key_paths(name, value)):
         if not _TRANSLATED_KEYS.fullmatch(key):
-            reasons = (reason for pattern, reason in _REASONS.items() if re.fullmatch(pattern, key))
+            reasons = (reason for pattern, reason in _REASONS_BY_IGNORED_KEY.items() if re.fullmatch(pattern, key))
             report.add(f"{service.name}.{key}", next(reasons, "a cluster file has no such option"))

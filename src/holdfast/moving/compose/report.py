@@ -1,13 +1,16 @@
-"""The list of everything that a translation leaves out or changes."""
+"""The report on everything that is left out or changed when a Compose file is translated into a cluster file."""
 
 from dataclasses import dataclass, field
 
 
 @dataclass(slots=True)
 class Report:
-    """Maps each reason to its places in the Compose file, such as "web.ports". No value of a variable belongs here.
+    """The differences between a Compose file and its translation.
 
-    ``obstacles`` keep a service from working until the user resolves them. ``notes`` may or may not matter.
+    Both fields map a reason to the places in the Compose file that it applies to, such as "web.ports". ``obstacles``
+    keep a service from working until the user resolves them, and ``notes`` are for information.
+
+    A reason must never quote the value of a variable, which may be a secret.
     """
 
     obstacles: dict[str, list[str]] = field(default_factory=dict)

@@ -1,8 +1,9 @@
-"""Decide what each service becomes: a public application, an internal service, a worker, or nothing."""
+"""Decide what each Compose service becomes: a public application, an internal service, a worker, or nothing."""
 
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from holdfast.model.grouping import group_by_key
 from holdfast.moving.compose.addresses import addresses_in
@@ -14,7 +15,14 @@ from holdfast.moving.compose.variables import COOLIFY_ADDRESS
 _HEALTH_URL = re.compile(r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0)(?::(\d+))?(/[\w./?=&%-]*)?(?![\w:$])")
 _USUAL_HTTP_PORTS = (80, 8080, 3000, 8000)
 # Published ports that the edge cannot use: SSH, mail, DNS and HTTPS.
-_OTHER_PORTS = {22, 2222, 25, 53, 465, 587, 993, 443, 8443, 9443}
+_NON_HTTP_PORTS = {22, 2222, 25, 53, 465, 587, 993, 443, 8443, 9443}
+
+
+class HealthUrl(NamedTuple):
+    """The port and the path that a health check requests."""
+
+    port: int
+    path: str
 
 
 @dataclass(slots=True, eq=False)
@@ -36,17 +44,18 @@ class Application:
         return (self.main, *self.helpers)
 
     def uses(self, target: Service) -> bool:
-        """Return whether one of the services depends on another application's service, or has its address."""
+        """Return whether this application depends on the outside service ``target``, or has its address."""
         return target not in self.services and any(
             service.depends_on(target) or addresses_in(service.environment, target) for service in self.services
         )
 
 
 def find_applications(services: Sequence[Service], report: Report) -> tuple[list[Application], list[Application]]:
-    """Return the public applications and the internal ones. ``services`` must not include stores."""
+    """Return the public applications and the internal ones. ``services`` excludes databases and caches."""
     proxies = [service for service in services if PROXY.fullmatch(service.program)]
-    # Without anything behind it, a web server is the application itself.
-    proxies = proxies if len(proxies) < len(services) else []
+    if len(proxies) == len(services):
+        # A web server with no other service behind it is not a proxy, but the application itself.
+        proxies = []
     for proxy in proxies:
         report.add(
             proxy.name, "the edge replaces this proxy. Its rules, certificates and static files are not taken over"
@@ -60,7 +69,7 @@ def find_applications(services: Sequence[Service], report: Report) -> tuple[list
     candidates = [app for group in groups.values() for app in _split_group(group, services)]
     public = _choose_public(candidates, proxies)
     reached = list(public)
-    # The loop also visits the applications that it appends.
+    # Find the applications that the public ones use, directly or indirectly. The list grows during the loop.
     for client in reached:
         reached += [app for app in candidates if app not in reached and app.port and client.uses(app.main)]
     for app in (app for app in candidates if app not in reached):
@@ -78,27 +87,32 @@ def find_applications(services: Sequence[Service], report: Report) -> tuple[list
 
 def _split_group(group: Sequence[Service], services: Sequence[Service]) -> Iterator[Application]:
     """Yield the applications among the services of one image. Services that nobody connects to are helpers."""
-    entries = [service for service in services if service.ports or _routes(service)]
+    entry_points = [service for service in services if service.ports or _find_routes(service)]
     servers: list[Service] = []
+    # Services that run the image's default command come first, because they are more likely to be servers.
     for service in sorted(group, key=lambda service: bool(service.command)):
-        # A worker often shares its variables and labels with the web server, and with them its routes.
-        has_own_route = _routes(service).difference(*map(_routes, servers))
-        if service.ports or has_own_route or _addressed_ports(service, entries):
+        # A worker often has a copy of the web server's variables and labels, so only a new route counts.
+        has_own_route = _find_routes(service).difference(*map(_find_routes, servers))
+        if service.ports or has_own_route or _list_addressed_ports(service, entry_points):
             servers.append(service)
-    servers = servers or [
-        min(group, key=lambda service: (runs_once(service, services), not _find_port(service, services)))
-    ]
+    if not servers:
+        # Prefer a service that keeps running, and then one that has a port.
+        servers = [min(group, key=lambda service: (runs_once(service, services), not _find_port(service, services)))]
     helpers = [service for service in group if service not in servers]
-    for server in sorted(servers, key=lambda service: service not in entries):
+    # All helpers go to the first server, which is an entry point if possible.
+    for server in sorted(servers, key=lambda service: service not in entry_points):
         yield Application(server, helpers, _find_port(server, services))
         helpers = []
 
 
 def _choose_public(candidates: Sequence[Application], proxies: Sequence[Service]) -> list[Application]:
-    """Return the applications that visitors reach. A port that is published for another's use does not count."""
+    """Return the applications that visitors reach.
+
+    An application with a published port is not public if it is the backend of another application.
+    """
     published = [app for app in candidates if app.main.ports or any(proxy.depends_on(app.main) for proxy in proxies)]
     published = [app for app in published if app.port or not app.main.ports]
-    routed = [app for app in candidates if _routes(app.main)]
+    routed = [app for app in candidates if _find_routes(app.main)]
 
     def is_backend(app: Application) -> bool:
         return any(
@@ -106,36 +120,43 @@ def _choose_public(candidates: Sequence[Application], proxies: Sequence[Service]
         )
 
     public = [app for app in candidates if app in routed or (app in published and not is_backend(app))]
+    if public:
+        return public
+    # No application is clearly public, so choose the most likely one.
+    if published:
+        return published[:1]
     unused = [app for app in candidates if not any(other.uses(app.main) for other in candidates)]
-    return public or (published or sorted(unused, key=lambda app: not app.port) or list(candidates))[:1]
+    if unused:
+        return [next((app for app in unused if app.port), unused[0])]
+    return list(candidates[:1])
 
 
 def runs_once(service: Service, services: Sequence[Service]) -> bool:
     """Return whether a service prepares something and then exits."""
     conditions = (other.keys.get("depends_on", {}).get(service.name) or {} for other in services)
     is_awaited = any(entry.get("condition") == "service_completed_successfully" for entry in conditions)
-    has_such_name = re.search(r"(^|[-_])(init|migrat\w+|setup)($|[-_])", service.name)
-    return is_awaited or bool(has_such_name) or service.keys.get("restart") == "no"
+    has_setup_name = re.search(r"(^|[-_])(init|migrat\w+|setup)($|[-_])", service.name)
+    return is_awaited or bool(has_setup_name) or service.keys.get("restart") == "no"
 
 
-def health_url(service: Service) -> tuple[int, str] | None:
+def health_url(service: Service) -> HealthUrl | None:
     """Return the port and the path that a service's health check requests; None if it is no HTTP request."""
     test = service.keys.get("healthcheck", {}).get("test", "")
     text = test if isinstance(test, str) else " ".join(test)
     match = max(_HEALTH_URL.finditer(text), key=lambda match: len(match[0]), default=None)
     is_http = re.search("curl|wget|http://", text) and "https://" not in text
-    return (int(match[1] or 80), match[2] or "/") if match and is_http else None
+    return HealthUrl(int(match[1] or 80), match[2] or "/") if match and is_http else None
 
 
-def _routes(service: Service) -> set[str]:
+def _find_routes(service: Service) -> set[str]:
     """Return the labels and variables by which a service asks Traefik, Caddy, nginx-proxy or Coolify for a domain."""
     labels = (label for label in service.keys.get("labels", ()) if re.match(r"traefik\.http\.routers|caddy$", label))
     variables = (name for name in service.environment if name == "VIRTUAL_HOST" or COOLIFY_ADDRESS.fullmatch(name))
     return {*labels, *(f"{name}={service.environment[name]}" for name in variables)}
 
 
-def _addressed_ports(service: Service, services: Sequence[Service]) -> list[str]:
-    """Return the port in each address of ``service`` that other services have; "" where it is not given."""
+def _list_addressed_ports(service: Service, services: Sequence[Service]) -> list[str]:
+    """Return the ports at which other services' variables address ``service``; "" for an address without a port."""
     ports = []
     for client in (client for client in services if client is not service):
         for name, match in addresses_in(client.environment, service).items():
@@ -145,17 +166,19 @@ def _addressed_ports(service: Service, services: Sequence[Service]) -> list[str]
 
 
 def _find_port(service: Service, services: Sequence[Service]) -> int:
-    """Return the port that a service most probably serves on; 0 if nothing tells."""
+    """Return the port that a service most probably serves on; 0 if it is unknown."""
     labels, health = service.keys.get("labels", {}), health_url(service)
-    published = [port for port in service.ports if port not in _OTHER_PORTS]
-    published.sort(key=lambda port: (not health or port != health[0], port not in _USUAL_HTTP_PORTS))
+    health_port = health.port if health else None
+    published = [port for port in service.ports if port not in _NON_HTTP_PORTS]
+    published.sort(key=lambda port: (port != health_port, port not in _USUAL_HTTP_PORTS))
+    # The most reliable sources come first.
     candidates = (
         *(match["port"] for name in service.environment if (match := COOLIFY_ADDRESS.fullmatch(name))),
         *(text for label, text in labels.items() if label.endswith(".loadbalancer.server.port")),
         service.environment.get("VIRTUAL_PORT"),
         *published,
-        *_addressed_ports(service, services),
-        health and health[0],
+        *_list_addressed_ports(service, services),
+        health_port,
         *(entry.removesuffix("/tcp") for entry in service.keys.get("expose", ())),
         service.environment.get("PORT"),
     )

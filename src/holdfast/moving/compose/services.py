@@ -1,4 +1,4 @@
-"""Read Compose files, and reduce the many spellings of a service's keys to one."""
+"""Read Compose files, and normalize the alternative notations that Compose allows for a service's keys."""
 
 import re
 import shlex
@@ -24,7 +24,9 @@ _CONFIG_HINT = "`docker compose config` checks a file, and prints it in a plain 
 class Mount:
     """A volume, bind mount, tmpfs, secret or config at the container's path ``target``.
 
-    ``source`` is a volume's name or a path; "" for none. ``content`` is the text of a file that is given inline.
+    - ``key``: the kind of mount, as a Compose key: "volumes", "tmpfs", "secrets" or "configs".
+    - ``source``: a volume's name or a path; "" if there is none.
+    - ``content``: the text of a file that is given inline.
     """
 
     key: str
@@ -41,7 +43,11 @@ class Mount:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Service:
-    """A service. ``ports`` maps each published TCP port of the container to the host's port."""
+    """A Compose service.
+
+    ``keys`` is its definition in the Compose file. ``ports`` maps each published TCP port of the container to the
+    host's port.
+    """
 
     name: str
     keys: Keys
@@ -84,7 +90,7 @@ for _tag in ("bool", "int", "float", "timestamp", "value"):
 
 
 def read_services(files: Sequence[Path], variables: Variables, report: Report) -> list[Service]:
-    """Return the active services of Compose files, of which later ones override earlier ones. Raises KnownError."""
+    """Return the active services of Compose files. Later files override earlier ones. Raises KnownError."""
     folder = files[0].parent
     if (folder / ".env").is_file():
         variables.values = variables.parse_env_file(cluster_text(folder / ".env")) | variables.values
@@ -107,8 +113,8 @@ def _load(file: Path, variables: Variables) -> Keys:
     document = _parse(file, variables)
     if not isinstance(document, dict) or not isinstance(document.get("services"), dict):
         raise KnownError(f"{file} has no `services`; {_CONFIG_HINT}")
-    services = {name: _extend(file, document, name, variables) for name in document["services"]}
-    # A template of Coolify names the port of its first public service in a comment.
+    services = {name: _resolve_extends(file, document, name, variables) for name in document["services"]}
+    # In the templates of Coolify, a hosting platform, a comment gives the port of the first public service.
     public = [keys for keys in services.values() if any(map(COOLIFY_ADDRESS.fullmatch, keys.get("environment", ())))]
     if public and (port := re.search(r"(?m)^# port: (\d+)", cluster_text(file))):
         public[0].setdefault("expose", [port[1]])
@@ -118,7 +124,7 @@ def _load(file: Path, variables: Variables) -> Keys:
 def _parse(file: Path, variables: Variables) -> Any:
     def interpolate(node: Any) -> Any:
         if isinstance(node, dict):
-            # Coolify writes an inline file's content as it is.
+            # Coolify lets a volume have inline `content`, and does not interpolate that text.
             return {
                 key: child if key == "content" and "target" in node else interpolate(child)
                 for key, child in node.items()
@@ -136,8 +142,8 @@ def _parse(file: Path, variables: Variables) -> Any:
         raise KnownError(f"{file}:{mark.line + 1 if mark else 1}: this YAML cannot be read; {_CONFIG_HINT}") from None
 
 
-def _extend(file: Path, document: Keys, name: str, variables: Variables) -> Keys:
-    """Return the keys of a service, with lists turned into mappings, on top of the service that it extends."""
+def _resolve_extends(file: Path, document: Keys, name: str, variables: Variables) -> Keys:
+    """Return a service's keys, merged over those of the service that it extends. NAME=VALUE lists become mappings."""
     keys = {key: value for key, value in document["services"][name].items() if value is not None}
     for key in keys.keys() & {"environment", "labels", "depends_on", "networks"}:
         if isinstance(keys[key], list):
@@ -149,10 +155,11 @@ def _extend(file: Path, document: Keys, name: str, variables: Variables) -> Keys
     if "file" in base:
         file = file.parent / base["file"]
         document = _parse(file, variables)
-    return _merge(_extend(file, document, base["service"], variables), keys)
+    return _merge(_resolve_extends(file, document, base["service"], variables), keys)
 
 
 def _merge(base: Keys, override: Keys) -> Keys:
+    """Merge two definitions as Compose does: mappings and lists are combined, but commands are replaced."""
     merged = base | override
     for key in base.keys() & override.keys() - {"command", "entrypoint", "test"}:
         if isinstance(base[key], dict) and isinstance(override[key], dict):
@@ -180,12 +187,12 @@ def _active_services(document: Keys, folder: Path, variables: Variables, report:
         environment = _read_environment(name, keys, folder, variables, report)
         # Of two mounts at one path, the later one counts.
         mounts = {mount.target: mount for mount in _read_mounts(keys, document, variables)}
-        entrypoint, command = (_split(keys.get(key, [])) for key in ("entrypoint", "command"))
+        entrypoint, command = (_split_command(keys.get(key, [])) for key in ("entrypoint", "command"))
         ports = dict(_read_ports(name, keys, report))
         yield Service(name, keys, environment, tuple(mounts.values()), ports, entrypoint, command)
 
 
-def _split(command: str | list[str]) -> list[str]:
+def _split_command(command: str | list[str]) -> list[str]:
     return shlex.split(command) if isinstance(command, str) else command
 
 
@@ -196,9 +203,10 @@ def _as_list(value: Any) -> list[Any]:
 def _read_environment(name: str, keys: Keys, folder: Path, variables: Variables, report: Report) -> dict[str, str]:
     environment: dict[str, str] = {}
     for entry in _as_list(keys.get("env_file", [])):
-        path, is_required = (
-            (entry, True) if isinstance(entry, str) else (entry["path"], entry.get("required") != "false")
-        )
+        if isinstance(entry, str):
+            path, is_required = entry, True
+        else:
+            path, is_required = entry["path"], entry.get("required") != "false"
         if (folder / path).is_file():
             environment |= variables.parse_env_file(cluster_text(folder / path))
         else:
@@ -206,18 +214,22 @@ def _read_environment(name: str, keys: Keys, folder: Path, variables: Variables,
                 f"{name}.env_file", f"{path} does not exist: its variables are missing", is_obstacle=is_required
             )
     for variable, text in keys.get("environment", {}).items():
-        if (value := variables.look_up(variable, {}) if text is None else text) is not None:
+        # A variable that is listed without a value takes it from the shell or from .env.
+        value = variables.look_up(variable, {}) if text is None else text
+        if value is not None:
             environment[variable] = variables.hide(variable, value)
     return environment
 
 
 def _read_ports(name: str, keys: Keys, report: Report) -> Iterator[tuple[int, str]]:
+    """Yield (container's port, host's port) for each published TCP port, and report all other entries."""
     for entry in keys.get("ports", ()):
         text = entry
         if isinstance(entry, Mapping):
             text = f"{entry.get('published', '')}:{entry['target']}/{entry.get('protocol', 'tcp')}"
         if match := re.fullmatch(r"(?:.*?(\d*):)?(\d+)(/tcp)?", text):
-            yield int(match[2]), match[1] or match[2]
+            host_port, container_port = match[1], match[2]
+            yield int(container_port), host_port or container_port
         else:
             report.add(f"{name}.ports ({text})", "the edge publishes only HTTP, and one port of each application")
 
@@ -225,16 +237,16 @@ def _read_ports(name: str, keys: Keys, report: Report) -> Iterator[tuple[int, st
 def _read_mounts(keys: Keys, document: Keys, variables: Variables) -> Iterator[Mount]:
     for entry in keys.get("volumes", ()):
         if isinstance(entry, str):
-            source, target, mode, *_ = (*entry.split(":"), "") if ":" in entry else ("", entry, "")
-            yield Mount("volumes", source, target.rstrip("/"), "ro" in mode.split(","))
+            # The short syntax is [SOURCE:]TARGET[:MODE].
+            fields = entry.split(":")
+            source, target = fields[:2] if len(fields) > 1 else ("", entry)
+            mode = fields[2] if len(fields) > 2 else ""
+            yield Mount("volumes", source, target.rstrip("/"), is_read_only="ro" in mode.split(","))
         else:
-            key, target = (
-                "tmpfs" if entry.get("type") == "tmpfs" else "volumes",
-                entry["target"].partition(":")[0].rstrip("/"),
-            )
-            yield Mount(
-                key, entry.get("source") or "", target, entry.get("read_only") == "true", entry.get("content")
-            )
+            key = "tmpfs" if entry.get("type") == "tmpfs" else "volumes"
+            target = entry["target"].partition(":")[0].rstrip("/")
+            is_read_only = entry.get("read_only") == "true"
+            yield Mount(key, entry.get("source") or "", target, is_read_only, entry.get("content"))
     for entry in _as_list(keys.get("tmpfs", [])):
         yield Mount("tmpfs", "", entry.partition(":")[0].rstrip("/"))
     for key, default_folder in (("secrets", "/run/secrets"), ("configs", "/")):
@@ -245,5 +257,6 @@ def _read_mounts(keys: Keys, document: Keys, variables: Variables) -> Iterator[M
             content = definition.get("content")
             if "environment" in definition:
                 variable = definition["environment"]
+                # «NAME» is the placeholder for a secret; see `variables.py`.
                 content = f"«{variable.upper()}»" if key == "secrets" else variables.look_up(variable, {})
             yield Mount(key, definition.get("file", ""), target, is_read_only=True, content=content)

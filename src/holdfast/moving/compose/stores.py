@@ -1,4 +1,4 @@
-"""Recognise the services that Holdfast's own layers replace: databases, caches and reverse proxies."""
+"""Recognise the Compose services that Holdfast's own layers replace: databases, caches and reverse proxies."""
 
 import re
 from collections.abc import Sequence
@@ -16,7 +16,7 @@ OTHER_DATABASE = re.compile(
     r"clickhouse(-server)?|mongo(db.*)?|mssql.*|cassandra|scylla|couchdb|cockroach|influxdb|neo4j|arangodb"
     r"|rethinkdb|surrealdb|firebird|oracle.*|(cp-)?kafka|redpanda"
 )
-# A value that selects a driver, and does not name a host or a database.
+# Values that select a database driver, as in DB_TYPE=postgres. They can look like the name of a host or a database.
 DRIVER = re.compile("postgres(ql)?|mysql|mariadb|redis")
 
 
@@ -24,8 +24,9 @@ DRIVER = re.compile("postgres(ql)?|mysql|mariadb|redis")
 class Engine:
     """One of Holdfast's engines, and how to recognise the services that it replaces.
 
-    ``programs`` matches their images, and ``variable_words`` the names of variables that describe a connection.
-    An image of another name is recognised by its ``data_folder``.
+    - ``programs``: a pattern for the image names of such services.
+    - ``variable_words``: a pattern for the words in the names of variables that describe a connection to them.
+    - ``data_folder``: a service that mounts this folder is recognised even if its image has another name.
     """
 
     name: str
@@ -38,30 +39,37 @@ class Engine:
 
 
 _POSTGRES = Engine(
-    "postgres",
-    "database",
-    "PostgreSQL 17",
-    "5432",
-    r"postgres(ql)?(-\d+)?|postgis|pgvector|pgvecto-rs|timescaledb(-ha)?|paradedb|pgautoupgrade",
-    "DB|DATABASE|DATASOURCE|SQL|PG|POSTGRES",
-    "/var/lib/postgresql",
+    name="postgres",
+    kind="database",
+    title="PostgreSQL 17",
+    port="5432",
+    programs=r"postgres(ql)?(-\d+)?|postgis|pgvector|pgvecto-rs|timescaledb(-ha)?|paradedb|pgautoupgrade",
+    variable_words="DB|DATABASE|DATASOURCE|SQL|PG|POSTGRES",
+    data_folder="/var/lib/postgresql",
 )
 _MARIADB = Engine(
-    "galera",
-    "database",
-    "MariaDB 11.8",
-    "3306",
-    "mariadb|mysql(-server)?|percona(-server)?",
-    "DB|DATABASE|DATASOURCE|SQL",
-    "/var/lib/mysql",
+    name="galera",
+    kind="database",
+    title="MariaDB 11.8",
+    port="3306",
+    programs="mariadb|mysql(-server)?|percona(-server)?",
+    variable_words="DB|DATABASE|DATASOURCE|SQL",
+    data_folder="/var/lib/mysql",
 )
-_VALKEY = Engine("valkey", "cache", "Valkey", "6379", "redis|valkey|keydb|dragonfly|redict", "REDIS|VALKEY|CACHE")
-# The extensions that an image brings, by a word in its name.
-_EXTENSIONS = {"postgis": "postgis", r"pgvector\b": "vector", "timescale": "timescaledb"}
+_VALKEY = Engine(
+    name="valkey",
+    kind="cache",
+    title="Valkey",
+    port="6379",
+    programs="redis|valkey|keydb|dragonfly|redict",
+    variable_words="REDIS|VALKEY|CACHE",
+)
+# The PostgreSQL extensions that an image includes, judging by its name.
+_EXTENSIONS_BY_IMAGE_PATTERN = {"postgis": "postgis", r"pgvector\b": "vector", "timescale": "timescaledb"}
 _MISSING_EXTENSION = re.compile("vectorchord|vchord|pgvecto-rs|pgvectors|paradedb|citus|pgroonga|supabase")
 # The end of the name of a variable that holds an address.
 HOST_WORDS = "HOST_?NAME|HOSTS?|SERVERS?|ADDR(ESS)?|ENDPOINT|UR[LI]|NODES|DSN|(?<=DB_)(MYSQL|POSTGRES)"
-# The variable names that stand for each part of a login, without their prefix.
+# For each part of a login (the connection settings), a pattern for the end of the variable names that hold it.
 LOGIN_PARTS = {
     "PORT": "PORT(_NUMBER)?",
     "USER": "USER(_?NAME|_?ID| ID)?|UID",
@@ -84,13 +92,14 @@ class Store:
         return tuple(LOGIN_PARTS) if self.engine.kind == "database" else ("PORT", "PASSWORD")
 
     def reference(self, part: str) -> str:
-        """Return the reference to a part of the login, such as @@DB_HOST@@."""
+        """Return the cluster file's placeholder for a part of the login, such as @@DB_HOST@@."""
         return f"@@{'DB' if self.engine.kind == 'database' else self.layer.upper()}_{part}@@"
 
     def has_value(self, part: str, text: str) -> bool:
         """Return whether the Compose file configures the service with ``text`` as a part of its login."""
         pattern = re.compile(f"(.*_)?({LOGIN_PARTS[part]})(_FILE)?")
         values = [value for name, value in self.service.environment.items() if pattern.fullmatch(name)]
+        # Redis takes its password as an argument of its command.
         defaults = {"PORT": [self.engine.port], "USER": ["root", "postgres"], "PASSWORD": self.service.command}
         return bool(text) and text in (*values, *defaults.get(part, ()))
 
@@ -99,7 +108,7 @@ def find_stores(services: Sequence[Service]) -> list[Store]:
     """Return the services that one of Holdfast's engines replaces."""
     stores: list[Store] = []
     for service in services:
-        # A service that waits for another one with its image is a client, such as a backup script.
+        # A service that depends on another service with the same image is a client, such as a backup script.
         is_client = any(service.depends_on(other) and other.program == service.program for other in services)
         if (engine := _find_engine(service)) and not is_client:
             number = sum(store.engine.kind == engine.kind for store in stores) + 1
@@ -128,13 +137,15 @@ def store_options(store: Store, client_count: int, report: Report) -> dict[str, 
         reason = "its initdb scripts do not run. Each application gets one database, and no superuser's rights"
         report.add(f"{service.name}.volumes", reason)
     if engine is _VALKEY and not any("allkeys-" in word for word in service.command):
-        # As in Redis by default. The cache may hold a queue of jobs.
+        # Keep the default of Redis, which evicts no keys, because the cache may hold a queue of jobs.
         options["eviction"] = "noeviction"
     if engine is _MARIADB and not service.program.startswith("mariadb"):
         report.add(f"{service.name}.image", "MariaDB is not MySQL: check that the application supports it")
     if engine is _MARIADB and client_count > 1:
         options["mutual_trust"] = True
-    if extensions := [name for word, name in _EXTENSIONS.items() if re.search(word, service.image)]:
+    if extensions := [
+        name for pattern, name in _EXTENSIONS_BY_IMAGE_PATTERN.items() if re.search(pattern, service.image)
+    ]:
         options["extensions"] = extensions
     if missing := dict.fromkeys(_MISSING_EXTENSION.findall(service.image)):
         reason = f"Debian's PostgreSQL lacks this image's extensions ({', '.join(missing)})"

@@ -1,4 +1,8 @@
-"""Connect the translated services into the layers of a cluster file."""
+"""Translate a Compose project into the layers of a cluster file, and connect those layers to each other.
+
+A *store* is a database or a cache. A *mark*, such as «DB_PASSWORD», stands in for a secret during the translation. A
+*reference*, such as @@DB_HOST@@, is a placeholder in the cluster file that Holdfast fills in on the servers.
+"""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -24,13 +28,20 @@ from holdfast.moving.compose.report import Report
 from holdfast.moving.compose.roles import Application, find_applications
 from holdfast.moving.compose.services import read_services
 from holdfast.moving.compose.stores import Store, find_stores, store_options
-from holdfast.moving.compose.variables import COOLIFY_ADDRESS, FOREIGN_SECRET, MARK, PENDING_DOMAIN, Variables
+from holdfast.moving.compose.variables import (
+    COOLIFY_ADDRESS,
+    PENDING_DOMAIN,
+    SECRET_MARK,
+    THIRD_PARTY_SECRET,
+    Variables,
+)
 
 EXAMPLE_DOMAIN = "app.example.org"
-# Names that other layers have, or whose references (@@DB_HOST@@) mean something else.
+_MAX_LAYER_NAME_LENGTH = 20
+# Names that an application's layer cannot have. For example, a layer "db" would clash with the reference @@DB_HOST@@.
 _TAKEN_NAME = re.compile(r"(database|cache)\d*|db|rollback")
 _OWN_ADDRESS = re.compile(r"(?i)(.*(APP|BASE|EXTERNAL|PUBLIC|ROOT|SITE)_?)?URL|(\w+_)?(?<!MAIL_)(?<!SMTP_)DOMAIN")
-# Coolify's secrets of a length or an alphabet that Holdfast does not generate.
+# Secrets in templates for the hosting platform Coolify, whose length or alphabet Holdfast cannot generate.
 _SPECIAL_FORMAT = re.compile("SERVICE_(HEX|REALBASE64|(PASSWORD|BASE64)_(64|128))_.*")
 
 
@@ -59,6 +70,7 @@ def translate(files: Sequence[Path], cluster_folder: Path, domain: str, shell: M
     _name_layers(apps)
     for app in public:
         app.domain = _choose_domain(app, public[0], domain)
+    # A store that no application names is given to the first public one.
     clients = {store: [app for app in apps if app.uses(store.service)] or public[:1] for store in stores}
     layers = {}
     for app in apps:
@@ -72,7 +84,7 @@ def translate(files: Sequence[Path], cluster_folder: Path, domain: str, shell: M
         layers[app.layer] = options | {"environment": environment}
     _report_sharing(apps, clients, report)
     secret_commands = list(_resolve_secrets(layers, project))
-    # Options at their defaults are left out. These two are true by default.
+    # Leave out empty and false options, except `database_tls` and `cache_tls`, whose default is true.
     layers = {
         name: {key: value for key, value in options.items() if value or key.endswith("_tls")}
         for name, options in layers.items()
@@ -82,26 +94,31 @@ def translate(files: Sequence[Path], cluster_folder: Path, domain: str, shell: M
 
 
 def _name_layers(apps: Sequence[Application]) -> None:
-    # A layer that is named after a kind or an engine must be one.
+    # The names of kinds and engines are reserved for layers of that kind or engine.
     taken_names = {name for component in registry().values() for name in (component.name, component.kind)}
     taken_names.remove("app")
     for number, app in enumerate(apps, 1):
-        name = slugify(app.main.name)[:20].rstrip("-") or "app"
+        name = slugify(app.main.name)[:_MAX_LAYER_NAME_LENGTH].rstrip("-") or "app"
         app.layer = f"{name}-{number}" if name in taken_names or _TAKEN_NAME.fullmatch(name) else name
         taken_names.add(app.layer)
 
 
 def _choose_domain(app: Application, first_app: Application, domain: str) -> str:
-    """Return ``domain`` for the first application and a subdomain for the others, or else the Compose file's own."""
+    """Return ``domain`` for the first application, and a subdomain of it for each other one.
+
+    If ``domain`` is "", use the domain that the Compose file gives the application, or else `EXAMPLE_DOMAIN`.
+    """
     labels = app.main.keys.get("labels", {})
-    text = f"{labels} Host(`{app.main.environment.get('VIRTUAL_HOST', '').partition(',')[0]}`)"
+    virtual_host = app.main.environment.get("VIRTUAL_HOST", "").partition(",")[0]
+    # Write nginx-proxy's VIRTUAL_HOST like a rule in Traefik's labels, so that one search finds either.
+    text = f"{labels} Host(`{virtual_host}`)"
     if not domain and (match := re.search(r"Host\(`([a-z0-9-]+(\.[a-z0-9-]+)+)`", text)):
         return match[1]
     return ("" if app is first_app else f"{app.layer}.") + (domain or EXAMPLE_DOMAIN)
 
 
 def _choose_stores(app: Application, own_stores: Sequence[Store], stores: Sequence[Store], report: Report) -> Options:
-    """Return the options that select an application's database and cache. Compose's services have no TLS."""
+    """Return the options that select an application's database and cache, without TLS as in Compose."""
     options: Options = {}
     for kind in ("database", "cache"):
         names = [store.layer for store in own_stores if store.engine.kind == kind]
@@ -131,9 +148,10 @@ def _translate_environment(
         elif target is not app:
             changes |= point_to_service(main, environment | changes, target.main, target.layer, report)
     settings = {}
-    for name in [
+    file_variables = [
         name for name in changes if name.endswith("_FILE") or environment.get(name, "").startswith("/run/secrets/")
-    ]:
+    ]
+    for name in file_variables:
         # The program reads this value from a file, so the reference goes there.
         path = environment[name] or f"/run/secrets/{name.lower()}"
         environment[name] = path
@@ -147,15 +165,17 @@ def _translate_environment(
                 "left out: a name may have only letters, digits, _ and dots",
                 is_obstacle=True,
             )
-        # An empty variable with this name only asks Coolify for a domain.
+        # Drop a variable such as SERVICE_URL_APP if it has no value: it only asks Coolify for a domain.
         elif not (COOLIFY_ADDRESS.fullmatch(name) and main.keys.get("environment", {}).get(name) is None):
             value = project.variables.hide_known(text)
-            translated[name] = f"«{name.upper()}_VALUE»" if has_secret(MARK.sub("@@X@@", value)) else value
+            # If the value still contains a password, as a URL may, the whole value is treated as a secret.
+            has_plain_secret = has_secret(SECRET_MARK.sub("@@X@@", value))
+            translated[name] = f"«{name.upper()}_VALUE»" if has_plain_secret else value
     return translated, settings
 
 
 def _fill_in_domains(text: str, apps: Sequence[Application]) -> str:
-    """Replace each of Coolify's addresses with the domain of the application that declares it."""
+    """Replace each provisional address (see `PENDING_DOMAIN`) with the domain of the application that declares it."""
 
     def find_domain(match: re.Match[str]) -> str:
         pattern = re.compile(rf"(?i)SERVICE_(URL|FQDN)_{match[1]}(_\d+)?")
@@ -175,7 +195,7 @@ def _fill_in_texts(options: Options, apps: Sequence[Application], stores: Sequen
         section[key] = _fill_in_domains(section[key], apps)
     for path in project.files.keys() & options["settings"].values():
         text = _fill_in_domains(project.files[path], apps)
-        for store, match in product(stores, MARK.finditer(text)):
+        for store, match in product(stores, SECRET_MARK.finditer(text)):
             if store.has_value("PASSWORD", match[0]):
                 text = text.replace(match[0], store.reference("PASSWORD"))
         project.files[path] = text
@@ -222,7 +242,7 @@ def _report_addresses_in_files(app: Application, settings: Mapping[str, str], pr
 
 
 def _report_sharing(apps: Sequence[Application], clients: Mapping[Store, list[Application]], report: Report) -> None:
-    """Report the data that Compose's services share, and layers cannot."""
+    """Report the stores and volumes that several Compose services share, because layers cannot share them."""
     for store, users in clients.items():
         if len(users) > 1:
             names = " and ".join(app.main.name for app in users)
@@ -246,16 +266,16 @@ def _resolve_secrets(layers: Mapping[str, Options], project: Project) -> Iterato
         environment, options["secrets"] = options["environment"], []
         for label in marks[layer]:
             mark = f"«{label}»"
-            holders = [name for name, text in environment.items() if text == mark]
-            name = holders[0].upper() if holders else label
+            variable_names = [name for name, text in environment.items() if text == mark]
+            name = variable_names[0].upper() if variable_names else label
             environment |= {key: text.replace(mark, f"@@{name}@@") for key, text in environment.items()}
             for path in project.files.keys() & options["settings"].values():
                 project.files[path] = project.files[path].replace(mark, f"@@{name}@@")
-            sharers = [other for other in layers if other != layer and label in marks[other]]
+            sharing_layers = [other for other in layers if other != layer and label in marks[other]]
             command = f"holdfast secret set {name} --app {layer}"
-            if sharers:
-                yield f"{command}    # the same value as for {', '.join(sharers)}"
-            elif label.endswith("_VALUE") or FOREIGN_SECRET.fullmatch(label) or _SPECIAL_FORMAT.fullmatch(label):
+            if sharing_layers:
+                yield f"{command}    # the same value as for {', '.join(sharing_layers)}"
+            elif label.endswith("_VALUE") or THIRD_PARTY_SECRET.fullmatch(label) or _SPECIAL_FORMAT.fullmatch(label):
                 yield f"{command}    # as {label.removesuffix('_VALUE')} in Compose"
             else:
                 environment.pop(name, None)
@@ -271,4 +291,4 @@ def _find_marks(options: Options, project: Project) -> list[str]:
         *options["environment"].values(),
         *(project.files.get(path, "") for path in options["settings"].values()),
     )
-    return list(dict.fromkeys(label for text in texts for label in MARK.findall(text)))
+    return list(dict.fromkeys(label for text in texts for label in SECRET_MARK.findall(text)))

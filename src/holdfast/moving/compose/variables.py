@@ -1,6 +1,7 @@
 """Compose's variables: ``.env`` files and interpolation.
 
-Passwords are replaced with marks such as «DB_PASSWORD» while they are read, so that no later step can copy one.
+Passwords are replaced with *marks* such as «DB_PASSWORD» while they are read, so that no later step can copy a
+password into the cluster file.
 """
 
 import re
@@ -8,16 +9,16 @@ from collections.abc import Mapping
 
 from holdfast.design.plain_secrets import is_secret
 
-MARK = re.compile(r"«(\w+)»")
+SECRET_MARK = re.compile(r"«(\w+)»")
 # Secrets that another party issues, so that a random value is useless.
-FOREIGN_SECRET = re.compile(
+THIRD_PARTY_SECRET = re.compile(
     r"(?i)(?!SERVICE_).*(SMTP|MAIL|AWS|S3|AZURE|GOOGLE|GITHUB|SLACK|STRIPE|SENTRY|TWILIO|OPENAI|OAUTH|OIDC|LDAP"
     r"|LICEN[CS]E|CLIENT_?SECRET|API_?(KEY|TOKEN)|ACCESS_?KEY|PRIVATE_?KEY).*"
 )
-# Coolify's templates get their public addresses and generated logins from variables with these names.
+# The hosting platform Coolify passes public addresses and generated logins to its templates in these variables.
 COOLIFY_ADDRESS = re.compile(r"SERVICE_(?P<form>URL|FQDN)_(?P<name>[\w-]+?)(_(?P<port>\d+))?")
 _COOLIFY_LOGIN = re.compile(r"SERVICE_(?:(?P<user>(LOWERCASE)?USER)|PASSWORD\w*?|(REAL)?BASE64|HEX)_(?P<name>\w+)")
-# The domain below which Coolify's addresses lie until the real domains are known.
+# Coolify's addresses are set to subdomains of this provisional domain until the real domains are known.
 PENDING_DOMAIN = "pending.invalid"
 
 _NAME = r"[A-Za-z_]\w*"
@@ -37,22 +38,24 @@ class Variables:
     def __init__(self, values: Mapping[str, str]) -> None:
         self.values = dict(values)
         self.unset_names: set[str] = set()
-        self._marks: dict[str, str] = {}
+        self._marks_by_secret: dict[str, str] = {}
 
     def hide(self, name: str, value: str) -> str:
         """Return a variable's value, or a mark if it is a secret. Equal secrets get the same mark."""
-        is_password = is_secret(name, "any") or _SECRET_NAME.fullmatch(name) or _LONG_SECRET.match(f"{name}={value}")
+        has_secret_name = is_secret(name, "any value") or _SECRET_NAME.fullmatch(name)
+        is_password = has_secret_name or _LONG_SECRET.match(f"{name}={value}")
         if not is_password or _HARMLESS_VALUE.fullmatch(value):
             return value
         label = re.sub(r"\W", "_", name.upper())
-        if f"«{label}»" in self._marks.values():
-            label += f"_{len(self._marks)}"
-        return self._marks.setdefault(value, f"«{label}»")
+        if f"«{label}»" in self._marks_by_secret.values():
+            label += f"_{len(self._marks_by_secret)}"
+        return self._marks_by_secret.setdefault(value, f"«{label}»")
 
     def hide_known(self, text: str) -> str:
         """Replace the known secrets in ``text`` with their marks, except short words that may mean something else."""
-        for value, mark in self._marks.items():
-            if len(value) >= 8 and not re.fullmatch("[a-z_-]{,15}", value):
+        for value, mark in self._marks_by_secret.items():
+            may_be_ordinary_word = len(value) < 8 or re.fullmatch("[a-z_-]{,15}", value)
+            if not may_be_ordinary_word:
                 text = text.replace(value, mark)
         return text
 
@@ -61,17 +64,19 @@ class Variables:
         if (value := self.values.get(name, defaults.get(name))) is not None:
             return self.hide(name, value)
         if address := COOLIFY_ADDRESS.fullmatch(name):
-            return f"{'https://' if address['form'] == 'URL' else ''}{address['name'].lower()}.{PENDING_DOMAIN}"
+            scheme = "https://" if address["form"] == "URL" else ""
+            return f"{scheme}{address['name'].lower()}.{PENDING_DOMAIN}"
         if login := _COOLIFY_LOGIN.fullmatch(name):
             return f"{login['name'].lower()}_user" if login["user"] else f"«{name}»"
         return None
 
     def interpolate(self, text: str, defaults: Mapping[str, str]) -> str:
-        """Expand ``$NAME`` and ``${NAME:-default}`` in all their forms. ``defaults`` holds further variables."""
+        """Expand ``$NAME`` and ``${NAME:-default}`` in all their forms. ``defaults`` holds fallback values."""
 
         def expand(match: re.Match[str]) -> str:
             name, operator, argument = match[1] or match[2], match[3] or "", match[4]
             if not name:
+                # $$ is an escaped dollar sign.
                 return "$"
             value = self.look_up(name, defaults)
             is_set = bool(value) if operator.startswith(":") else value is not None
@@ -81,14 +86,13 @@ class Variables:
                 return value or ""
             if operator.endswith("-"):
                 return self.hide(name, self.interpolate(argument, defaults))
-            # A missing password or key is generated, unless it is probably optional.
-            is_needed = operator or re.search("PASS|SECRET|SALT|ENCRYPTION", name)
-            if (
-                is_needed
-                and not FOREIGN_SECRET.fullmatch(name)
-                and MARK.fullmatch(mark := self.hide(name, f"unset {name}"))
-            ):
-                return mark
+            # A missing secret gets a mark, so that Holdfast generates it, but only if it seems to be required.
+            is_required = operator.endswith("?") or re.search("PASS|SECRET|SALT|ENCRYPTION", name)
+            if is_required and not THIRD_PARTY_SECRET.fullmatch(name):
+                # The dummy value contains the name, so that each missing secret gets a mark of its own.
+                mark = self.hide(name, f"unset {name}")
+                if SECRET_MARK.fullmatch(mark):
+                    return mark
             self.unset_names.add(name)
             return ""
 
@@ -98,8 +102,9 @@ class Variables:
         """Return the variables of an ``.env`` file. Text in single quotes is not interpolated."""
         values: dict[str, str] = {}
         for name, single_quoted, double_quoted, unquoted in _ASSIGNMENT.findall(text):
-            value = (
-                double_quoted.replace("\\n", "\n").replace('\\"', '"') or re.sub(r"(^|\s)#.*", "", unquoted).strip()
-            )
+            if double_quoted:
+                value = double_quoted.replace("\\n", "\n").replace('\\"', '"')
+            else:
+                value = re.sub(r"(^|\s)#.*", "", unquoted).strip()
             values[name] = self.hide(name, single_quoted or self.interpolate(value, values))
         return values

@@ -1,1 +1,1 @@
-"""Work out from a project's files how it runs on a cluster. None of its code is executed."""
+"""Inspect a project's files to decide how to run it on a cluster. None of the project's code is executed."""

@@ -1,4 +1,7 @@
-"""Run a Django project under gunicorn, with a settings module that extends its own."""
+"""Plan how to run a Django project under gunicorn.
+
+The plan adds an *overlay*: a settings module that imports the project's settings and adapts them to the cluster.
+"""
 
 import posixpath
 import re
@@ -13,7 +16,8 @@ from holdfast.moving.project.folder import Plan, Project
 from holdfast.moving.project.stores import add_cache, add_database, find_database, has_cache_client
 from holdfast.moving.project.variables import connect_variables, fill_variables, find_variables
 
-OVERLAY = "holdfast_settings"
+OVERLAY_MODULE = "holdfast_settings"
+# The files that may list a project's dependencies, in order of preference.
 _MANIFESTS = (
     r"requirements[/_.-]prod\w*\.txt",
     r"requirements\.txt",
@@ -21,10 +25,10 @@ _MANIFESTS = (
     "Pipfile",
     r"requirements/(base|common)\.txt",
 )
-_BASE = r"(base|common)\.py"
+_BASE_SETTINGS_FILE = r"(base|common)\.py"
 _SETTINGS_MODULE = re.compile(r"""DJANGO_SETTINGS_MODULE['"]\]?\s*[,=]\s*['"]([\w.]+)['"]""")
-# A read without a default, which raises an error if the variable is not set.
-_REQUIRED_READ = re.compile(
+# Code that reads an environment variable without a default, and so raises an error if the variable is not set.
+_REQUIRED_VARIABLE_READ = re.compile(
     r"""(?:environ\[|\b(?:env|config)(?:\.\w+)?\()\s*['"]([A-Z][A-Z0-9_]+)['"]\s*(?:\]|\)|,\s*cast=[\w()]+\s*\))"""
 )
 # The first versions that can be installed and imported on Debian's Python 3.13.
@@ -44,8 +48,8 @@ _OLDEST_VERSIONS = {
     "six": "1.16",
     "urllib3": "1.26.5",
 }
-# `pip freeze` lists these on some computers, but they cannot be installed on the servers.
-_FOREIGN_PACKAGES = {"backports-zoneinfo": "python_version<'3.9'", "pywin32": "os_name=='nt'"}
+# `pip freeze` lists these on some computers, but the servers cannot install them. The markers make pip skip them.
+_PLATFORM_SPECIFIC_PACKAGES = {"backports-zoneinfo": "python_version<'3.9'", "pywin32": "os_name=='nt'"}
 # Packages that pip compiles, with the Debian packages that they need for the build and at run time.
 _COMPILED_PACKAGES = {
     "psycopg2": (("libpq-dev",), ("libpq5",)),
@@ -59,7 +63,9 @@ _COMPILED_PACKAGES = {
 def plan_django(project: Project, plan: Plan) -> bool:
     """Fill in the plan if the project has a manage.py; return whether it has. Raises KnownError."""
     scripts = [name for name in project.find(r"([\w.-]+/){0,2}manage\.py") if "django" in project.read(name).lower()]
-    if not scripts or [name.count("/") for name in scripts[1:2]] == [scripts[0].count("/")]:
+    depths = [name.count("/") for name in scripts]
+    # If several scripts are equally near the top, the folder holds several projects.
+    if not scripts or depths.count(min(depths)) > 1:
         return False
     root = scripts[0].removesuffix("manage.py")
     if root and not project.find(r"(?i)readme.*|\.gitignore|requirements.*|pyproject\.toml|Pipfile"):
@@ -77,7 +83,7 @@ def plan_django(project: Project, plan: Plan) -> bool:
         add_cache(plan)
         _plan_workers(project, plan, root)
     _plan_variables(project, plan, settings)
-    has_uploads = bool(re.search(r"\bMEDIA_ROOT\b", settings)) or "FileField(" in _read_models(project)
+    has_uploads = bool(re.search(r"\bMEDIA_ROOT\b", settings)) or _has_file_fields(project)
     if has_uploads:
         folder = re.search(r"""(?m)^MEDIA_ROOT\b.*['"]([\w-]+)/?['"]""", settings)
         plan.share_folder(project, "media", root + (folder[1] if folder else "media"))
@@ -88,11 +94,11 @@ def plan_django(project: Project, plan: Plan) -> bool:
     if is_spatial:
         plan.layers["database"]["extensions"] = ["postgis"]
         plan.app.setdefault("packages", []).append("gdal-bin")
-    plan.new_files[f"{root}{OVERLAY}.py"] = render(
+    plan.new_files[f"{root}{OVERLAY_MODULE}.py"] = render(
         __package__,
         "django-settings.j2",
         module=module,
-        overlay=OVERLAY,
+        overlay=OVERLAY_MODULE,
         is_mysql=database is MYSQL,
         is_spatial=is_spatial,
         has_pymysql="pymysql" in requirements and "mysqlclient" not in requirements,
@@ -105,7 +111,7 @@ def plan_django(project: Project, plan: Plan) -> bool:
     )
     replaced_database = " instead of SQLite" if "sqlite" in settings else ""
     plan.assumed.append(
-        f"The site runs with {root}{OVERLAY}.py, which extends your settings: {database}{replaced_database}, "
+        f"The site runs with {root}{OVERLAY_MODULE}.py, which extends your settings: {database}{replaced_database}, "
         "DEBUG off, a generated SECRET_KEY, static files from WhiteNoise, and the health path /healthz."
     )
     _report_missing_migrations(project, plan)
@@ -113,7 +119,7 @@ def plan_django(project: Project, plan: Plan) -> bool:
 
 
 def _find_settings(project: Project, root: str, wsgi_file: str) -> tuple[str, str]:
-    """Return the name of the settings module for production, and its text with that of the modules it extends."""
+    """Return the name of the production settings module, and the combined source of it and its base modules."""
     match = _SETTINGS_MODULE.search(project.read(wsgi_file) + project.read(f"{root}manage.py"))
     modules = [match[1]] if match else []
     modules += [_module_name(name, root) for name in project.find(rf"{re.escape(root)}\w+/settings(/__init__)?\.py")]
@@ -123,7 +129,11 @@ def _find_settings(project: Project, root: str, wsgi_file: str) -> tuple[str, st
     package = re.escape(posixpath.dirname(path) if project.read(f"{path}.py") else path)
     production_files = project.find(rf"{package}/(settings_)?prod(uction)?(_settings)?\.py")
     # A package with an empty __init__.py holds only variants of the settings.
-    base_files = [] if project.read(f"{path}/__init__.py").strip() else project.find(rf"{re.escape(path)}/{_BASE}")
+    base_files = (
+        []
+        if project.read(f"{path}/__init__.py").strip()
+        else project.find(rf"{re.escape(path)}/{_BASE_SETTINGS_FILE}")
+    )
     own_file = next(iter(production_files or base_files), f"{path}.py")
     text = project.read(own_file) + "\n" + project.read_all(rf"{package}/(__init__|base|common|settings)\.py")
     return _module_name(own_file, root), re.sub(r"(?m)^\s*#.*", "", text)
@@ -147,15 +157,17 @@ def _find_requirements(project: Project, root: str) -> tuple[str, dict[str, str]
     return "", {}
 
 
-def _is_held_below(line: str, version: str) -> bool:
+def _is_pinned_below(line: str, version: str) -> bool:
     """Return whether a requirement allows only versions older than ``version``."""
     if not (match := re.match(r"[^;]*?(==|~=|<=?) *(\d+(?:\.\d+)*)(\.\*)?", line)):
         return False
-    limit, wanted = (tuple(map(int, text.split("."))) for text in (match[2], version))
-    if match[1] == "~=" or match[3]:
-        prefix = limit if match[3] else limit[:-1]
+    operator, pinned_version, wildcard = match.groups()
+    limit, wanted = (tuple(map(int, text.split("."))) for text in (pinned_version, version))
+    if operator == "~=" or wildcard:
+        # Both ==1.2.* and ~=1.2.3 allow any version that begins with 1.2.
+        prefix = limit if wildcard else limit[:-1]
         return prefix < wanted[: len(prefix)]
-    return limit < wanted or (match[1] == "<" and limit == wanted)
+    return limit < wanted or (operator == "<" and limit == wanted)
 
 
 def _plan_requirements(plan: Plan, manifest: str, requirements: Mapping[str, str], database: Database) -> None:
@@ -164,10 +176,10 @@ def _plan_requirements(plan: Plan, manifest: str, requirements: Mapping[str, str
     if not find_database(requirements):
         additions.append("psycopg2-binary")
     django_line = requirements.get("django", "")
-    if _is_held_below(django_line, "4.1"):
+    if _is_pinned_below(django_line, "4.1"):
         # These bring back the modules cgi and distutils, which Python has dropped.
         additions += ["legacy-cgi", "setuptools<81"]
-    if _is_held_below(django_line, "3.1"):
+    if _is_pinned_below(django_line, "3.1"):
         plan.obstacles.append(
             f"{django_line} does not run on the servers' Python 3.13. Update Django, or write a Dockerfile with an "
             "older Python and run holdfast init --kind dockerfile."
@@ -177,22 +189,27 @@ def _plan_requirements(plan: Plan, manifest: str, requirements: Mapping[str, str
         plan.assumed.append(f"These are installed too: {', '.join(additions)}.")
     if upgrades:
         plan.assumed.append(f"The servers have Python 3.13, so these replace your pins: {', '.join(upgrades)}.")
-    markers = [f"{name}; {marker}" for name, marker in _FOREIGN_PACKAGES.items() if name in requirements]
+    markers = [f"{name}; {marker}" for name, marker in _PLATFORM_SPECIFIC_PACKAGES.items() if name in requirements]
     plan.app["requirements"] = list(filter(None, (manifest, *additions, *upgrades, *markers)))
     compiled = [packages for name, packages in _COMPILED_PACKAGES.items() if name in requirements]
-    # A project with outdated pins may have others for which no wheel exists.
+    # A project with several outdated pins may also pin packages that have no wheel and must be compiled.
     tools = ["build-essential", "python3-dev"] if compiled or len(upgrades) > 1 else []
-    tools += ["git"] if any("git+" in line for line in requirements.values()) else []
-    plan.app["build_packages"] = sorted({*tools, *(name for packages, _ in compiled for name in packages)})
-    libraries = [name for _, runtime_packages in compiled for name in runtime_packages]
+    if any("git+" in line for line in requirements.values()):
+        tools.append("git")
+    plan.app["build_packages"] = sorted(
+        {*tools, *(name for build_packages, _ in compiled for name in build_packages)}
+    )
+    libraries = {name for _, runtime_packages in compiled for name in runtime_packages}
     # Without its binary package, psycopg loads the system's client library.
-    has_binary = "psycopg-binary" in requirements or "binary" in requirements.get("psycopg", "binary")
-    plan.app["packages"] = sorted({*libraries, *(() if has_binary or database is MYSQL else ("libpq5",))})
+    has_binary = "psycopg-binary" in requirements or "binary" in requirements.get("psycopg", "")
+    if "psycopg" in requirements and not has_binary and database is not MYSQL:
+        libraries.add("libpq5")
+    plan.app["packages"] = sorted(libraries)
 
 
 def _list_upgrades(requirements: Mapping[str, str]) -> Iterator[str]:
     for name, version in _OLDEST_VERSIONS.items():
-        if _is_held_below(requirements.get(name, ""), version):
+        if _is_pinned_below(requirements.get(name, ""), version):
             extras = re.match(r"[\w.-]+(\[.*?\])", requirements[name])
             yield f"{name}{extras[1] if extras else ''}>={version}"
 
@@ -214,7 +231,7 @@ def _plan_commands(project: Project, plan: Plan, root: str, wsgi_file: str, sett
         plan.app["build"].append(f"{manage} compress --force")
     plan.app["before_release"] = f"{manage} migrate --noinput"
     if "package.json" in project.names and "build" not in project.read_json("package.json").get("scripts", {}):
-        # It lists only development tools, but would install Node on the servers.
+        # Without a build script, package.json lists only development tools. Exclude it, or Node would be installed.
         plan.exclude.append("/package.json")
     if "ASGI_APPLICATION" in settings and "channels" in settings:
         plan.to_do.append("gunicorn serves no WebSockets. For those of Channels, make `command` start daphne.")
@@ -246,12 +263,12 @@ def _plan_workers(project: Project, plan: Plan, root: str) -> None:
 
 
 def _plan_variables(project: Project, plan: Plan, settings: str) -> None:
-    plan.environment |= {"DJANGO_SETTINGS_MODULE": OVERLAY, "DJANGO_ALLOWED_HOSTS": ",".join(plan.addresses)}
+    plan.environment |= {"DJANGO_SETTINGS_MODULE": OVERLAY_MODULE, "DJANGO_ALLOWED_HOSTS": ",".join(plan.addresses)}
     plan.secrets.append("SECRET_KEY")
     other_names = connect_variables(plan, find_variables(settings))
-    # Settings often derive others from DEBUG, so the overlay alone would switch it off too late.
+    # Set DEBUG in the environment, too: the project's settings often derive values from it before the overlay runs.
     required_names = {name for name in other_names if name in ("DEBUG", "DJANGO_DEBUG")}
-    for name in other_names.intersection(_REQUIRED_READ.findall(settings)):
+    for name in other_names.intersection(_REQUIRED_VARIABLE_READ.findall(settings)):
         # The settings may test for the variable first, or declare a default in django-environ's scheme.
         if not re.search(rf"""['"]{name}['"] in |(get|getenv)\(['"]{name}['"]|\b{name}=\(""", settings):
             required_names.add(name)
@@ -259,16 +276,22 @@ def _plan_variables(project: Project, plan: Plan, settings: str) -> None:
 
 
 def _list_placeholders(plan: Plan) -> dict[str, str]:
-    """Return values for the variables that a build does not get, so that it can import the project's settings."""
-    values = {"DATABASE_URL": "sqlite://", "DB_PORT": "0", "CACHE_URL": "redis://", "CACHE_PORT": "0"}
-    sources = {name: name for name in ("DATABASE_URL", "DB_HOST", "DB_PORT", "DB_NAME", "DB_USER", "DB_PASSWORD")}
-    sources |= {name: name for name in (*plan.secrets, *(("CACHE_URL",) if "cache" in plan.layers else ()))}
-    sources |= {name: text.strip("@") for name, text in plan.environment.items() if text.startswith("@@")}
-    return {name: values.get(source, "unused") for name, source in sources.items()}
+    """Return dummy values for the variables that are unset during a build, so that the settings can be imported."""
+    dummy_values = {"DATABASE_URL": "sqlite://", "DB_PORT": "0", "CACHE_URL": "redis://", "CACHE_PORT": "0"}
+    names = ["DATABASE_URL", "DB_HOST", "DB_PORT", "DB_NAME", "DB_USER", "DB_PASSWORD", *plan.secrets]
+    if "cache" in plan.layers:
+        names.append("CACHE_URL")
+    placeholders = {name: dummy_values.get(name, "unused") for name in names}
+    for name, text in plan.environment.items():
+        # A value such as @@DB_PORT@@ refers to one of the cluster's variables.
+        if text.startswith("@@"):
+            placeholders[name] = dummy_values.get(text.strip("@"), "unused")
+    return placeholders
 
 
-def _read_models(project: Project) -> str:
-    return project.read_all(r"(.*/)?models(/\w+)?\.py").replace("ImageField(", "FileField(")
+def _has_file_fields(project: Project) -> bool:
+    models = project.read_all(r"(.*/)?models(/\w+)?\.py")
+    return "FileField(" in models or "ImageField(" in models
 
 
 def _report_missing_migrations(project: Project, plan: Plan) -> None:

@@ -1,13 +1,13 @@
-"""Run the image that a project's Dockerfile builds."""
+"""Plan how to run the image that a project's Dockerfile builds."""
 
 import re
 
-from holdfast.moving.project.folder import SHARED_FILE_MS, Plan, Project
+from holdfast.moving.project.folder import SHARED_FILE_WRITE_MS, Plan, Project
 from holdfast.moving.project.stores import add_stores
 from holdfast.moving.project.variables import connect_variables, find_variables, read_examples
 
 _MANIFESTS = r"requirements.*\.txt|pyproject\.toml|Pipfile|package\.json|go\.mod|Gemfile|Cargo\.toml|pom\.xml"
-_CODE = r".*\.([cm]?[jt]s|go|php|py|rb|rs)|config/.*\.yml"
+_SOURCE_FILES = r".*\.([cm]?[jt]s|go|php|py|rb|rs)|config/.*\.yml"
 # Base images that listen on a port without the Dockerfile saying so.
 _WEB_SERVER_IMAGE = re.compile(r"(?i)FROM \S*(nginx|httpd|apache|caddy)(?!-unprivileged)")
 
@@ -17,15 +17,18 @@ def plan_dockerfile(project: Project, plan: Plan) -> bool:
     name = next((name for name in ("Containerfile", "Dockerfile") if name in project.names), "")
     if not name:
         return False
+    # Remove comments, and join continued lines.
     text = re.sub(r"(?m)^\s*#.*\n|\\\r?\n", " ", project.read(name))
     last_stage = re.split(r"(?im)^\s*(?=FROM )", text)[-1]
     plan.found.append(f"A {name}. One of the servers builds it, so it must reach the registry of the base image.")
     plan.app["image"] = name
     _plan_port(plan, text, last_stage)
     _plan_health(plan, last_stage)
-    installed_text = " ".join(re.findall(r"pip3? install.*", text))
-    add_stores(plan, set(re.findall(r"[\w-]+", f"{project.read_all(_MANIFESTS)} {installed_text}".lower())))
-    connect_variables(plan, find_variables(project.read_all(_CODE)) | set(read_examples(project)))
+    pip_commands = " ".join(re.findall(r"pip3? install.*", text))
+    # Any word in these texts may be the name of a dependency.
+    dependencies = set(re.findall(r"[\w-]+", f"{project.read_all(_MANIFESTS)} {pip_commands}".lower()))
+    add_stores(plan, dependencies)
+    connect_variables(plan, find_variables(project.read_all(_SOURCE_FILES)) | set(read_examples(project)))
     if "database" in plan.layers:
         plan.assumed.append("The image migrates its database when it starts. If not, add `before_release: COMMAND`.")
     paths = re.findall(r"/[\w./-]*\w", " ".join(re.findall(r"(?im)^\s*VOLUME (.*)", last_stage)))
@@ -33,7 +36,7 @@ def plan_dockerfile(project: Project, plan: Plan) -> bool:
         plan.app |= {"volumes": dict.fromkeys(paths, "shared"), "single": "database" not in plan.layers}
         plan.found.append(
             f"The volumes {', '.join(paths)}. All servers share them, which is slow for many small files: writing "
-            f"one takes about {SHARED_FILE_MS} ms."
+            f"one takes about {SHARED_FILE_WRITE_MS} ms."
         )
     if plan.app.get("single"):
         plan.assumed.append("The image keeps its data in files, so only one server at a time may run it.")
@@ -44,6 +47,7 @@ def _plan_port(plan: Plan, text: str, last_stage: str) -> None:
     assignments = " ".join(re.findall(r"(?im)^\s*(?:ARG|ENV) .*", text))
     defaults = dict(re.findall(r"""\b(\w+)[= ]["']?(\d+)\b""", assignments))
     exposed = re.search(r"(?im)^\s*EXPOSE +\$?\{?(\w+)", last_stage)
+    # EXPOSE may name a variable, whose value is then set by ARG or ENV.
     port = str(defaults.get(exposed[1], exposed[1])) if exposed else ""
     if not port and (option := re.search(r"""(?im)^\s*CMD .*(?:0\.0\.0\.0:|--port[=", ]+)(\d+)""", last_stage)):
         port = option[1]

@@ -1,4 +1,4 @@
-"""A read-only view of a project's folder, and the plan that is made from it."""
+"""A read-only view of a project's folder, and the plan for running the project on a cluster."""
 
 import json
 import os
@@ -14,13 +14,13 @@ from holdfast.model.errors import KnownError
 from holdfast.model.tree import is_excluded
 from holdfast.moving.compose.layer import Options
 
-# No release gets these files: they hold a developer's passwords and data.
+# These files are excluded from every release, because they hold a developer's passwords and data.
 PRIVATE_PATTERNS = (".env*", "*.sqlite", "*.sqlite3*")
-# What these folders contain says nothing about how the project itself runs.
-_FOREIGN_CODE = re.compile(r"(.*/)?(vendor|tests?|__tests__|e2e|docs?|examples?|dist|build|\.[^/]+)/")
+# Folders with third-party code, tests, documentation or build output. They do not show how the project runs.
+_IRRELEVANT_FOLDER = re.compile(r"(.*/)?(vendor|tests?|__tests__|e2e|docs?|examples?|dist|build|\.[^/]+)/")
 _SQLITE_HEADER = "SQLite format 3\0"
 # GlusterFS needs this long to write a small file (docs/measured.md).
-SHARED_FILE_MS = 13
+SHARED_FILE_WRITE_MS = 13
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class Project:
 
     def find(self, pattern: str) -> list[str]:
         """Return the project's own files whose whole path matches a regular expression."""
-        return [name for name in self.names if re.fullmatch(pattern, name) and not _FOREIGN_CODE.match(name)]
+        return [name for name in self.names if re.fullmatch(pattern, name) and not _IRRELEVANT_FOLDER.match(name)]
 
     def read_all(self, pattern: str) -> str:
         """Return the joined texts of the files that `find` returns."""
@@ -65,7 +65,7 @@ class Project:
         return sum(name.startswith(f"{folder}/") and "/." not in name for name in self.names)
 
     def list_databases(self) -> list[str]:
-        """Return the SQLite databases that are named like one."""
+        """Return the SQLite databases among the files that end in .db, .sqlite or .sqlite3."""
         candidates = self.find(r".*\.(db|sqlite3?)")
         return [name for name in candidates if self.read(name).startswith(_SQLITE_HEADER)]
 
@@ -88,7 +88,7 @@ def read_project(folder: Path) -> Project:
         for path in [Path(parent, name) for name in (*folder_names, *file_names)]:
             name = path.relative_to(folder).as_posix()
             is_ignored = path.name in IGNORED_NAMES
-            if not is_ignored and _is_local(path, folder):
+            if not is_ignored and _is_machine_specific(path, folder):
                 local_paths.append(name)
                 is_ignored = True
             if is_ignored and path.name in folder_names:
@@ -100,7 +100,8 @@ def read_project(folder: Path) -> Project:
     return Project(folder, tuple(sorted(names, key=lambda name: (name.count("/"), name))), tuple(sorted(local_paths)))
 
 
-def _is_local(path: Path, folder: Path) -> bool:
+def _is_machine_specific(path: Path, folder: Path) -> bool:
+    """Return whether a path is a virtual environment, or a link that is absolute or leads out of ``folder``."""
     if os.path.islink(path):  # noqa: PTH114 (Path.is_symlink raises PermissionError)
         target = path.readlink()
         return target.is_absolute() or not Path(os.path.normpath(path.parent / target)).is_relative_to(folder)
@@ -115,7 +116,7 @@ class Plan:
     - ``app``: the options of the application's layer, without ``environment``, ``secrets`` and ``exclude``.
     - ``layers``: the options of the other layers that it needs, by name.
     - ``new_files``: the texts of the files that adapt the project, by relative path.
-    - ``found``, ``assumed``, ``to_do``: sentences for the user. No value from a .env file belongs in them.
+    - ``found``, ``assumed``, ``to_do``: sentences for the user. They must not quote values from a .env file.
     - ``obstacles``: what will not work until the user changes the project, each with its remedy.
     """
 
@@ -144,7 +145,7 @@ class Plan:
         self.exclude.append(anchor_pattern(local_folder))
         self.found.append(
             f"Uploads in {local_folder}/. All servers share them. That is slow for many small files: writing one "
-            f"takes about {SHARED_FILE_MS} ms."
+            f"takes about {SHARED_FILE_WRITE_MS} ms."
         )
         if count := project.count_files(local_folder):
             self.to_do.append(

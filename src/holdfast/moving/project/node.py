@@ -1,4 +1,4 @@
-"""Run a Node project with its own scripts."""
+"""Plan how to build and run a Node project, based on the scripts in its package.json."""
 
 import re
 from collections.abc import Collection, Iterator, Mapping
@@ -12,9 +12,9 @@ from holdfast.moving.project.stores import add_stores, select_stores
 from holdfast.moving.project.variables import connect_variables, fill_variables, find_variables, read_examples
 
 HEALTH_SCRIPT = "holdfast-health.cjs"
-_CODE = r"(?!public/|static/).*\.([cm]?[jt]sx?|prisma)"
+_SOURCE_FILES = r"(?!public/|static/).*\.([cm]?[jt]sx?|prisma)"
 _MAIN_FILES = ("server.js", "app.js", "index.js", "src/server.js", "src/app.js", "src/index.js")
-# The production servers of frameworks, by the dependency that shows which one is used.
+# The arguments for node that start each framework's production server, by the framework's package name.
 _SERVERS = {
     "next": "node_modules/next/dist/bin/next start",
     "nuxt": ".output/server/index.mjs",
@@ -40,43 +40,45 @@ _FIXED_PORT = re.compile(r"(?i)(?:\.listen\(\s*|\bport\s*=\s*)(\d{4,5})\b")
 
 
 def plan_node(project: Project, plan: Plan) -> bool:
-    """Fill in the plan if the project has a package.json with a server; return whether it has. Raises KnownError."""
+    """Fill in the plan if the project is a Node server; return whether it is. Raises KnownError."""
     package = project.read_json("package.json")
-    scripts, dependencies = _read_table(package, "scripts"), set(_read_table(package, "dependencies"))
-    all_dependencies = dependencies | set(_read_table(package, "devDependencies"))
+    scripts, dependencies = _read_section(package, "scripts"), set(_read_section(package, "dependencies"))
+    all_dependencies = dependencies | set(_read_section(package, "devDependencies"))
     if not package or not (command := _find_command(project, package, all_dependencies)):
         return False
-    code = project.read_all(_CODE)
+    code = project.read_all(_SOURCE_FILES)
     plan.found.append(f"Node, started with `{command}`.")
     plan.environment["NODE_ENV"] = "production"
-    add_stores(plan, dependencies | set(re.findall(r'datasource \w+ \{\s*provider\s*= "(\w+)"', code)))
+    prisma_providers = set(re.findall(r'datasource \w+ \{\s*provider\s*= "(\w+)"', code))
+    add_stores(plan, dependencies | prisma_providers)
     _plan_start(plan, command, code)
     migration = _find_migration(project, scripts, all_dependencies) if "database" in plan.layers else ""
     plan.app["before_release"] = migration
     _plan_build(project, plan, package)
     if "database" in plan.layers and not migration:
         plan.assumed.append("The application creates its tables itself. If not, add `before_release: COMMAND`.")
-    names, examples = find_variables(code), read_examples(project)
-    select_stores(plan, names | set(examples))
-    other_names = connect_variables(plan, names | set(examples))
-    fill_variables(plan, project, other_names & examples.keys())
+    example_names = set(read_examples(project))
+    variable_names = find_variables(code) | example_names
+    select_stores(plan, variable_names)
+    other_names = connect_variables(plan, variable_names)
+    fill_variables(plan, project, other_names & example_names)
     if "next" in dependencies:
         _plan_next_build(plan)
-    _report_limits(project, plan, dependencies, names | set(examples))
+    _report_limits(project, plan, dependencies, variable_names)
     if "database" in plan.layers and dependencies & {"pg", "pg-promise"}:
-        # Many programs leave the port to this driver, whose default is not the cluster's.
+        # Many programs give the pg driver no port. It then reads PGPORT, or uses 5432, which is wrong in a cluster.
         connect_variables(plan, ("PGPORT",))
     return True
 
 
-def _read_table(package: Mapping[str, Any], key: str) -> dict[str, str]:
-    table = package.get(key)
-    return {name: str(value) for name, value in table.items()} if isinstance(table, dict) else {}
+def _read_section(package: Mapping[str, Any], key: str) -> dict[str, str]:
+    section = package.get(key)
+    return {name: str(value) for name, value in section.items()} if isinstance(section, dict) else {}
 
 
 def _find_command(project: Project, package: Mapping[str, Any], dependencies: Collection[str]) -> str:
     """Return the command that starts the server, or "". It avoids npm, which does not pass SIGTERM on to a script."""
-    scripts = _read_table(package, "scripts")
+    scripts = _read_section(package, "scripts")
     name = next((name for name in ("start:prod", "start") if name in scripts), "")
     if match := _NODE_SCRIPT.fullmatch(scripts.get(name, "")):
         return f"node {match[1]}"
@@ -117,7 +119,7 @@ def _find_migration(project: Project, scripts: Mapping[str, str], dependencies: 
 
 
 def list_build_commands(project: Project, package: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the commands that install all of a project's Node packages with its own tool, and run its build."""
+    """Yield the commands that install a project's Node packages with its package manager, and run its build."""
     if "pnpm-lock.yaml" in project.names:
         version = re.match(r"pnpm@(\d+)", str(package.get("packageManager")))
         yield f"npx --yes pnpm@{version[1] if version else 9} install --prod=false"
@@ -128,20 +130,22 @@ def list_build_commands(project: Project, package: Mapping[str, Any]) -> Iterato
         yield "npm install --include=dev --no-fund"
     if project.find(r".*\.prisma"):
         yield "npx prisma generate"
-    scripts = _read_table(package, "scripts")
+    scripts = _read_section(package, "scripts")
     if name := next((name for name in ("build", "production", "prod") if name in scripts), ""):
         yield f"npm run {name}"
 
 
 def _plan_build(project: Project, plan: Plan, package: Mapping[str, Any]) -> None:
-    """Write out the build.
+    """Set explicit build commands in place of Holdfast's default installation of dependencies.
 
-    The usual installation sees only package.json, and fails on an outdated lock file or on scripts that need more.
+    The default installation sees only package.json. It fails on an outdated lock file, and on install scripts that
+    need other files of the project.
     """
     runs_npm = "npm run" in plan.app["command"] + plan.app["before_release"]
     commands = list(list_build_commands(project, package))
-    has_hooks = _read_table(package, "scripts").keys() & {"postinstall", "preinstall", "prepare"}
+    has_hooks = _read_section(package, "scripts").keys() & {"postinstall", "preinstall", "prepare"}
     if len(commands) == 1 and not (runs_npm or has_hooks or plan.app["before_release"]):
+        # Nothing but the installation runs, so the development dependencies are not needed.
         commands = [commands[0].replace("--include=dev", "--omit=dev")]
     plan.app |= {"install": False, "packages": ["npm" if runs_npm else "nodejs"], "build_packages": ["npm"]}
     if _NATIVE_PACKAGE.search(project.read("package.json") + project.read("package-lock.json")):
@@ -152,7 +156,7 @@ def _plan_build(project: Project, plan: Plan, package: Mapping[str, Any]) -> Non
 
 
 def _plan_next_build(plan: Plan) -> None:
-    """Give the build placeholders for the variables that it does not get: Next.js imports the server's code."""
+    """Set dummy values for secrets and URLs during the build, because Next.js imports the server's code then."""
     url_names = [name for name, text in plan.environment.items() if text.endswith("_URL@@")]
     url_names += ["DATABASE_URL"] if "database" in plan.layers else []
     assignments = [*(f"{name}=unused://build" for name in url_names), *(f"{name}=-" for name in plan.secrets)]
@@ -164,13 +168,15 @@ def _plan_next_build(plan: Plan) -> None:
 
 
 def _report_limits(project: Project, plan: Plan, dependencies: Collection[str], variables: Collection[str]) -> None:
-    start_script = _read_table(project.read_json("package.json"), "scripts").get("start", "")
+    start_script = _read_section(project.read_json("package.json"), "scripts").get("start", "")
     if "npm run start" in plan.app["command"] and _DEVELOPMENT_SERVER.search(start_script):
         plan.obstacles.append(
             f"The start script ({start_script}) is for development. Make `command` start the result of the build."
         )
     reads_database = any(name.startswith(("DB_", "DATABASE_URL")) for name in variables)
-    if "database" in plan.layers and not reads_database and "@@D" not in "".join(plan.environment.values()):
+    # "@@D" begins the placeholders for the database, such as @@DB_HOST@@ and @@DATABASE_URL@@.
+    has_database_placeholder = "@@D" in "".join(plan.environment.values())
+    if "database" in plan.layers and not reads_database and not has_database_placeholder:
         plan.obstacles.append("The code reads no variable for its database. Connect with process.env.DATABASE_URL.")
     if "express-session" in dependencies and not any(map(_SESSION_STORE.match, dependencies)):
         plan.obstacles.append(

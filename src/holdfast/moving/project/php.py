@@ -1,4 +1,4 @@
-"""Run a Laravel application or a WordPress site."""
+"""Plan how to run a Laravel application or a WordPress site."""
 
 import re
 from pathlib import Path
@@ -11,13 +11,14 @@ from holdfast.moving.project.node import list_build_commands
 from holdfast.moving.project.stores import add_cache, add_database, find_database
 from holdfast.moving.project.variables import connect_variables, read_examples
 
-# Laravel needs these folders to be writable, though it seldom uses them once its variables are set.
+# Laravel needs these folders to be writable, although the settings below make it seldom use them.
 _SCRATCH_FOLDERS = ("storage/framework/cache", "storage/logs")
 # The extensions that Debian packages separately, beyond those that every PHP site gets.
-_EXTENSIONS = ("apcu", "bz2", "gmp", "imagick", "ldap", "redis", "soap", "tidy")
-# With php+, a lock file may name an upper limit below the servers' PHP.
+_PHP_EXTENSIONS = ("apcu", "bz2", "gmp", "imagick", "ldap", "redis", "soap", "tidy")
+# "php+" makes Composer ignore upper limits on the PHP version, which the servers' PHP may exceed.
 _COMPOSER_INSTALL = "composer install --no-dev --no-interaction --optimize-autoloader --ignore-platform-req=php+"
 _WORDPRESS_EXAMPLE = Path(__file__).parents[2] / "demo-files/wordpress"
+# The folder for the generated WordPress files. The build copies them over the project's own files.
 _WORDPRESS_OVERLAY = "holdfast-wordpress"
 
 
@@ -43,6 +44,7 @@ def plan_laravel(project: Project, plan: Plan) -> bool:
 
 
 def _plan_laravel_database(project: Project, plan: Plan, migrations: str) -> None:
+    # Take DB_CONNECTION from .env, or else from the example file.
     settings = f"{project.read('.env')}\nDB_CONNECTION={read_examples(project).get('DB_CONNECTION', '')}"
     connection = re.findall(r"""(?m)^DB_CONNECTION=["']?(\w*)""", settings)[0]
     database = find_database([connection]) or DEFAULT_DATABASE
@@ -55,9 +57,12 @@ def _plan_laravel_database(project: Project, plan: Plan, migrations: str) -> Non
     if database is not MYSQL:
         return
     plan.app["database_tls"] = False
-    # Before version 11, whose skeleton has no Kernel.php, primary() adds the key after the table has been created.
-    key = r"->(id|\w*[iI]ncrements)\(" + ("" if "app/Http/Kernel.php" in project.names else r"|primary\(")
-    if any(not re.search(key, table) for table in migrations.split("Schema::create(")[1:]):
+    key_pattern = r"->(id|\w*[iI]ncrements)\("
+    # primary() counts only from Laravel 11 on. Older versions add that key after the table has been created.
+    is_laravel_11_or_later = "app/Http/Kernel.php" not in project.names
+    if is_laravel_11_or_later:
+        key_pattern += r"|primary\("
+    if any(not re.search(key_pattern, table) for table in migrations.split("Schema::create(")[1:]):
         plan.layers["database"]["parameters"] = {"innodb_force_primary_key": False}
         plan.to_do.append(
             "A migration creates a table without a primary key, which a cluster replicates slowly and less safely. "
@@ -87,9 +92,9 @@ def _plan_laravel_state(project: Project, plan: Plan, migrations: str) -> None:
 
 
 def _plan_laravel_build(project: Project, plan: Plan) -> None:
-    """Write out the build: assets may import from vendor/, and the usual installation runs Composer last."""
+    """Set explicit build commands that run Composer first, because assets may import from its folder vendor/."""
     required_text = project.read("composer.json") + ('"ext-redis"' if "cache" in plan.layers else "")
-    plan.app["packages"] = [f"php-{name}" for name in _EXTENSIONS if f'"ext-{name}"' in required_text]
+    plan.app["packages"] = [f"php-{name}" for name in _PHP_EXTENSIONS if f'"ext-{name}"' in required_text]
     commands = [f"mkdir -p bootstrap/cache storage/app/public {' '.join(_SCRATCH_FOLDERS)}", _COMPOSER_INSTALL]
     asset_commands = list(list_build_commands(project, project.read_json("package.json")))
     has_assets = asset_commands[-1].startswith("npm run")
@@ -117,15 +122,18 @@ def plan_wordpress(project: Project, plan: Plan) -> bool:
     plan.app["schedule"] = {"cron": {"command": "php wp-cron.php", "at": "*:0/5"}}
     plan.environment |= {"SITE_URL": plan.url, "ADMIN_EMAIL": "admin@example.org"}
     plan.secrets += ["ADMIN_PASSWORD", "SITE_SECRET"]
+    # wp-settings.php makes `written_folders` recognise WordPress, even if the project has only wp-content.
     for folder in written_folders((*project.names, "wp-settings.php")):
         plan.share_folder(project, folder)
-    # These two name the old database and the old cache server.
+    # wp-config.php and object-cache.php point to the old database and the old cache server.
     plan.exclude += ["/wp-config.php", "/wp-content/object-cache.php", "/*.sql", "/*.sql.gz"]
     prefix = wp_config.table_prefix(project.read("wp-config.php")) or "wp_"
-    for name in ("wp-config.php", "install.php", "wp-content/db.php"):
-        if name != "wp-content/db.php" or name not in project.names:
-            text = (_WORDPRESS_EXAMPLE / name).read_text(encoding="utf-8")
-            plan.new_files[f"{_WORDPRESS_OVERLAY}/{name}"] = text.replace("= 'wp_';", f"= '{prefix}';")
+    overlay_names = ["wp-config.php", "install.php"]
+    if "wp-content/db.php" not in project.names:
+        overlay_names.append("wp-content/db.php")
+    for name in overlay_names:
+        text = (_WORDPRESS_EXAMPLE / name).read_text(encoding="utf-8")
+        plan.new_files[f"{_WORDPRESS_OVERLAY}/{name}"] = text.replace("= 'wp_';", f"= '{prefix}';")
     plan.assumed.append(
         f"This is a new site, with the settings in {_WORDPRESS_OVERLAY}/. To move one that has content, use "
         "holdfast app move instead (docs/how-to/move-in.md)."

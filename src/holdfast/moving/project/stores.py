@@ -1,4 +1,4 @@
-"""Tell from a project's dependencies which database and cache it needs."""
+"""Infer from a project's dependencies which *stores* it needs: a database, a cache, or both."""
 
 import re
 from collections.abc import Collection
@@ -14,23 +14,23 @@ _DRIVERS = {
 _CACHE_CLIENT = re.compile(r"(io|django-|connect-)?redis|bull(mq)?")
 _UNSUPPORTED_DRIVER = re.compile(r"mongoose|mongodb|pymongo|djongo|mssql(-django)?|oracledb")
 _SQLITE_DRIVER = re.compile(r"(better-|go-)?sqlite3?")
-# Variables by which programs find a cache, and the part of its address that each one holds.
+# Maps patterns for the variables that programs commonly read to the cluster's variable with the same meaning.
 CACHE_VARIABLES = {
     r"REDIS_(URL|URI)|(CELERY_)?BROKER(_URL)?|CELERY_RESULT_BACKEND": "CACHE_URL",
     r"REDIS_HOST": "CACHE_HOST",
     r"REDIS_PORT": "CACHE_PORT",
     r"REDIS_PASS(WORD)?": "CACHE_PASSWORD",
 }
-_PREFIX = r"(POSTGRES(QL)?_|PG_?|MYSQL_?|DB_|DATABASE_|SQL_)(SERVICE_)?"
+_DATABASE_PREFIX = r"(POSTGRES(QL)?_|PG_?|MYSQL_?|DB_|DATABASE_|SQL_)(SERVICE_)?"
 DATABASE_VARIABLES = {
-    rf"{_PREFIX}(URL|URI|DSN|CONNECTION_STRING)|DIRECT_URL|SQLALCHEMY_DATABASE_URI": "DATABASE_URL",
-    rf"{_PREFIX}HOST(NAME)?": "DB_HOST",
-    rf"{_PREFIX}PORT": "DB_PORT",
-    rf"{_PREFIX}USER(NAME)?": "DB_USER",
-    rf"{_PREFIX}PASS(WORD)?": "DB_PASSWORD",
-    rf"{_PREFIX}(NAME|DB|DATABASE)": "DB_NAME",
+    rf"{_DATABASE_PREFIX}(URL|URI|DSN|CONNECTION_STRING)|DIRECT_URL|SQLALCHEMY_DATABASE_URI": "DATABASE_URL",
+    rf"{_DATABASE_PREFIX}HOST(NAME)?": "DB_HOST",
+    rf"{_DATABASE_PREFIX}PORT": "DB_PORT",
+    rf"{_DATABASE_PREFIX}USER(NAME)?": "DB_USER",
+    rf"{_DATABASE_PREFIX}PASS(WORD)?": "DB_PASSWORD",
+    rf"{_DATABASE_PREFIX}(NAME|DB|DATABASE)": "DB_NAME",
 }
-# Variables with which a Node project selects a database, and their values for the default one and for MySQL. The
+# Variables with which a Node project selects a database, and their values for PostgreSQL and for MySQL. The
 # first pattern is Knex's convention, and the second that of Sequelize and TypeORM.
 _DATABASE_SELECTORS = {
     r"(DB|DATABASE)_CLIENT": ("pg", "mysql2"),
@@ -40,7 +40,7 @@ _CACHE_SELECTOR = re.compile(r"REDIS_ENABLED|(USE|ENABLE)_REDIS")
 
 
 def find_database(dependencies: Collection[str]) -> Database | None:
-    """Return the database whose driver is among the dependencies; the default one if both have a driver there."""
+    """Return the database whose driver is among the dependencies. If there are several, PostgreSQL wins."""
     return next((database for database, driver in _DRIVERS.items() if any(map(driver.fullmatch, dependencies))), None)
 
 
@@ -82,7 +82,7 @@ def add_stores(plan: Plan, dependencies: Collection[str]) -> None:
 
 
 def select_stores(plan: Plan, variables: Collection[str]) -> None:
-    """Set the variables without which a Node project with several drivers would use SQLite, or no cache."""
+    """Set the variables that tell a Node project which database driver to use, and that enable its cache."""
     is_mysql = plan.layers.get("database", {}).get("engine") == MYSQL.engine
     for name in sorted(variables):
         for pattern, (default_value, mysql_value) in _DATABASE_SELECTORS.items():

@@ -8,7 +8,7 @@ from holdfast.design.plain_secrets import has_secret, is_secret
 from holdfast.moving.project.folder import Plan, Project
 from holdfast.moving.project.stores import CACHE_VARIABLES, DATABASE_VARIABLES
 
-_READ = re.compile(
+_VARIABLE_READ = re.compile(
     r"""(?:\benv\.|\b(?:environ|env|ENV|getenv|Getenv|LookupEnv|config)(?:\.\w+)?[(\[]\s*['"])([A-Z][A-Z0-9_]+)\b"""
 )
 _ASSIGNMENT = re.compile(r"""(?m)^(?:export +)?([A-Z][A-Z0-9_]*) *= *["']?([^\s"'#]*)""")
@@ -23,7 +23,7 @@ _NOT_COPIED = re.compile(r"HOST(NAME)?|PORT|\w+_ENV|DJANGO_SETTINGS_MODULE")
 
 def find_variables(code: str) -> set[str]:
     """Return the names of the environment variables that source code appears to read."""
-    return set(_READ.findall(code))
+    return set(_VARIABLE_READ.findall(code))
 
 
 def read_examples(project: Project) -> dict[str, str]:
@@ -32,17 +32,19 @@ def read_examples(project: Project) -> dict[str, str]:
 
 
 def connect_variables(plan: Plan, names: Iterable[str]) -> set[str]:
-    """Give a value to each variable that means the database, the cache, a key or the site's address.
+    """Give a value to each variable whose name refers to the database, the cache, a key or the site's address.
 
     Returns the names of the other variables.
     """
-    sources = DATABASE_VARIABLES if "database" in plan.layers else {}
-    sources = sources | (CACHE_VARIABLES if "cache" in plan.layers else {})
+    cluster_variables = DATABASE_VARIABLES if "database" in plan.layers else {}
+    cluster_variables = cluster_variables | (CACHE_VARIABLES if "cache" in plan.layers else {})
     other_names = set()
     for name in sorted(set(names) - {*plan.environment, *plan.secrets}):
-        source = next((source for pattern, source in sources.items() if re.fullmatch(pattern, name)), "")
-        if source and source != name:
-            plan.environment[name] = f"@@{source}@@"
+        matches = (target for pattern, target in cluster_variables.items() if re.fullmatch(pattern, name))
+        cluster_name = next(matches, "")
+        if cluster_name and cluster_name != name:
+            # Holdfast replaces @@NAME@@ with the value of the cluster's variable NAME.
+            plan.environment[name] = f"@@{cluster_name}@@"
         elif _OWN_SECRET.fullmatch(name):
             plan.secrets.append(name)
         elif _OWN_URL.fullmatch(name):
@@ -51,20 +53,22 @@ def connect_variables(plan: Plan, names: Iterable[str]) -> set[str]:
             plan.environment[name] = plan.addresses[0]
         elif name.endswith("ALLOWED_HOSTS"):
             plan.environment[name] = ",".join(plan.addresses)
-        elif not source and not _NOT_COPIED.fullmatch(name):
+        elif not cluster_name and not _NOT_COPIED.fullmatch(name):
             other_names.add(name)
     return other_names
 
 
 def fill_variables(plan: Plan, project: Project, required_names: Collection[str]) -> None:
-    """Set the variables without which the project may not start: to their examples if harmless, else to "".
+    """Set the variables that the project may need in order to start.
 
-    A secret gets a random value instead, because anybody could sign with an empty key.
+    Each gets its value from the example file if that is harmless, and otherwise "". A secret gets a random value
+    instead, because anybody could forge signatures made with an empty key.
     """
     examples, copied_names, unknown_names = read_examples(project), [], []
     for name in sorted(required_names):
         example = examples.get(name, "")
-        if is_for_development(name, "true"):
+        is_debug_switch = is_for_development(name, "true")
+        if is_debug_switch:
             plan.environment[name] = "False"
         elif is_secret(name, "any value"):
             plan.secrets.append(name)
@@ -84,7 +88,7 @@ def fill_variables(plan: Plan, project: Project, required_names: Collection[str]
 
 
 def report_local_data(plan: Plan, project: Project) -> None:
-    """Name the variables and databases that the project has on this computer, but will not have on the cluster."""
+    """Report the variables and databases that the project has on this computer, but will not have on the cluster."""
     assignments = _ASSIGNMENT.findall(project.read_all(r"(.*/)?\.env(\.local|\.production)?"))
     local_names = {name for name, value in assignments if value}
     cluster_patterns = "|".join((*DATABASE_VARIABLES, *CACHE_VARIABLES, _NOT_COPIED.pattern, r"\w*DEBUG"))

@@ -1,6 +1,11 @@
-"""run guard|serve|remove|reopen: the program of a live import on the old server.
+"""The program that runs on the old server while its site is imported live into a cluster.
 
-- ``guard``: see `old_site.py`.
+The state of the import is the *record*. The import ends with a *cutover*, which *fences* the old site (closes it to
+writes) and is then committed; see `model/cutover.py`.
+
+Usage: run guard|serve|remove|reopen
+
+- ``guard``: closes and reopens the site as the record requires; see `old_site.py`.
 - ``serve``: answers requests of the cluster's hosts and of the operator. Each is a line of JSON that names a method
   of `Session` and its arguments, and gets a line with the ``result`` or an ``error``.
 - ``remove``: aborts the import unless it is committed, and undoes all changes. After a commit the site stays closed.
@@ -26,14 +31,14 @@ from holdfast.moving.service.old_site import (
     OldSite,
     OldSiteError,
     guard,
-    pause_for,
     read_boot_id,
     run_command,
+    sleep_before_polling,
     write_file,
 )
 
-# A file can change twice within one tick of the file system's clock, and then looks unchanged. A file that had
-# changed this shortly before a listing is therefore reported once more.
+# A file can change twice within one tick of the file system's clock, and then looks unchanged. A file that changed
+# less than this long before a listing is therefore reported again by the next listing.
 CLOCK_TICK_NS = 50_000_000
 ABORT_TIMEOUT_S = 120.0
 UNIT_TEXT = """[Unit]
@@ -53,7 +58,7 @@ WantedBy=multi-user.target
 
 
 class Session:
-    """The requests of one connection."""
+    """Handles the requests of one connection. Each public method is one kind of request."""
 
     def __init__(self, site: OldSite) -> None:
         self._site = site
@@ -75,11 +80,11 @@ class Session:
         _run("sync", "--file-system", str(unit), str(self._site.folder))
 
     def change(self, description: str, apply: list[Any], undo: list[Any]) -> None:
-        """Make a `SourceChange`."""
+        """Run the ``apply`` commands of a `SourceChange`, and store its ``undo`` commands."""
         self._site.make_change(description, apply, undo)
 
     def start(self) -> Record:
-        """Let the cluster begin to follow."""
+        """End the preparation, so that the cluster begins to replicate the site's data."""
         return self._site.update(
             lambda record: record.enter(cutover.FOLLOWING) if record.state == cutover.PREPARING else record
         )
@@ -91,20 +96,24 @@ class Session:
             record = self._site.read_record()
             if json.loads(json.dumps(asdict(record))) != known or time.monotonic() >= deadline_s:
                 return record
-            pause_for(record)
+            sleep_before_polling(record)
 
     def begin(self, jobs: list[str], edges: list[str], pause_limit_s: float) -> Record:
-        """Begin a cutover, provided that the guard runs."""
+        """Make sure that the guard is running, and begin a cutover."""
         _run("systemctl", "start", _unit_file(self._site).name)
         arguments = (tuple(jobs), tuple(edges), pause_limit_s, read_boot_id(), time.monotonic())
         return self._site.update(lambda record: cutover.begin_attempt(record, *arguments))
 
     def proceed(self, may_pause: bool = True) -> Record:
-        """See `cutover.proceed`."""
+        """Keep the verification going, or begin to pause requests if it is complete; see `cutover.proceed`."""
         return self._site.update(lambda record: cutover.proceed(record, may_pause, time.monotonic()))
 
     def vote(self, voter: str, attempt: int, state: str, failure: str = "", fence: object = None) -> Record:
-        """Count a vote. The database's vote for its verification brings the ``fence``."""
+        """Record that ``voter`` has finished its work for a state, or has failed; see `cutover.vote`.
+
+        When the database job has verified its copy, it also sends ``fence``: the commands that close and reopen the
+        old database.
+        """
 
         def count_vote(record: Record) -> Record:
             if fence and (record.attempt, record.state) == (attempt, cutover.VERIFYING):
@@ -120,7 +129,7 @@ class Session:
         while record.state not in (cutover.ABORTED, cutover.COMMITTED):
             if time.monotonic() > deadline_s:
                 raise OldSiteError(f"the old site has not reopened: see journalctl -u {unit.name} there")
-            pause_for(record)
+            sleep_before_polling(record)
             # An import that was interrupted while it was being set up has no guard.
             is_idle = record.state in (cutover.PREPARING, cutover.FOLLOWING)
             record = self._site.guard_once() if is_idle else self._site.read_record()
@@ -152,7 +161,7 @@ class Session:
         started_at_ns, listing = time.time_ns(), list_folder(folder)
         recent_ns = self._listed_at_ns - CLOCK_TICK_NS
         updated = {
-            name: entry[:2]
+            name: (entry.size_bytes, entry.modified_s)
             for name, entry in listing.items()
             if entry != self._listing.get(name) or entry.changed_ns > recent_ns
         }
@@ -161,7 +170,7 @@ class Session:
         return {"updated": updated, "deleted": deleted}
 
     def list_late_files(self) -> list[str]:
-        """Return the files that were written in spite of the fence, as root can do."""
+        """Return the files that were written after the site was closed. Root can still write to closed folders."""
         fenced_at_ns = self._site.load("fenced_at")
         return [
             f"{folder}/{name}"
@@ -171,7 +180,7 @@ class Session:
         ]
 
     def digest(self, folder: str, names: list[str]) -> dict[str, str]:
-        """See `compute_digests`."""
+        """Return the digests of the named files in a folder; see `compute_digests`."""
         return compute_digests(folder, names)
 
 

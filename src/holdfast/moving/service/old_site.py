@@ -1,7 +1,8 @@
-"""Everything that a live import does to the old server: it keeps the record, and closes and reopens the site.
+"""The actions of a live import on the old server: store the import's state, and close and reopen the old site.
 
-Only the *guard*, a systemd unit, closes and reopens. It needs nobody's help, so the site reopens at the deadline even
-if the cluster and the operator are gone, or the server has been restarted.
+The state is called the *record*; see `model/cutover.py`. To *close* or *fence* the site is to stop all writes to its
+database and upload folders. Only the *guard*, a systemd unit, closes and reopens the site. The guard works on its
+own, so the site reopens at the deadline even if the cluster and the operator are gone, or the server has rebooted.
 
 The old server may have Python 3.8, so this module uses nothing newer. For the same reason it cannot use
 `host/files.py` and `host/commands.py`.
@@ -27,7 +28,7 @@ from typing import Any
 from holdfast.model import cutover
 from holdfast.model.cutover import Record
 
-# How long uploads that are being written get to end, once their folder is closed.
+# How long to wait for uploads in progress to finish after their folder has been closed.
 WRITERS_TIMEOUT_S = 2.0
 # How often the record is read during a cutover, and at other times.
 BUSY_INTERVAL_S, IDLE_INTERVAL_S = 0.02, 0.25
@@ -41,8 +42,11 @@ class OldSite:
     """The files of one live import in ``folder``.
 
     - ``record.json``: the `Record`.
-    - ``setup.json``: the ``database``, the upload ``folders``, the ``sources`` from which they are read, a command
-      to ``check`` that those are up to date, and the ``key`` line in the ``keys_file`` of the user ``uid``.
+    - ``setup.json``: the settings of the import.
+      - ``database`` and ``folders``: the database and the upload folders to close.
+      - ``sources``: the folders from which uploads are read; local copies if ``folders`` are on a shared file system.
+      - ``check``: a command that fails while those local copies are out of date.
+      - ``key``, ``keys_file`` and ``uid``: the cluster's SSH key, the authorized_keys file, and that file's owner.
     - ``undo.json``: pairs of a change's description and the commands that undo it.
     - ``fence.json``: the commands that ``close`` and ``reopen`` the database.
     - ``closed.json``: the owner and mode that each closed upload folder had.
@@ -64,7 +68,7 @@ class OldSite:
         write_file(self.folder / f"{name}.json", json.dumps(data).encode())
 
     def read_record(self) -> Record:
-        """Return the record. It is read under the lock, so that nobody acts on one that is not yet on the disk."""
+        """Return the record. It is read under the lock, so that a change is seen only once it is on disk."""
         with self.locked():
             return self._load_record()
 
@@ -107,7 +111,7 @@ class OldSite:
         """Stop all writes to the upload folders and to the database. Raises OldSiteError, OSError."""
         setup = self.load("setup")
         folders = setup["folders"]
-        # After an interruption the folders may already be closed, so the first modes that were stored stay.
+        # After an interruption the folders may already be closed, so do not overwrite their stored modes.
         if self.load("closed") is None:
             statuses = {folder: Path(folder).stat() for folder in folders}
             self.store("closed", {path: (status.st_uid, status.st_mode) for path, status in statuses.items()})
@@ -123,11 +127,11 @@ class OldSite:
         self.store("fenced_at", time.time_ns())
 
     def reopen(self) -> None:
-        """Undo `close`, however far it has come. Raises OldSiteError, OSError."""
+        """Undo `close`, even if it was only partly done. Raises OldSiteError, OSError."""
         for command in self.load("fence", {}).get("reopen", ()):
             run_command(command)
         for folder, (owner, mode) in (self.load("closed") or {}).items():
-            # A folder that could not be closed would fail here too, and keep the site paused.
+            # Skip unchanged folders. If closing one failed, resetting it would fail too and keep the site paused.
             status = Path(folder).stat()
             if (status.st_uid, status.st_mode) != (owner, mode):
                 _set_access(folder, owner, stat.S_IMODE(mode))
@@ -145,7 +149,8 @@ class OldSite:
         """Undo all changes, the last one first. Raises OldSiteError."""
         changes = self.load("undo", [])
         while changes:
-            for command in changes.pop()[1]:
+            _, undo_commands = changes.pop()
+            for command in undo_commands:
                 run_command(command)
             self.store("undo", changes)
 
@@ -182,10 +187,10 @@ class OldSite:
 def guard(site: OldSite) -> None:
     """Run `OldSite.guard_once` forever. After an error, systemd starts the guard again."""
     while True:
-        pause_for(site.guard_once())
+        sleep_before_polling(site.guard_once())
 
 
-def pause_for(record: Record) -> None:
+def sleep_before_polling(record: Record) -> None:
     """Sleep until the record should be read again."""
     is_busy = record.state in (cutover.VERIFYING, *cutover.PAUSED_STATES)
     time.sleep(BUSY_INTERVAL_S if is_busy else IDLE_INTERVAL_S)
@@ -220,9 +225,9 @@ def run_command(command: dict[str, Any]) -> str:
 def write_file(path: Path, data: bytes, new_owner: int = -1) -> None:
     """Replace a file atomically and durably. It keeps its owner and mode; a new file is private to ``new_owner``."""
     path = path.resolve()
-    draft = path.with_name(f".{path.name}.holdfast")
-    draft.unlink(missing_ok=True)
-    with os.fdopen(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+    temporary_path = path.with_name(f".{path.name}.holdfast")
+    temporary_path.unlink(missing_ok=True)
+    with os.fdopen(os.open(temporary_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
         if path.exists():
             status = path.stat()
             os.fchown(file.fileno(), status.st_uid, status.st_gid)
@@ -232,7 +237,7 @@ def write_file(path: Path, data: bytes, new_owner: int = -1) -> None:
         file.write(data)
         file.flush()
         os.fsync(file.fileno())
-    draft.replace(path)
+    temporary_path.replace(path)
     with _open_folder(str(path.parent)) as descriptor:
         os.fsync(descriptor)
 
@@ -263,7 +268,7 @@ def _wait_for_writers(folders: list[str]) -> None:
 
 
 def _run_until_success(command: dict[str, Any]) -> None:
-    """Repeat a check that fails while the last writes are settling. Raises OldSiteError."""
+    """Repeat a check that fails until the last writes have been replicated. Raises OldSiteError."""
     deadline_s = time.monotonic() + WRITERS_TIMEOUT_S
     while time.monotonic() < deadline_s:
         with suppress(OldSiteError):
@@ -281,7 +286,7 @@ def _find_writer(prefixes: tuple[str, ...]) -> str:
         for link in links:
             with suppress(OSError):
                 path = os.readlink(link)  # noqa: PTH115 (Path.readlink needs Python 3.9)
-                # The link's own mode shows how the file was opened.
+                # The link's own mode shows how the file was opened. A deleted file has no hard links, and is ignored.
                 if path.startswith(prefixes) and link.lstat().st_mode & stat.S_IWUSR and link.stat().st_nlink:
                     return f"process {process.name} keeps {path} open for writing"
     return ""

@@ -1,4 +1,6 @@
-"""publish INCOMING: the last step of a file import. It runs in the application's folder, and moves files into it.
+"""The last step of a file import: move the received files into the application's folder.
+
+Usage: publish INCOMING, with the application's folder as the current folder.
 
 Standard input is JSON: ``sent`` maps the path of each file in the folder INCOMING to its destination in the current
 folder, and ``unwanted`` lists the entries of the current folder that are deleted afterwards. For a volume,
@@ -61,7 +63,7 @@ def find_moves(source: Path, target: Path) -> Iterator[tuple[Path, Path]]:
 
 
 def inherit_owner(source: Path, destination: Path) -> None:
-    """As root, give a tree to the owner of the entry that it replaces, or else of the directory that it goes into."""
+    """As root, chown ``source`` recursively to the owner of ``destination``, or of its parent if it is missing."""
     if os.geteuid() == 0:
         owner = (destination if os.path.lexists(destination) else destination.parent).lstat()
         for path in (source, *(source.rglob("*") if is_directory(source) else ())):
@@ -121,10 +123,11 @@ def main(incoming: Path) -> None:
     prune(incoming, request["sent"])
     flush()
     with ThreadPoolExecutor(THREADS) as pool:
-        moves = [
-            pool.submit(move, source, Path(request["sent"].get(str(path), path)))
-            for source, path in find_moves(incoming, Path())
-        ]
+        moves = []
+        for source, relative_path in find_moves(incoming, Path()):
+            # A directory that is moved whole is not listed in "sent", and keeps its path.
+            destination = Path(request["sent"].get(str(relative_path), relative_path))
+            moves.append(pool.submit(move, source, destination))
         for future in moves:
             future.result()
         flush()

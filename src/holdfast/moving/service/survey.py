@@ -1,6 +1,8 @@
-"""survey FOLDERS: print the `ServerFacts` of an old server as JSON, without changing anything.
+"""Print facts about the server from which a site is imported, as the JSON of `ServerFacts`. Nothing is changed.
 
-FOLDERS is a JSON object whose values are paths. This also runs with a Python that is too old for the import.
+Usage: survey FOLDERS, where FOLDERS is a JSON object that maps names to paths.
+
+This program must run even on a Python version that is too old for the import, so that it can report that version.
 """
 
 from __future__ import annotations
@@ -43,9 +45,10 @@ def _read_status(path: str) -> os.stat_result | None:
 
 
 def read_sshd_settings() -> dict[str, str]:
-    """Return the SSH server's settings in lower case; none if they cannot be read."""
+    """Return the SSH server's settings in lower case; {} if they cannot be read."""
     lines = _read_output("sh", "-c", 'PATH="$PATH:/usr/sbin" sshd -T').splitlines()
-    return dict(line.partition(" ")[::2] for line in map(str.lower, lines))
+    settings = (line.lower().partition(" ") for line in lines)
+    return {name: value for name, _, value in settings}
 
 
 def _read_output(*argv: str) -> str:
@@ -53,7 +56,7 @@ def _read_output(*argv: str) -> str:
 
 
 def find_closed_sites() -> dict[str, list[str]]:
-    """Return the database and the folders that each earlier cutover has closed, by the folder of its record."""
+    """Return the database and folders that each completed import has closed, by that import's state folder."""
     closed_sites = {}
     for record_file in Path("/var/lib/holdfast-cutover").glob("*/record.json"):
         if json.loads(record_file.read_text())["state"] == "committed":
